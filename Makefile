@@ -1,6 +1,6 @@
 # `make` lists the targets. You need only Python 3.11 or newer and make.
 # PYTHON chooses the interpreter (make demo PYTHON=python3.12).
-# ARGS is handed on to pytest (make test ARGS="-k plan", or ARGS=tests/fast/checkers).
+# ARGS is passed to pytest (make test ARGS="-k plan", or ARGS=tests/fast/checkers).
 
 PYTHON ?= python3
 ARGS ?=
@@ -20,7 +20,7 @@ COMPILE := $(BIN)/uv pip compile --quiet --no-config --system-certs --no-emit-in
 LOCK_PLATFORMS := x86_64-manylinux_2_28 aarch64-manylinux_2_28 x86_64-apple-darwin aarch64-apple-darwin
 LOCK_PYTHONS := 3.11 3.12 3.13
 
-# `make test` installs only these of the extra `dev`, which spares a newcomer the linters and the browser's driver.
+# `make test` installs only these of the extra `dev`, to avoid installing the linters and the browser's driver.
 FOR_FAST_TESTS := clingo hypothesis pytest pytest-xdist
 
 # Hundreds of tests start a process. Without the bytecode cache, each of them would compile everything again.
@@ -51,7 +51,7 @@ help: ## print the targets
 
 setup: $(VENV)/.installed ## create .venv with splitbrain and the packages of requirements.lock
 
-demo: setup ## make two simulated runs: one is valid, one finds a violation
+demo: setup ## run two simulated tests: one is valid, one finds a violation
 	@$(BIN)/splitbrain demo
 
 test: $(VENV)/.testing ## the fast tests and the doctests, on all cores: about two minutes on two
@@ -79,12 +79,12 @@ test-system: develop ## tests with containers or a browser; skipped by name wher
 test-real-time: develop ## the slow and system tests that depend on real time, one by one
 	$(PYTEST) -o testpaths="tests/slow tests/system" -m real_time $(ARGS)
 
-# System tests mostly wait, so the slow tests use the processor meanwhile, at a low priority.
+# System tests mostly wait, so the slow tests use the CPU meanwhile, at a low priority.
 slow-beside-system: develop
-	@echo "The slow tests and the system tests run side by side; each prints its results when it is done."
+	@echo "The slow tests and the system tests run in parallel; each prints its results when it is done."
 	@$(MAKE) $(IN_PARALLEL) test-slow test-system LEFT_FOR_LATER="$(addprefix --ignore=,$(SIMULATIONS))"
 
-# Real-time tests mostly wait too, but need a core at once. So only one process runs beside them, at the lowest priority.
+# Real-time tests mostly wait too, but need a core immediately. So one process runs alongside, at the lowest priority.
 SIMULATIONS := tests/slow/system_under_test/leader_follower tests/slow/workloads
 simulations-beside-real-time: develop
 	@$(MAKE) $(IN_PARALLEL) test-simulations test-real-time
@@ -101,19 +101,19 @@ bench: develop ## measure: the programs in benchmarks/, one after another (ONLY=
 		echo "== $$file"; $(BIN)/python "$$file"; \
 	done
 
-torture: develop ## the tests marked torture: the same laws, on far more random cases
+torture: develop ## the tests marked torture: the same properties, on far more random cases
 	SPLITBRAIN_TORTURE=1 $(PYTEST) -m torture $(ARGS)
 
 docs: develop ## build the site into build/site; a broken link is an error
 	$(BIN)/sphinx-build --conf-dir docs --doctree-dir build/doctrees --fresh-env --fail-on-warning --quiet . build/site
 	@echo "Open build/site/index.html"
 
-reference: setup ## write the reference pages and schemas that come from the code
+reference: setup ## generate the reference pages and schemas from the code
 	$(BIN)/python docs/reference/make.py
 	$(BIN)/python -m splitbrain.reports.ci.schema verdict > docs/reference/verdict.schema.json
 	$(BIN)/python -m splitbrain.reports.ci.schema counterexample > docs/reference/counterexample.schema.json
 
-pictures: develop ## take the pictures of the README and the tutorial from real runs (ONLY=demo); needs Chromium
+pictures: develop ## take the screenshots of the README and the tutorial from real runs (ONLY=demo); needs Chromium
 	PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python docs/images/make.py "$(ONLY)"
 
 dist: setup ## build the wheel and the source archive into dist/
@@ -135,7 +135,7 @@ lock: develop ## update the lock files from pyproject.toml, keeping versions if 
 			-r requirements.lock -r requirements-dev.lock; \
 	done; done
 
-clean: ## remove what the targets made, .venv too; store/ with the runs stays
+clean: ## remove build products and .venv, but not the runs in store/
 	rm -rf $(VENV) build dist *.egg-info .mypy_cache .ruff_cache .import_linter_cache .pytest_cache .hypothesis
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +
 

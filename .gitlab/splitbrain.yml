@@ -1,4 +1,4 @@
-# Jobs to extend: .splitbrain-run for each test, and .splitbrain-summary once. See docs/how-to/ci.md.
+# Jobs to extend: .splitbrain-run for each test, and .splitbrain-summary once. See docs/how-to/nightly-runs.md.
 # To divide one command among jobs, set `parallel: N` and add `--shard $CI_NODE_INDEX/$CI_NODE_TOTAL` to it.
 
 .splitbrain:

@@ -1,4 +1,4 @@
-"""A fault of your own: one bit of a file flips while its server is down. See docs/how-to/writing-a-fault.md."""
+"""A fault plugin: one bit of a file flips while its server is down. See docs/how-to/writing-a-fault.md."""
 
 from collections.abc import Sequence
 

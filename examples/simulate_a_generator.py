@@ -1,9 +1,9 @@
-"""Runs a generator without a cluster: made-up answers, made-up time, the same lines every time.
+"""Runs a generator without a cluster: fake responses, virtual time and deterministic output.
 
     .venv/bin/python examples/simulate_a_generator.py
 
-Three workers write and read one register, an operation every 20 ms on average. The answers are invented below: a write
-takes 30 ms, a read 10 ms, and the answer to the second write is lost. That write is indeterminate, so process 1 is
+Three workers write and read one register, an operation every 20 ms on average. The responses are faked below: a write
+takes 30 ms, a read 10 ms, and the response to the second write is lost. That write is indeterminate, so process 1 is
 retired, and its worker continues as process 4.
 """
 
@@ -11,20 +11,20 @@ from __future__ import annotations
 
 from splitbrain import Context, Generator, Op, generator
 
-READ = Op(f="read", key="x")  # plain data are a generator too; process and time are filled in by whoever asks
+READ = Op(f="read", key="x")  # plain data are a generator too; process and time are filled in for each operation
 READ_NS = 10_000_000
 WRITE_NS = 30_000_000
 LOST_WRITE = 2
-"""The answer to this write is lost (1 = the first)."""
+"""The response to this write is lost (1 = the first)."""
 
 
 def write(ctx: Context) -> Generator:
-    """A function of the context is a generator: it is called for each operation, and draws from the run's seed."""
+    """A function of the context is a generator: it is called for each operation, and its randomness is seeded."""
     return Op(f="write", key="x", value=ctx.random.randrange(100))
 
 
 class MadeUpRegister:
-    """Answers at once, in place of a cluster: remembers what was written, and loses one answer."""
+    """A fake cluster: stores what was written, and loses one response."""
 
     def __init__(self) -> None:
         self.value: int | None = None

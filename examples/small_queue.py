@@ -1,4 +1,4 @@
-"""Declares an object of its own: a queue that is full at two elements.
+"""Declares a custom model: a queue that is full at two elements.
 
     splitbrain check examples/histories/small-queue.jsonl --plugin examples/small_queue.py
     .venv/bin/python examples/small_queue.py
@@ -25,7 +25,7 @@ from splitbrain import (
     Model,
     Op,
     UniqueIds,
-    blame_calls,
+    build_anomaly_from_calls,
     verify,
 )
 
@@ -58,7 +58,7 @@ def count_elements(calls: Sequence[Call], _initial: Any) -> Decision:
     if len(early) < 3:
         return Decision(inapplicable="the queue was not overfull before the first take")
     sentence = "Three offers were accepted before anything was taken."
-    return Decision(anomalies=[blame_calls("overfull", early[:2], early[2], sentence)])
+    return Decision(anomalies=[build_anomaly_from_calls("overfull", early[:2], early[2], sentence)])
 
 
 OVERFULL = AnomalyKind(

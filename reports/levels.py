@@ -27,9 +27,9 @@ BOXES: Final = {
     "causal-convergent": Box("Causal", "no effect is seen before its cause", column=2, row=2),
     "pram": Box("PRAM", "each client’s work is seen in its order", column=1, row=3),
     "read-your-writes": Box("Read your writes", "a client sees what it wrote", column=0, row=4),
-    "monotonic-reads": Box("Monotonic reads", "a client never goes back in time", column=1, row=4),
+    "monotonic-reads": Box("Monotonic reads", "a client never sees an older state", column=1, row=4),
     "monotonic-writes": Box("Monotonic writes", "a client’s writes keep their order", column=2, row=4),
-    "writes-follow-reads": Box("Writes follow reads", "an answer comes after its question", column=3, row=4),
+    "writes-follow-reads": Box("Writes follow reads", "writes follow what their client read", column=3, row=4),
     # The isolation levels.
     "strict-serializable": Box("Strict serializable", "one after another, in real time", column=2, row=0),
     "strong-session-serializable": Box(
@@ -40,7 +40,7 @@ BOXES: Final = {
     "strong-session-snapshot-isolation": Box(
         "Session snapshot", "snapshots that see the client’s own work", column=1, row=1
     ),
-    "snapshot-isolation": Box("Snapshot isolation", "reads see one moment", column=0, row=1),
+    "snapshot-isolation": Box("Snapshot isolation", "reads see one snapshot", column=0, row=1),
     "strong-session-parallel-snapshot-isolation": Box(
         "Session parallel", "parallel snapshots that see the client’s own work", column=1, row=2
     ),
@@ -57,7 +57,7 @@ BOXES: Final = {
     "monotonic-atomic-view": Box("Monotonic view", "a transaction that was seen stays seen", column=0, row=5),
     "strong-read-committed": Box("Strong committed", "commits in real time", column=2, row=6),
     "strong-session-read-committed": Box("Session committed", "commits in each client’s order", column=1, row=6),
-    "read-committed": Box("Read committed", "nothing unfinished is read", column=0, row=6),
+    "read-committed": Box("Read committed", "only committed data is read", column=0, row=6),
     "strong-read-uncommitted": Box("Strong uncommitted", "writes keep real time", column=2, row=7),
     "strong-session-read-uncommitted": Box("Session uncommitted", "writes keep each client’s order", column=1, row=7),
     "read-uncommitted": Box("Read uncommitted", "writes keep one order", column=0, row=7),

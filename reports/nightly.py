@@ -1,37 +1,65 @@
-"""Summarizes a nightly run for its page, its Markdown, JUnit and the terminal. The first sentence names what is new."""
+"""Summarizes a nightly run for the terminal, HTML, Markdown and JUnit: a verdict, then one entry per bug."""
 
 from __future__ import annotations
 
+import shlex
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Final
 
-from splitbrain.archive.evidence import NightlyGap
+from splitbrain.archive.evidence import NightlyProblem
 from splitbrain.archive.record import Record
-from splitbrain.archive.triage import STATES, Triage, TriagedFinding, estimate_share
-from splitbrain.base.words import format_count
+from splitbrain.archive.triage import STATES, Triage, TriagedFinding
+from splitbrain.base.plugin_files import add_to_command
+from splitbrain.base.words import format_count, join_words
+from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.reports.counterexample import Counterexample
 from splitbrain.reports.text import format_others, lower_first, sanitize
+from splitbrain.verdicts.fault_facts import name_fault
 from splitbrain.verdicts.verdict import FAILED
 
 SEEN: Final = ("new", "open", "flaky")
 """The states of findings that still occur, and are not marked as known."""
 DETAIL_MAX: Final = 1500
-"""How many characters of a gap's detail are shown."""
+"""How many characters of a problem's detail are shown."""
+NAMES_MAX: Final = 6
+"""Longer lists of faults or systems are replaced by their length."""
+TARGETS: Final = {
+    "one": "one node",
+    "all": "all nodes",
+    "leader": "the leader",
+    "followers": "the followers",
+    "minority": "a minority",
+    "majority": "a majority",
+}
 
 
-def format_frequency(finding: TriagedFinding) -> str:
-    """Say how often a finding occurs: "6 of 24 (12 to 45 %)". The interval has 95 % confidence."""
-    if not finding.anomaly:
-        return "proves nothing"
-    low, high = estimate_share(finding.failed, finding.runs)
-    return f"{finding.failed} of {finding.runs} ({100 * low:.0f} to {100 * high:.0f} %)"
+def describe_configuration(record: Record) -> str:
+    """Return text such as "leader-follower / register on sim, power loss on all nodes (3 nodes, read=follower)"."""
+    settings = dict(record.configuration.settings)
+    faults = _list_names([name_fault(kind) for kind in record.faults], "fault type") or "no faults"
+    if record.faults and "target" in settings:
+        target = str(settings.pop("target"))
+        faults += f" on {TARGETS.get(target, target)}"
+    if settings.pop("search", None):
+        faults = f"hunt with {faults}"
+    details = [format_count(nodes, "node")] if isinstance(nodes := settings.pop("nodes", None), int) else []
+    details += [f"{name}={value}" for name, value in settings.items()]
+    suffix = f" ({', '.join(details)})" if details else ""
+    return sanitize(f"{record.configuration.name}, {faults}{suffix}")
 
 
-def describe_place(finding: TriagedFinding) -> str:
-    """Name the configuration and the fault under which a finding occurs."""
-    return sanitize(f"{finding.configuration.key}, {finding.fault}")
+def _join_headlines(headlines: Sequence[str]) -> str:
+    """Join headlines, and state a common "violated" only once."""
+    if all(headline.endswith(" violated") for headline in headlines):
+        return f"{join_words([headline.removesuffix(' violated') for headline in headlines])} violated"
+    return join_words(headlines)
+
+
+def _list_names(names: Sequence[str], noun: str) -> str:
+    return format_count(len(names), noun) if len(names) > NAMES_MAX else ", ".join(names)
 
 
 def count_failed_runs(records: Iterable[Record]) -> int:
@@ -77,6 +105,63 @@ class NightlyCombination:
         """The state of the most urgent finding; "valid" without one."""
         return min((finding.state for finding in self.findings), key=STATES.index, default="valid")
 
+    @property
+    def result(self) -> str:
+        """How the headline counts it: "new failure", "expected", "valid" and so on."""
+        if self.state in SEEN:
+            return f"{self.state} failure"
+        if self.crashed:
+            return "error"
+        if self.state == "known" and all(finding.is_expected for finding in self.findings):
+            return "expected"
+        return self.state
+
+
+@dataclass(frozen=True)
+class NightlyEntry:
+    """One bug: the anomalies that the same runs show. An untested configuration also gets an entry.
+
+    Attributes:
+        findings: The most frequent first. They have the same configuration, faults and state.
+        run: A run that shows the first of them, relative to the store.
+        reproduce: The command that reruns it; "" if the bug needs no action, or if the run was pruned.
+    """
+
+    findings: tuple[TriagedFinding, ...]
+    run: str
+    reproduce: str
+
+    @property
+    def first(self) -> TriagedFinding:
+        return self.findings[0]
+
+    @property
+    def headline(self) -> str:
+        """Text such as "Lost writes and stale reads in 2/2 runs"."""
+        if not self.first.anomaly:
+            return sanitize(self.first.headline)
+        names_by_rate: dict[str, list[str]] = {}
+        for finding in self.findings:
+            is_capitalized = finding.headline[1:2].islower()  # "G1c" and "CAS" keep their case
+            name = lower_first(finding.headline) if names_by_rate and is_capitalized else finding.headline
+            names = names_by_rate.setdefault(f"{finding.failed}/{finding.runs}", [])
+            if name.lower() not in map(str.lower, names):
+                names.append(name)
+        text = "; ".join(f"{_join_headlines(names)} in {rate} runs" for rate, names in names_by_rate.items())
+        if self.first.since != self.first.last or self.first.state in ("open", "flaky"):
+            text += f" since {self.first.since}"
+        return sanitize(text, DETAIL_MAX)
+
+    @property
+    def configuration(self) -> str:
+        return describe_configuration(self.first.example)
+
+    @property
+    def why(self) -> str:
+        """Why it is expected, known or untested; "" otherwise."""
+        reasons = dict.fromkeys(finding.why for finding in self.findings if finding.why)
+        return sanitize("; ".join(reasons))
+
 
 @dataclass(frozen=True)
 class NightlySummary:
@@ -85,17 +170,22 @@ class NightlySummary:
     Attributes:
         nightly: Its date.
         triage: The findings of the store, up to this nightly run.
-        gaps: The evidence that it lacks. It has no default: a nightly run is not clean until somebody has looked.
-        counterexamples: The counterexamples of the runs that show something new, by run.
-        store: The directory, as commands name it.
+        problems: Its missing or failed jobs, shards and runs. There is no default, so callers must check for them.
+        counterexamples: The counterexamples of new findings, by run.
+        hunt_runs: The run in which a hunt found an anomaly, by the hunt and the anomaly. All paths are relative to
+            the store.
+        fail_on: "new", or "any" to fail on every finding that is not known.
+        store: The path of the store, for commands.
         url: Where the store is published; "" if nowhere.
-        known: The file in which findings are marked as known.
+        known: The file of known findings.
     """
 
     nightly: str
     triage: Triage
-    gaps: Sequence[NightlyGap]
+    problems: Sequence[NightlyProblem]
     counterexamples: Mapping[str, Counterexample] = field(default_factory=dict)
+    hunt_runs: Mapping[tuple[str, str], str] = field(default_factory=dict)
+    fail_on: str = "any"
     store: str = "store"
     url: str = ""
     known: str = "known.toml"
@@ -106,91 +196,128 @@ class NightlySummary:
         return [record for record in self.triage.records if record.date == self.nightly]
 
     @property
-    def headline(self) -> str:
-        """The first sentence: what is new, or else what is missing and what is still open."""
-        new = self.triage.of("new")
-        if new:
-            others = format_others(len(new), "new finding")
-            return sanitize(f"{new[0].word.capitalize()}: {lower_first(new[0].headline)}{others}")
-        text = "Nothing new"
-        if self.gaps:
-            opening = "Not all jobs passed" if self.gaps[0].state == "failed" else "Incomplete nightly run"
-            text = f"{opening}: {sanitize(self.gaps[0].clause)}{format_others(len(self.gaps), 'gap')}"
-        seen_tonight = [finding for finding in self.triage.of(*SEEN) if finding.tonight]
-        if seen_tonight:
-            text += f", {format_count(len(seen_tonight), 'open finding')}"
-        untested = self.triage.of("untested")
-        if untested:
-            text += f", {format_count(len(untested), 'untested combination')}"
-        return text
+    def verdict(self) -> str:
+        """Either "FAILED", "INCOMPLETE" or "PASSED", in line with the exit code."""
+        if 1 in (self.exit_code(), *(problem.exit_code for problem in self.problems)):
+            return "FAILED"
+        return "INCOMPLETE" if self.exit_code() else "PASSED"
 
     @property
-    def lead(self) -> str:
-        """How much was tested, and whether that is less than the nightly run before."""
+    def headline(self) -> str:
+        """Text such as "6 configurations: 1 new failure, 1 expected, 4 valid", after the first problem if any."""
         combinations = self.combinations()
-        failing = sum(combination.failed > 0 for combination in combinations)
-        runs = sum(record.runs for record in self.records)
-        text = f"{format_count(runs, 'run')} of {format_count(len(combinations), 'combination')}."
-        if failing:
-            text += f" {format_count(failing, 'combination')} had a violation."
-        elif runs:
-            text += " No run had a violation."
-        untested = Counter(name for combination in combinations for name in combination.untested)
-        for name, count in untested.items():
-            text += f" {format_count(count, 'combination')} did not test {sanitize(name)}."
-        caveats = [sanitize(record.caveat) for record in self.records if record.caveat]
-        if len(caveats) == 1:
-            text += f" A hunt {caveats[0]}."
-        elif caveats:
-            text += f" {len(caveats)} hunts or shards of hunts did not try everything: one {caveats[0]}."
-        if self.gaps:
-            text += (
-                f" The nightly run is not shown to be clean: its evidence has {format_count(len(self.gaps), 'gap')}."
-            )
-        if self.triage.dropped:
-            text += f" {format_count(len(self.triage.dropped), 'combination')} of the nightly run before did not run."
-        undecided = self._count_undecided_runs()
-        if undecided:
-            text += f" {format_count(undecided, 'run')} proved nothing."
+        text = format_count(len(combinations), "configuration")
+        counts = []
+        for result, count in Counter(combination.result for combination in combinations).items():
+            counts.append(format_count(count, result) if result.endswith(("failure", "error")) else f"{count} {result}")
+        if counts:
+            text += f": {', '.join(counts)}"
+        if self.problems:
+            text = f"{sanitize(self.problems[0].clause)}{format_others(len(self.problems), 'problem')}; {text}"
         return text
 
+    def describe_tested(self) -> str:
+        """Return text such as "12 runs of etcd on docker; faults: kill, partition"."""
+        text = format_count(sum(record.runs for record in self.records), "run")
+        if not self.records:
+            return text
+        systems = {f"{record.configuration.system} on {record.configuration.on}" for record in self.records}
+        faults = {kind for record in self.records for kind in record.faults}
+        fault_names = _list_names(sorted(faults), "type") or "none"
+        return sanitize(f"{text} of {_list_names(sorted(systems), 'system')}; faults: {fault_names}")
+
+    def list_gaps(self) -> list[str]:
+        """List the coverage gaps that have no entry of their own."""
+        untested = Counter(name for combination in self.combinations() for name in combination.untested)
+        gaps = [f"{format_count(count, 'configuration')} did not test {name}." for name, count in untested.items()]
+        hunts = [record.caveat for record in self.records if record.caveat]
+        if len(hunts) == 1:
+            gaps.append(f"A hunt {hunts[0]}.")
+        elif hunts:
+            gaps.append(f"{len(hunts)} hunts or hunt shards had partial coverage; one {hunts[0]}.")
+        if dropped := len(self.triage.dropped):
+            gaps.append(f"{format_count(dropped, 'configuration')} of the previous nightly run did not run.")
+        if undecided := self._count_undecided_runs():
+            gaps.append(f"{format_count(undecided, 'run')} reached no verdict.")
+        return [sanitize(gap) for gap in gaps]
+
     def _count_undecided_runs(self) -> int:
-        records = list(self.records)
-        if (
-            self.exit_code("new") != 2
-        ):  # a run with a violation proved something, unless its gaps may fail the nightly run
+        records = self.records
+        # An undecided run with a violation is reported as that violation, unless it makes the nightly run incomplete.
+        if self.exit_code("new") != 2:
             records = [record for record in records if record.runs > 1 or not record.findings]
         return sum(record.runs - record.decided for record in records)
 
+    def entries(self) -> list[NightlyEntry]:
+        """Group the findings that have a run in common, the most urgent first."""
+        groups: list[tuple[list[TriagedFinding], set[str]]] = []
+        for finding in self.triage.findings:
+            runs = self._find_runs(finding)
+            for members, member_runs in groups:
+                is_alike = (members[0].word, members[0].fault) == (finding.word, finding.fault)
+                if is_alike and runs & member_runs:
+                    members.append(finding)
+                    member_runs.update(runs)
+                    break
+            else:
+                groups.append(([finding], runs))
+        return [self._build_entry(members) for members, _ in groups]
+
+    def _find_runs(self, finding: TriagedFinding) -> set[str]:
+        """Return the runs that showed a finding in the last nightly run that had it."""
+        if finding.example.kind == "hunt":
+            run = self.hunt_runs.get((finding.example.run, finding.anomaly))
+            return {run} if run else set()
+        return {
+            record.run
+            for record in self.triage.records
+            if record.date == finding.last
+            and any(found.anomaly == finding.anomaly for found in record.findings)
+            and record.combination == finding.example.combination
+        }
+
+    def _build_entry(self, findings: Sequence[TriagedFinding]) -> NightlyEntry:
+        findings = sorted(findings, key=lambda finding: -finding.failed)
+        example = findings[0].example
+        run = self.hunt_runs.get((example.run, findings[0].anomaly), example.run)
+        path = Path(self.store, run)
+        has_plan = example.page and (example.kind == "run" or run != example.run)
+        command = ""
+        if has_plan and findings[0].state in (*SEEN, "untested"):
+            is_simulated = environment_traits(example.configuration.on).is_simulated
+            arguments = ["replay", str(path)] if is_simulated else ["run", str(path / "plan.json")]
+            command = sanitize(add_to_command(shlex.join(["splitbrain", *arguments])), DETAIL_MAX)
+        return NightlyEntry(findings=tuple(findings), run=run, reproduce=command)
+
     def combinations(self) -> Sequence[NightlyCombination]:
-        """Group the nightly run's runs by configuration and fault, the most urgent first."""
-        records_by_place: dict[tuple[str, str], list[Record]] = {}
+        """Group the runs by configuration and fault, the most urgent first."""
+        records_by_key: dict[tuple[str, str], list[Record]] = {}
         for record in self.records:
-            records_by_place.setdefault(record.combination, []).append(record)
-        findings_by_place: dict[tuple[str, str], list[TriagedFinding]] = {}
+            records_by_key.setdefault(record.combination, []).append(record)
+        findings_by_key: dict[tuple[str, str], list[TriagedFinding]] = {}
         for finding in self.triage.findings:
             if finding.tonight:
-                findings_by_place.setdefault((finding.configuration.key, finding.fault), []).append(finding)
+                findings_by_key.setdefault((finding.configuration.key, finding.fault), []).append(finding)
 
         combinations = []
-        for (configuration, fault), records in sorted(records_by_place.items()):
-            findings = tuple(findings_by_place.get((configuration, fault), ()))
+        for (configuration, fault), records in sorted(records_by_key.items()):
+            findings = tuple(findings_by_key.get((configuration, fault), ()))
             combinations.append(
                 NightlyCombination(configuration=configuration, fault=fault, records=tuple(records), findings=findings)
             )
         by_urgency = (*STATES, "valid")
         return sorted(combinations, key=lambda combination: by_urgency.index(combination.state))
 
-    def exit_code(self, fail_on: str) -> int:
-        """Return 1 if a finding of this nightly run counts; else 2 if evidence is lacking or proves nothing; else 0.
+    def exit_code(self, fail_on: str = "") -> int:
+        """Return 1 if a finding fails this nightly run; else 2 if results are missing or untested; else 0.
 
         Args:
-            fail_on: "new", or "any" for every finding that is not known.
+            fail_on: Overrides the attribute of the same name.
         """
-        counted_states = ("new",) if fail_on == "new" else SEEN
+        counted_states = ("new",) if (fail_on or self.fail_on) == "new" else SEEN
         if any(finding.tonight for finding in self.triage.of(*counted_states)):
             return 1
         has_crashed = any(combination.crashed for combination in self.combinations())
-        if self.gaps or has_crashed or self.triage.of("untested") or not self.records:
+        if self.problems or has_crashed or self.triage.of("untested") or not self.records:
             return 2
         return 0

@@ -1,4 +1,4 @@
-"""Holds the phrases that all reports share, so that the terminal, the page, JUnit and Markdown agree."""
+"""Phrases shared by the terminal, HTML, JUnit and Markdown reports."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from splitbrain.verdicts.verdict import Answer, Outcome, Verdict
 
 
 class Glyph(NamedTuple):
-    """A symbol, and what stands for it on a terminal without Unicode."""
+    """A symbol, and its ASCII fallback."""
 
     unicode: str
     ascii: str
@@ -52,7 +52,9 @@ ROW_GLYPHS: Final = {
     "untested": Glyph("–", "-"),
 }
 """The symbol for each outcome of a single guarantee."""
-UNPROVEN_NAMES_MAX: Final = 3
+UNVERIFIED_NAMES_MAX: Final = 3
+NO_ANOMALIES: Final = "No anomalies found"
+"""The headline of a valid run without caveats."""
 
 
 def format_outcome(result: Result) -> str:
@@ -61,45 +63,50 @@ def format_outcome(result: Result) -> str:
 
 
 def list_facts(result: Result) -> list[str]:
-    """Return the seed, the length and the number of operations, as far as they are known."""
+    """Return the seed and the duration of a run, if they are known."""
     facts = []
     if "seed" in result.plan:
         facts.append(f"seed {format_name(result.plan['seed'], 24)}")
     if result.duration_ns > 0:
         facts.append(format_duration(result.duration_ns))
-    facts.append(format_count(result.counts.operations, "operation"))
     return facts
 
 
 def describe_outcomes(result: Result) -> str:
     """Format the number of operations with each outcome."""
     counts = result.counts
-    text = f"{format_number(counts.ok)} ok, {format_number(counts.fail)} fail, {format_number(counts.info)} info"
+    text = f"{counts.ok:,} ok, {counts.fail:,} failed, {counts.info:,} indeterminate"
     if counts.running:
         text += f", {format_number(counts.running)} never returned"
     return text
 
 
+def describe_failovers(result: Result) -> str:
+    """Return "2+ failovers", or "" if none was observed. The count is a lower bound."""
+    counts = [verdict.counts.get("changes_of_leader", 0) for verdict in result.verdicts if verdict.role == "coverage"]
+    return f"{format_number(max(counts))}+ failovers" if any(counts) else ""
+
+
 def summarize_faults(result: Result) -> str:
-    """Return "7 faults, all proven", or name the unproven ones."""
+    """Return "7 faults, all verified", or name the unverified ones."""
     if not result.faults:
         return "no faults"
     total = format_count(len(result.faults), "fault")
-    unproven = [fault for fault in result.faults if not fault.proven]
-    if not unproven:
-        return f"{total}, proven" if len(result.faults) == 1 else f"{total}, all proven"
+    unverified = [fault for fault in result.faults if not fault.proven]
+    if not unverified:
+        return f"{total}, verified" if len(result.faults) == 1 else f"{total}, all verified"
     names = [
         f"{sanitize(fault.fault, limit=20)} ({sanitize(fault.kind, limit=20)})"
-        for fault in unproven[:UNPROVEN_NAMES_MAX]
+        for fault in unverified[:UNVERIFIED_NAMES_MAX]
     ]
-    text = f"{total}, {format_number(len(unproven))} unproven: {', '.join(names)}"
-    if len(unproven) > len(names):
-        text += f" and {len(unproven) - len(names)} more"
+    text = f"{total}, {format_number(len(unverified))} unverified: {', '.join(names)}"
+    if len(unverified) > len(names):
+        text += f" and {len(unverified) - len(names)} more"
     return text
 
 
 def format_fault_counts(faults: Sequence[FaultEvidence]) -> str:
-    """Name every injected type of fault, as in "3 partitions (1 unproven), 2 clock skews (up to 207 ms)"."""
+    """Count the faults by type, as in "3 partitions (1 unverified), 2 clock skews (up to 207 ms)"."""
     by_kind: dict[str, list[FaultEvidence]] = {}
     for fault in faults:
         by_kind.setdefault(fault.kind, []).append(fault)
@@ -109,20 +116,20 @@ def format_fault_counts(faults: Sequence[FaultEvidence]) -> str:
         notes = []
         if offset_ms := max(fault.offset_ms for fault in injected):
             notes.append(f"up to {offset_ms:,.0f} ms")
-        if unproven := sum(not fault.proven for fault in injected):
-            notes.append(f"{format_number(unproven)} unproven")
+        if unverified := sum(not fault.proven for fault in injected):
+            notes.append(f"{format_number(unverified)} unverified")
         phrases.append(f"{phrase} ({', '.join(notes)})" if notes else phrase)
     return ", ".join(phrases) or "none"
 
 
 def format_fault_name(fault: FaultEvidence) -> str:
-    """Name a fault by its kind, and its shape or its nodes: "partition {n1 n2} | {n3 n4 n5}", "kill n2"."""
+    """Name a fault by its type, and its shape or its nodes: "partition {n1 n2} | {n3 n4 n5}", "kill n2"."""
     where = sanitize(fault.detail, limit=80) or " ".join(format_name(node, 20) for node in fault.nodes)
     return f"{sanitize(fault.kind, WORD_LIMIT)} {where}".strip()
 
 
 def summarize_verdict(verdict: Verdict) -> str:
-    """Return the checker's summary and what was not re-checked. For an inconclusive verdict, return the reason."""
+    """Return the checker's summary and what was not verified. For an inconclusive verdict, return the reason."""
     if verdict.answer == "unknown" and verdict.reason:
         return sanitize(verdict.reason, SENTENCE_LIMIT)
     summary = sanitize(verdict.summary or verdict.reason, SENTENCE_LIMIT)
@@ -130,6 +137,6 @@ def summarize_verdict(verdict: Verdict) -> str:
 
 
 def describe_missing_recheck(verdict: Verdict) -> str:
-    """Say how much of a certificate was re-checked: "Re-checked 12 of 40 keys." Return "" if all of it was."""
+    """Return a sentence on how much of a certificate was verified; "" if all of it was."""
     text = sanitize(verdict.not_rechecked, TITLE_LIMIT)
     return f"{text[0].upper()}{text[1:]}." if text else ""

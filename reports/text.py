@@ -109,7 +109,7 @@ def format_pause(duration_ns: int) -> str:
     return format_duration(duration_ns)
 
 
-def format_moment(time_ns: int, step_ns: int = 10_000_000) -> str:
+def format_time(time_ns: int, step_ns: int = 10_000_000) -> str:
     """Format a time since the start of the run in seconds, with enough decimals to show a step of `step_ns`."""
     decimals = 0
     last_digit_ns = _SECOND_NS

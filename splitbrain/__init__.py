@@ -1,7 +1,7 @@
-"""Tests whether a replicated system keeps its consistency guarantees when things break.
+"""Tests whether a replicated system keeps its consistency guarantees under faults.
 
 This directory holds the core, such as `splitbrain.history`. The five other top-level directories are subpackages too:
-`harness/runs` is `splitbrain.harness.runs`. What tests and plugins need most can be imported from here:
+`harness/runs` is `splitbrain.harness.runs`. The public API can be imported from here:
 
     from splitbrain import simulate
 
@@ -20,14 +20,14 @@ if TYPE_CHECKING:
     from splitbrain.checkers.core.recheck import verify
     from splitbrain.checkers.datatypes.unique_ids import UniqueIds
     from splitbrain.checkers.linearizability import Linearizability
-    from splitbrain.checkers.models import IMPOSSIBLE, UNKNOWN, Call, Decision, Model, blame_calls
+    from splitbrain.checkers.models import IMPOSSIBLE, UNKNOWN, Call, Decision, Model, build_anomaly_from_calls
     from splitbrain.generator import PENDING, Context, Generator, Pending
     from splitbrain.harness import products
     from splitbrain.harness.analysis.analyze import analyze
     from splitbrain.harness.cli.check import check
     from splitbrain.harness.environments.simulation.environment import SimEnvironment
     from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind
-    from splitbrain.harness.publishing.keep import keep
+    from splitbrain.harness.publishing.saving import save_run
     from splitbrain.harness.runs.execute import execute
     from splitbrain.harness.runs.finished import FinishedRun
     from splitbrain.harness.runs.observer import Observer
@@ -43,12 +43,12 @@ if TYPE_CHECKING:
     from splitbrain.verdicts.result import Result
     from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
     from splitbrain.workloads.protocol import Workload
-    from splitbrain.workloads.read_back import ask_every_node
+    from splitbrain.workloads.read_back import read_from_every_node
 
     __version__: str
 else:
     _HOMES = {
-        "checkers.models": ("IMPOSSIBLE", "UNKNOWN", "Call", "Decision", "Model", "blame_calls"),
+        "checkers.models": ("IMPOSSIBLE", "UNKNOWN", "Call", "Decision", "Model", "build_anomaly_from_calls"),
         "checkers.core.protocol": ("Budget", "Checker", "CheckerInfo"),
         "harness.faults.fault": ("Evidence", "FaultContext", "FaultKind"),
         "verdicts.fault_facts": ("Verbs",),
@@ -60,7 +60,7 @@ else:
         "harness.runs.execute": ("execute",),
         "harness.runs.finished": ("FinishedRun",),
         "harness.analysis.analyze": ("analyze",),
-        "harness.publishing.keep": ("keep",),
+        "harness.publishing.saving": ("save_run",),
         "harness.runs.observer": ("Observer",),
         "harness.runs.resolve": ("Test",),
         "harness.testing.plans": ("resolve", "run_plan"),
@@ -76,7 +76,7 @@ else:
         "interfaces.protocols": ("BreaksDisks", "LinkShape", "Option", "Processes"),
         "interfaces.system": ("System",),
         "workloads.protocol": ("Workload",),
-        "workloads.read_back": ("ask_every_node",),
+        "workloads.read_back": ("read_from_every_node",),
     }
 
     def __getattr__(name: str) -> object:
@@ -137,15 +137,15 @@ __all__ = [
     "Workload",
     "__version__",
     "analyze",
-    "ask_every_node",
-    "blame_calls",
+    "build_anomaly_from_calls",
     "check",
     "execute",
     "generator",
-    "keep",
     "products",
+    "read_from_every_node",
     "resolve",
     "run_plan",
+    "save_run",
     "simulate",
     "verify",
 ]

@@ -1,1 +1,1 @@
-"""The products that can be tested, one directory each: how to install, start, break and talk to them."""
+"""The built-in systems under test: how to install and start each one, its client, and its specific faults."""

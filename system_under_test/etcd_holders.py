@@ -3,8 +3,8 @@
     splitbrain run etcd-lock --fencing on
 
 Each node runs two programs: `etcd`, and the application `holder`, which is `lease_holder.py`. The leader is the node
-whose application holds the lock, whoever leads etcd. The default fault, `etcd-lock-pause`, pauses the application
-alone; all others hit the whole node unless `--target` names a program.
+whose application holds the lock, whichever node is etcd's leader. The default fault, `etcd-lock-pause`, pauses the
+application alone; all others affect the whole node unless `--target` specifies a program.
 """
 
 from __future__ import annotations
@@ -38,12 +38,12 @@ class HolderStore(EtcdStore):
 
     def increment(self, key: str, number: int) -> int:
         """Add `number` to a counter, and return the sum."""
-        status, answer = sb.request_json(self.holder, "POST", "/increment", {"key": key, "number": number})
+        status, response = sb.request_json(self.holder, "POST", "/increment", {"key": key, "number": number})
         if status == HTTPStatus.OK:
-            return int(answer)
+            return int(response)
         if status == HTTPStatus.CONFLICT:  # the application wrote nothing
-            raise sb.Refused(answer)
-        raise OSError(answer)
+            raise sb.Refused(response)
+        raise OSError(response)
 
     def close(self) -> None:
         self.holder.close()
@@ -54,14 +54,14 @@ class EtcdLock(Etcd):
     """etcd with an application beside each member."""
 
     name = "etcd-lock"
-    summary = "processes that increment counters under a lock of etcd"
+    summary = "processes that increment counters under an etcd lock"
     image = ""  # etcd's official image has no Python
     versions = {"3.5.16": sb.apt("etcd-server", "python3", suite="trixie")}
     programs = ("etcd", "holder")
     executables = ["etcd", "python3"]
 
     ports = {**Etcd.ports, "holder": 8080}
-    # A new holder has to wait for the old lease to run out, and perhaps for an election of etcd before that.
+    # A new holder has to wait for the old lease to expire, and perhaps for an etcd election before that.
     lifecycle = sb.Lifecycle(start_s=60, elect_s=8, recover_s=30, are_estimates=True)
     events = {
         "elected": "acquired the lease",
@@ -77,14 +77,14 @@ class EtcdLock(Etcd):
     defaults = {
         "workload": "counter",
         "nemesis": ("etcd-lock-pause",),
-        "duration_s": 8.0,  # the lease of 3 s runs out, and the next holder has time to write
+        "duration_s": 8.0,  # the 3 s lease expires, and the next holder has time to write
         "rate": 40.0,
     }
     guarantees = sb.GuaranteeTable(
         {"fencing": FENCING.choices},
         sb.Break(
             guarantees="linearizability unique-ids",
-            reason="a lease can run out before its holder knows, and etcd still takes the holder's writes",
+            reason="a lease can expire before its holder notices, and etcd still accepts the holder's writes",
             faults="partition kill pause etcd-lock-pause",
             anomalies="duplicate-id lost-increment lost-update conflicting-updates stale-read non-linearizable",
             fencing=["off"],
@@ -97,7 +97,7 @@ class EtcdLock(Etcd):
         return None  # an image from etcd's Go module lacks Python, which the holder needs
 
     def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> Any:
-        """Start both programs at once. The application keeps asking until its etcd answers."""
+        """Start both programs concurrently. The application retries until its etcd responds."""
         settings = {
             "host": node.host,
             "ports": dict(node.ports),
@@ -114,7 +114,7 @@ class EtcdLock(Etcd):
         _, token = sb.request_json(sb.open_http(node, timeout_s=1, port="holder"), "GET", "/status")
         etcd = super().status(node)
         return sb.Status(
-            leads=token > 0,
+            is_leader=token > 0,
             term=token,
             missing=etcd.missing,
             version=f"on etcd {etcd.version}",
@@ -127,7 +127,7 @@ class EtcdLock(Etcd):
 LOCK = EtcdLock()
 PAUSE_LOCK_HOLDER = dataclasses.replace(
     PAUSE,
-    summary="the holder of the lock is paused",
+    summary="the lock holder is paused",
     needs={*PAUSE.needs, f"system {LOCK.name}"},
     target="leader:holder",
     noun="",  # reports call it by its name

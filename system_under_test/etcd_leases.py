@@ -18,7 +18,7 @@ from urllib3 import HTTPConnectionPool
 
 from splitbrain.base import clock
 from splitbrain.harness import products as sb
-from splitbrain.system_under_test.etcd import Etcd, EtcdStore, ask
+from splitbrain.system_under_test.etcd import Etcd, EtcdStore, send_request
 
 LEASE_ID = "1"
 TTL_S = 4
@@ -34,14 +34,14 @@ class Lease:
     """A lease that is renewed as in client libraries: through one member until it fails, then through the next."""
 
     def __init__(self, nodes: Sequence[sb.Node]) -> None:
-        ask(sb.open_http(nodes[0], TTL_S), "lease/grant", ID=LEASE_ID, TTL=TTL_S)
+        send_request(sb.open_http(nodes[0], TTL_S), "lease/grant", ID=LEASE_ID, TTL=TTL_S)
         self._renewed_ns = clock.monotonic_ns()
         self._ended_ns: int | None = None
         Thread(target=self._keep_alive, args=(nodes,), daemon=True).start()
 
     @property
     def is_lapsed(self) -> bool:
-        """Whether etcd was entitled to revoke the lease, because no member confirmed a renewal in time."""
+        """Whether etcd was entitled to revoke the lease, because no member acknowledged a renewal in time."""
         return self._age_s() > TTL_S
 
     def _keep_alive(self, nodes: Sequence[sb.Node]) -> None:
@@ -59,10 +59,10 @@ class Lease:
         while True:
             # etcd restarts the lease's time at some point after this, so the lease lasts at least `TTL_S` from here.
             sent_ns = clock.monotonic_ns()
-            answer = ask(http, "lease/keepalive", ID=LEASE_ID)
-            if "result" not in answer:  # a stream reports its errors with status 200
-                raise OSError(str(answer))
-            if "TTL" not in answer["result"]:  # the gateway omits a TTL of zero
+            response = send_request(http, "lease/keepalive", ID=LEASE_ID)
+            if "result" not in response:  # a stream reports its errors with status 200
+                raise OSError(str(response))
+            if "TTL" not in response["result"]:  # the gateway omits a TTL of zero
                 return
             self._renewed_ns = sent_ns
             clock.sleep_s(RENEW_EVERY_S)
@@ -70,7 +70,7 @@ class Lease:
     def _age_s(self) -> float:
         """Return the time from the last renewal until now, or until the renewals ended.
 
-        The age stands still once the renewals have ended. So a lease that etcd revoked too early never counts as
+        The age stops increasing once the renewals have ended. So a lease that etcd revoked too early never counts as
         lapsed, and the values that vanished with it count as lost.
         """
         until_ns = clock.monotonic_ns() if self._ended_ns is None else self._ended_ns
@@ -103,7 +103,7 @@ class EtcdLeases(Etcd):
 
     def prepare(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:
         """Grant the lease, and start renewing it through the leader."""
-        leader_first = sorted(cluster.nodes, key=lambda node: not self.status(node).leads)
+        leader_first = sorted(cluster.nodes, key=lambda node: not self.status(node).is_leader)
         self.lease = Lease(leader_first)
 
     def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> EtcdStore:

@@ -2,7 +2,7 @@
 
     splitbrain run etcd-watch --workload watch
 
-A stream is one request to the JSON gateway of the client's own node, which answers with one response per line. Members
+A stream is one request to the JSON gateway of the client's own node, which returns one response per line. Members
 send a bookmark to an idle stream twice a second instead of every ten minutes. docs/reference/logs-and-watches.md
 describes the operations.
 """
@@ -41,9 +41,9 @@ def parse_value(pair: Mapping[str, Any]) -> Any:
     return parse_or_describe(decode(pair.get("value", "")))
 
 
-def parse_version(answer: Mapping[str, Any]) -> tuple[int, int]:
-    """Return the revision of an answer as a version of the history. Revisions need no generation to be ordered."""
-    return 0, int(answer["header"]["revision"])
+def parse_version(response: Mapping[str, Any]) -> tuple[int, int]:
+    """Return the revision of a response as a version of the history. Revisions need no generation to be ordered."""
+    return 0, int(response["header"]["revision"])
 
 
 def encode_put(key: str, value: Any) -> dict[str, str]:
@@ -52,7 +52,7 @@ def encode_put(key: str, value: Any) -> dict[str, str]:
 
 
 def encode_watch(watch: Mapping[str, Any]) -> dict[str, Any]:
-    """Build the request for the value of an operation `watch`: a `key` or a `prefix`, and perhaps `from`."""
+    """Build the request for the value of a `watch` operation: a `key` or a `prefix`, and perhaps `from`."""
     request = {
         "key": encode(watch.get("key") or watch["prefix"]),
         "start_revision": watch.get("from", 0),  # 0 means: from now on
@@ -68,7 +68,7 @@ def encode_watch(watch: Mapping[str, Any]) -> dict[str, Any]:
 
 
 class EtcdWatchingClient(WatchingClient):
-    """Sends the operations of the model `watch` to the gateway."""
+    """Sends the operations of the `watch` model to the gateway."""
 
     _watched_store: Any = None
 
@@ -100,23 +100,23 @@ class EtcdWatchingClient(WatchingClient):
         return op.ok(version=(0, revision))
 
     async def _read_at(self, op: Op, store: Any) -> Op:
-        answer = await self._call(lambda: store.ask("kv/range", key=encode(op.key), revision=op.value))
-        [pair] = answer.get("kvs", [{}])
+        response = await self._call(lambda: store.send_request("kv/range", key=encode(op.key), revision=op.value))
+        [pair] = response.get("kvs", [{}])
         return op.ok(value=parse_value(pair))
 
     async def _put(self, op: Op, store: Any) -> Op:
-        answer = await self._send_write(store, "kv/put", **encode_put(op.key, op.value))
-        return op.ok(version=parse_version(answer))
+        response = await self._send_write(store, "kv/put", **encode_put(op.key, op.value))
+        return op.ok(version=parse_version(response))
 
     async def _delete(self, op: Op, store: Any) -> Op:
-        answer = await self._send_write(store, "kv/deleterange", key=encode(op.key))
-        has_existed = "deleted" in answer  # the gateway omits a count of zero
-        return op.ok(value=has_existed, version=parse_version(answer))
+        response = await self._send_write(store, "kv/deleterange", key=encode(op.key))
+        has_existed = "deleted" in response  # the gateway omits a count of zero
+        return op.ok(value=has_existed, version=parse_version(response))
 
     async def _txn(self, op: Op, store: Any) -> Op:
         """Run steps ["put", key, value] and ["delete", key] as one revision. A delete gains whether the key existed."""
         first_kind = op.value[0][0]
-        if first_kind not in ("put", "delete"):  # a transaction of the workload txn
+        if first_kind not in ("put", "delete"):  # a transaction of the txn workload
             return await super()._txn(op, store)
 
         requests = []
@@ -125,16 +125,16 @@ class EtcdWatchingClient(WatchingClient):
                 requests.append({"request_put": encode_put(key=step[1], value=step[2])})
             else:
                 requests.append({"request_delete_range": {"key": encode(step[1])}})
-        answer = await self._send_write(store, "kv/txn", success=requests)
+        response = await self._send_write(store, "kv/txn", success=requests)
 
         results = []
-        for step, response in zip(op.value, answer["responses"], strict=True):
+        for step, result in zip(op.value, response["responses"], strict=True):
             if step[0] == "put":
                 results.append(step)
             else:
-                has_existed = "deleted" in response["response_delete_range"]
+                has_existed = "deleted" in result["response_delete_range"]
                 results.append([*step, has_existed])
-        return op.ok(value=results, version=parse_version(answer))
+        return op.ok(value=results, version=parse_version(response))
 
     async def _compact(self, op: Op, store: Any) -> Op:
         await self._send_write(store, "kv/compaction", revision=op.value)
@@ -143,21 +143,21 @@ class EtcdWatchingClient(WatchingClient):
     async def _send_write(self, store: Any, path: str, **body: Any) -> Any:
         """Send a request that changes something. From here on, an error leaves the operation indeterminate."""
         self._is_writing = True
-        return await self._call(lambda: store.ask(path, **body))
+        return await self._call(lambda: store.send_request(path, **body))
 
 
 class WatchableEtcd(Etcd):
-    """etcd with a client that can watch. This is the system `etcd`, so that its hunts also draw the workload watch."""
+    """etcd with a client that can watch. This is the `etcd` system, so its hunts also try the watch workload."""
 
     operations = Etcd.operations | {"put", "compact", "read-at", "watch", "events"}
 
     async def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:  # type: ignore[override]  # `System.start` may be a coroutine
         start = super().start(node, cluster, options)
-        if "starts" not in options:  # an option of the workload watch
+        if "starts" not in options:  # an option of the watch workload
             return start
         # A bookmark guarantees that all earlier events were sent. By default a short run would see none.
         flag = "watch-progress-notify-interval"
-        # Ask the program itself: what is installed, or in the user's image, need not be `self.version`.
+        # Query the program itself: what is installed, or in the user's image, need not be `self.version`.
         if re.search(r"etcd Version: 3\.[45]\.", await node.run("etcd", "--version", timeout_s=60)):
             flag = f"experimental-{flag}"
         return dataclasses.replace(start, command=[*start.command, f"--{flag}=500ms"])

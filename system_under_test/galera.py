@@ -1,10 +1,10 @@
-"""MariaDB Galera Cluster (https://galeracluster.com): every node takes writes, and all certify them in one order.
+"""MariaDB Galera Cluster (https://galeracluster.com): every node accepts writes, and all certify them in one order.
 
     splitbrain run galera --workload txn --nemesis none
 
 Only the nodes of the primary component serve, which needs a majority. Galera has no leader, so `--target leader` means
 the first member of that component. A node starts as its service unit would start it: it recovers the position of its
-last commit first, and it is started again if it exits.
+last commit first, and it is restarted if it exits.
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ PROVIDER_OPTIONS = {
     "pc.wait_prim_timeout": "PT120S",  # a starting node that finds no primary component exits after this time
 }
 SELF_HEALING_S = 15
-"""How long the nodes get after the last fault to restore the primary component by themselves."""
+"""How long the nodes get after the last fault to restore the primary component without intervention."""
 RECOVERY_S = 60
 """How long InnoDB may take to recover after a kill."""
 SAVED_STATE = "db/grastate.dat"
 """Galera's file with the id of the cluster. It has the last commit only after a clean shutdown."""
 FOUNDER_MARK = "bootstrap"
-"""A file in the data directory. At its next start, this node founds the primary component instead of looking for one."""
+"""A marker file in the data directory: at its next start, the node bootstraps a new primary component."""
 
 SYNC_WAIT = sb.Option(
     name="sync_wait",
@@ -110,10 +110,10 @@ def choose_settings(node: sb.Node, cluster: sb.Members) -> dict[str, Any]:
         "wsrep_provider": PROVIDER,
         "wsrep_provider_options": f'"{provider_text}"',
         "wsrep_cluster_address": f"gcomm://{peers}",
-        "wsrep_cluster_name": cluster.password,  # whoever knows the name may join, and then runs any statement
+        "wsrep_cluster_name": cluster.password,  # anyone who knows the name can join, and then run any statement
         "wsrep_node_name": node.name,
         "wsrep_node_address": format_address(node, "peer"),
-        "wsrep_sst_method": "rsync",  # how a node gets a full copy; the other methods need an account
+        "wsrep_sst_method": "rsync",  # the state snapshot transfer (SST) method; the other methods need an account
         "wsrep_sst_receive_address": format_address(node, "copy"),
     }
 
@@ -149,7 +149,7 @@ async def recover_position(node: sb.Node, saved_state: str | None) -> Position:
 
 
 async def bootstrap(cluster: sb.Members) -> None:
-    """Recover as Galera's manual says: stop all servers, and found the cluster again on the most advanced node."""
+    """Follow Galera's recovery procedure: stop all servers, and bootstrap the cluster on the most advanced node."""
 
     async def stop(node: sb.Node) -> int:
         """Stop a node, and return the number of its last commit."""
@@ -171,7 +171,7 @@ class Galera(family.MysqlClients):
     """MariaDB with the Galera library on every node."""
 
     name = "galera"
-    summary = "MariaDB in a cluster where every node takes writes"
+    summary = "a multi-primary MariaDB cluster"
     version = "10.11"
     image = "mariadb:{version}"
     upgrades = sb.Upgrades(reach="same-minor", lacks="mariadb-upgrade", version_command=("mariadbd", "--version"))
@@ -196,7 +196,7 @@ class Galera(family.MysqlClients):
     guarantees = GUARANTEES
 
     async def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:
-        """Start a server. The first node founds a new cluster, and the others copy its data."""
+        """Start a server. The first node bootstraps a new cluster, and the others copy its data."""
         first = cluster.nodes[0]
         before = [["mkdir", "-p", f"{node.data}/db"]]
         position = NO_POSITION
@@ -208,14 +208,16 @@ class Galera(family.MysqlClients):
             if is_founder:
                 before.append(["rm", f"{node.data}/{FOUNDER_MARK}"])
             if is_founder and saved_state is not None:
-                # Galera lets only the node that left last found a cluster. `bootstrap` has compared their commits.
+                # Galera lets only the node that left last bootstrap a cluster. `bootstrap` has compared their commits.
                 allow = "s/^safe_to_bootstrap: 0/safe_to_bootstrap: 1/"
                 before.append(["sed", "-i", allow, f"{node.data}/{SAVED_STATE}"])
         elif not cluster.formed and node is first:
             is_founder = True
             before.append(family.format_command(node, *family.MARIADB_INSTALL))
         elif not cluster.formed:
-            await self.wait_for_primary([first])  # nodes that meet before the founder is up are slow to merge with it
+            await self.wait_for_primary(
+                [first]
+            )  # nodes that meet before the bootstrap node is up are slow to merge with it
 
         arguments = [
             f"--init-file={node.files}/start.sql",
@@ -229,20 +231,20 @@ class Galera(family.MysqlClients):
             command=family.format_command(node, "mariadbd", *arguments),
             files=family.format_files(node, choose_settings(node, cluster), statements),
             before=before,
-            user="mysql",  # the server rejects to run as root
+            user="mysql",  # the server refuses to run as root
             working_directory=node.data,
-            restarts=True,  # a server exits on purpose when a transfer of data breaks off
+            restarts=True,  # a server exits on purpose when a state transfer is interrupted
         )
 
     def status(self, node: sb.Node) -> sb.Status:
-        rows = family.ask(node, "SHOW STATUS LIKE 'wsrep%'", "SHOW VARIABLES LIKE 'version'")
+        rows = family.run_statements(node, "SHOW STATUS LIKE 'wsrep%'", "SHOW VARIABLES LIKE 'version'")
         state = {}
         for row in rows:
             name = row["Variable_name"].removeprefix("wsrep_")
             state[name] = row["Value"]
         version = family.drop_version_suffix(state["version"])
         if state["cluster_status"] != "Primary":
-            return sb.Status(leads=False, missing="it is outside the primary component", version=version)
+            return sb.Status(is_leader=False, missing="it is outside the primary component", version=version)
 
         missing = ""
         if state["local_state_comment"] != "Synced":
@@ -250,7 +252,7 @@ class Galera(family.MysqlClients):
         elif int(state["cluster_size"]) < len(node.members.nodes):
             missing = "not every node has joined it"
         return sb.Status(
-            leads=state["local_index"] == "0",
+            is_leader=state["local_index"] == "0",
             term=int(state["cluster_conf_id"]),  # grows with every change of the component's members
             missing=missing,
             version=version,
@@ -278,7 +280,8 @@ class Galera(family.MysqlClients):
         members = self.members_of(cluster)
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + timeout_s
-        # Each round lets the cluster heal by itself, as long as there would still be time for a bootstrap afterwards.
+        # Each iteration lets the cluster recover on its own, as long as there would still be time for a bootstrap
+        # afterwards.
         while members.formed and deadline_s - loop.time() > 2 * SELF_HEALING_S:
             with suppress(SetupError):
                 await super().wait_ready(cluster, options, timeout_s=SELF_HEALING_S)

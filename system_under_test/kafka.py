@@ -3,7 +3,8 @@
     splitbrain run kafka
 
 Every node is a broker and a controller in one JVM. All partitions of the one topic list their replicas in the same
-order, so they fail over to the same broker. "The leader" leads the first partition; it is not the active controller.
+order, so they fail over to the same broker. "The leader" is the leader of the first partition; it is not the active
+controller.
 """
 
 from __future__ import annotations
@@ -20,12 +21,12 @@ from splitbrain.interfaces.protocols import Cluster
 from splitbrain.interfaces.system import SLOW_REQUEST
 from splitbrain.plan import Plan
 from splitbrain.system_under_test.kafka_client import KafkaClient, add_topic, create_topics
-from splitbrain.system_under_test.kafka_metadata import TOPIC, ask_metadata, broker_id
+from splitbrain.system_under_test.kafka_metadata import TOPIC, broker_id, fetch_metadata
 
 PORTS = {"client": 9092, "controller": 9093, "peer": 9094}
-"""Replication has a port of its own, so that a fault can cut it and leave the controllers connected."""
+"""Replication has a port of its own, so that a fault can block it and leave the controllers connected."""
 REPLICAS_S = 2.0
-"""How long brokers get to make their replicas of a new topic. The controller answers before they have begun."""
+"""How long brokers get to create their replicas of a new topic. The controller responds before they have begun."""
 LIBRARIES = "/opt/kafka/libs"
 CLASS_ARCHIVE = "/opt/kafka/classes.jsa"
 """Speeds up the start of the JVM. Only our own image has it; elsewhere Java starts without."""
@@ -34,7 +35,7 @@ JAVA = (
     # A JVM that lives for a minute gains nothing from the optimizing compiler or a concurrent collector.
     "-XX:TieredStopAtLevel=1",
     "-XX:+UseSerialGC",
-    # Kafka's own scripts ask for a heap of 1 GiB.
+    # Kafka's own scripts request a heap of 1 GiB.
     "-Xms192m",
     "-Xmx384m",
 )
@@ -83,7 +84,7 @@ OPTIONS = (
     sb.Option(
         name="acks",
         default="all",
-        help="who has a message when it is acknowledged; 1: only the leader",
+        help="which replicas store a message before it is acknowledged; 1: only the leader",
         choices=("all", "1"),
     ),
     sb.Option(
@@ -100,7 +101,7 @@ OPTIONS = (
     sb.Option(
         name="idempotence",
         default=True,
-        help="whether brokers recognize a producer's retries; off with --acks 1",
+        help="whether brokers deduplicate a producer's retries; off with --acks 1",
         applies=sb.when_option("acks", "all"),
     ),
     sb.Option(
@@ -193,7 +194,7 @@ def build_recipe(version: str) -> sb.Recipe:
         "org.apache.logging.log4j:log4j-slf4j-impl:2.24.3",  # without a logger, a broker is silent
         directory=LIBRARIES,
     )
-    # The build rehearses a start: it formats a single broker, runs it until it is up, and stops it. The JVM writes
+    # The build does a trial start: it formats a single broker, runs it until it is up, and stops it. The JVM writes
     # the archive as it exits.
     java = " ".join([*JAVA, "-cp", *CLASS_PATH, "-Dlog4j2.configurationFile=log4j2.properties"])
     rehearsal = f"""COPY *.properties /tmp/rehearsal/
@@ -208,10 +209,10 @@ RUN set -ef; cd /tmp/rehearsal; {java} {" ".join(FORMAT_STORAGE)} server.propert
 
 
 class Kafka(sb.System):
-    """A cluster of Kafka. It belongs to no family, so it brings its own client: `kafka_client.py`."""
+    """A Kafka cluster. It belongs to no family, so it has its own client: `kafka_client.py`."""
 
     name = "kafka"
-    why_no_proxy = "its clients connect to addresses that the servers name"
+    why_no_proxy = "its clients connect to addresses that the servers advertise"
     summary = "replicated logs of messages, in KRaft mode"
     version = "4.1.0"
     image = "apache/kafka:{version}"
@@ -292,22 +293,22 @@ class Kafka(sb.System):
         )
 
     async def status(self, node: sb.Node) -> sb.Status:
-        brokers, partitions = await ask_metadata(node)
+        brokers, partitions = await fetch_metadata(node)
         missing = ""
         if not partitions and node.members.formed:  # `prepare` has created it
-            missing = "it lacks the topic"
+            missing = "it does not have the topic"
         elif brokers != len(node.members.nodes):
             missing = f"it knows only {brokers} of the brokers"
         elif any(len(partition.in_sync) < brokers for partition in partitions.values()):
             missing = "not all replicas are in sync"
 
         if not partitions:
-            return sb.Status(leads=False, missing=missing)
+            return sb.Status(is_leader=False, missing=missing)
         first = partitions[0]
-        return sb.Status(leads=first.leader == broker_id(node.name), term=first.generation, missing=missing)
+        return sb.Status(is_leader=first.leader == broker_id(node.name), term=first.generation, missing=missing)
 
     async def identity(self, cluster: Cluster) -> dict[str, str]:
-        """Add the version if the image tells it. Kafka's protocol has no request for it."""
+        """Add the version if the image reveals it. Kafka's protocol has no request for it."""
         identity = await super().identity(cluster)
         image = identity.get("image", "")
         is_official = image == self.image.format(version=self.version)
@@ -317,7 +318,7 @@ class Kafka(sb.System):
         return identity
 
     def missing(self, statuses: Mapping[str, sb.Status]) -> str:
-        """Ask for no leader: there is none before the topic exists, and replicas that are in sync have one."""
+        """Do not require a leader: there is none before the topic exists, and in-sync replicas have one."""
         problems = [f"{name}: {status.missing}" for name, status in statuses.items() if status.missing]
         return "; ".join(problems)
 
@@ -339,9 +340,9 @@ class Kafka(sb.System):
 SYSTEM = Kafka()
 ADD_TOPIC = sb.product_fault(
     product="kafka",
-    summary="a further topic is created for each node",
+    summary="an additional topic is created for each node",
     inject=Kafka.add_topic,
-    target="all",  # every broker makes a replica, so all are in this phase
+    target="all",  # every broker creates a replica, so all are in this phase
     is_maintenance=True,
     real_event="An operator runs `kafka-topics.sh --create`.",
 )

@@ -1,11 +1,11 @@
-"""Kafka's producers and consumers, for the model `kafka`. The keys "k0" to "k3" are the partitions of one topic.
+"""Kafka's producers and consumers, for the `kafka` model. The keys "k0" to "k3" are the partitions of one topic.
 
-Unlike other clients, a producer retries: that is Kafka's default, and idempotence guarantees to make it safe. An error
+Unlike other clients, a producer retries: that is Kafka's default, and idempotence is supposed to make it safe. An error
 therefore says nothing about earlier attempts, and a send that reached the driver is never `fail`. A transaction is
 `fail` as long as its commit was not requested, and if its consumer went back to where it was. Members of the group
-commit only when an operation says so.
+commit only when an operation requests it.
 
-Completions name no node, because the driver chooses brokers and fetches in the background.
+Completions record no node, because the driver chooses brokers and fetches in the background.
 """
 
 from __future__ import annotations
@@ -30,10 +30,10 @@ from splitbrain.history.infer_model import KAFKA_KEYS
 from splitbrain.history.op import Op
 from splitbrain.randomness.streams import Streams
 
-ABORT_SHARE = 0.1
-"""The share of transactions that a producer aborts after the brokers have stored their messages."""
-DEADLINE_SHARE = 0.8
-"""The driver gets this share of an operation's time, so that the client can still report the outcome."""
+ABORT_FRACTION = 0.1
+"""The fraction of transactions that a producer aborts after the brokers have stored their messages."""
+DEADLINE_FRACTION = 0.8
+"""The driver gets this fraction of an operation's time, so that the client can still report the outcome."""
 POLL_S = 0.02
 """How long a poll waits for its first message."""
 PREPARE_S = 60.0
@@ -51,7 +51,7 @@ def connection_settings(cluster: sb.Members) -> dict[str, Any]:
     """Return what every driver needs to find the cluster, and to find a new leader soon."""
     return {
         "bootstrap.servers": ",".join(f"{node.host}:{node.ports['client']}" for node in cluster.nodes),
-        "topic.metadata.refresh.interval.ms": 1000,  # ask for the leaders every second, not every five minutes
+        "topic.metadata.refresh.interval.ms": 1000,  # refresh the leaders every second, not every five minutes
         "metadata.max.age.ms": 900_000,  # else the driver would forget the leaders after three of these intervals
         # Try again soon after a fault: the defaults are 1 s, 10 s and 30 s.
         "retry.backoff.max.ms": 200,
@@ -72,7 +72,7 @@ def create_topics(cluster: sb.Members, replicas: list[int], options: Mapping[str
     topic = NewTopic(
         topic=cluster.name,
         num_partitions=len(KAFKA_KEYS),
-        replica_assignment=[replicas] * len(KAFKA_KEYS),  # in the same order, so that one broker leads them all
+        replica_assignment=[replicas] * len(KAFKA_KEYS),  # in the same order, so that one broker is the leader of all
         config={
             "min.insync.replicas": str(options["min_insync_replicas"]),
             "unclean.leader.election.enable": str(options["unclean_election"]).lower(),
@@ -144,14 +144,14 @@ def call_or_abandon(function: Callable[[float], object], timeout_s: float) -> No
 
 
 class KafkaClient:
-    """One process: a producer and a consumer, each made on first use, on a thread of their own."""
+    """One process: a producer and a consumer, each created on first use, on a thread of their own."""
 
     def __init__(self, cluster: sb.Members, options: Mapping[str, Any], seed: int) -> None:
         self._settings = connection_settings(cluster)
         self._topic = cluster.name
         self._options = options
         self._random = Streams(seed).stream("kafka")
-        self._pauses = sb.Pauses(options, options["deadline_s"] * DEADLINE_SHARE)
+        self._pauses = sb.Pauses(options, options["deadline_s"] * DEADLINE_FRACTION)
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="kafka")
 
         self._producer: Any = None
@@ -163,23 +163,25 @@ class KafkaClient:
         # About the running operation:
         self._deadline_ns = 0
         self._may_have_happened = False
-        self._answer: list[Any] | None = None  # what is known of it, should it end indeterminate
+        self._partial_result: list[Any] | None = None  # what is known of it, should it end indeterminate
 
     async def invoke(self, op: Op) -> Op:
         """Run the method `_send` for the operation `send`, and so on, and classify its errors."""
-        time_s = self._options["deadline_s"] * DEADLINE_SHARE
+        time_s = self._options["deadline_s"] * DEADLINE_FRACTION
         self._deadline_ns = monotonic_ns() + int(time_s * 1e9)
         self._may_have_happened = False
-        self._answer = None
+        self._partial_result = None
         method = getattr(self, f"_{op.f}")
-        op = msgspec.structs.replace(op, node=None)  # the driver chooses the brokers, and does not say which answered
+        op = msgspec.structs.replace(
+            op, node=None
+        )  # the driver chooses the brokers, and does not report which one responded
         try:
             result = await call(method, op.value, threads=self._thread)
         except sb.Refused as rejection:
             return op.fail(str(rejection))
         except (KafkaException, TimeoutError) as error:
             if self._may_have_happened:
-                return op.info(describe_error(error), value=self._answer or op.value)
+                return op.info(describe_error(error), value=self._partial_result or op.value)
             return op.fail(describe_error(error))
         return op.ok(result)
 
@@ -207,24 +209,24 @@ class KafkaClient:
         self._connect_producer(transactional=True)
         sends = [step for step in steps if step[0] == "send"]
         if steps[0][0] != "poll":
-            answers = self._prepare(sends, {})
+            results = self._prepare(sends, {})
             self._commit_transaction()
-            return answers
+            return results
 
         records = self._take_for_transaction()
         offsets = {}  # by key: where the group resumes, which is after the last message taken
         for key, batch in records.items():
             last_offset, _value = batch[-1]
             offsets[key] = last_offset + 1
-        self._answer = [["poll", records], ["commit", offsets]]
+        self._partial_result = [["poll", records], ["commit", offsets]]
         try:
-            answers = self._prepare(sends, offsets)
+            results = self._prepare(sends, offsets)
         except (KafkaException, TimeoutError, sb.Refused):
             self._rewind(records)
             raise
-        self._answer = [["poll", records], *answers, ["commit", offsets]]
+        self._partial_result = [["poll", records], *results, ["commit", offsets]]
         self._commit_transaction()
-        return self._answer
+        return self._partial_result
 
     def _prepare(self, sends: Sequence[Any], offsets: Mapping[str, int]) -> list[Any]:
         """Do all of a transaction but its commit. After an error, the transaction is never committed."""
@@ -232,7 +234,7 @@ class KafkaClient:
             # With the generation in which the member polled, the broker rejects one that has lost its partitions.
             member = self._consumer.consumer_group_metadata() if offsets else None
             self._producer.begin_transaction()
-            answers = self._produce(sends)
+            results = self._produce(sends)
             self._pauses.wait()
             if offsets:
                 # If the group's coordinator dies meanwhile, the driver may never return, despite its timeout.
@@ -240,15 +242,15 @@ class KafkaClient:
                     self._producer.send_offsets_to_transaction, list_partitions(self._topic, offsets), member
                 )
                 call_or_abandon(send, self._remaining_s())
-            if self._random.random() < ABORT_SHARE:
+            if self._random.random() < ABORT_FRACTION:
                 self._producer.abort_transaction(self._remaining_s())
                 raise sb.Refused("aborted")
         except (KafkaException, TimeoutError):
-            with suppress(KafkaException, TimeoutError):  # an open transaction holds up consumers
+            with suppress(KafkaException, TimeoutError):  # an open transaction blocks consumers
                 self._producer.abort_transaction(self._remaining_s())
             self._close_producer()  # so that no later commit includes these messages
             raise
-        return answers
+        return results
 
     def _commit_transaction(self) -> None:
         self._may_have_happened = True
@@ -280,23 +282,23 @@ class KafkaClient:
         return [["send", key, [offsets[key, value], value]] for _, key, value in steps]
 
     def _connect_producer(self, *, transactional: bool) -> None:
-        """Make a producer ready. After a timeout, the next call continues with the same one."""
+        """Initialize a producer. After a timeout, the next call continues with the same one."""
         if self._producer is None:
             deadline_ms = int(self._options["deadline_s"] * 1000)
             settings = self._settings | {
                 "acks": self._options["acks"],
                 # The driver rejects idempotence with acks=1.
                 "enable.idempotence": self._options["idempotence"] and self._options["acks"] == "all",
-                "linger.ms": 0,  # send at once, without waiting for further messages
+                "linger.ms": 0,  # send immediately, without waiting for further messages
                 "request.timeout.ms": 500,  # leaves time for retries
             }
             if transactional:
                 settings["transactional.id"] = f"{self._topic}-{self._random.getrandbits(64):x}"
-                # Brokers abort an abandoned transaction soon after its operation: until then it holds up consumers.
+                # Brokers abort an abandoned transaction soon after its operation: until then it blocks consumers.
                 settings["transaction.timeout.ms"] = deadline_ms + 3000
             self._producer = Producer(settings)
         if not self._is_producer_ready:
-            # While no broker answers, the operation can still fail instead of being indeterminate.
+            # While no broker responds, the operation can still fail instead of being indeterminate.
             self._producer.list_topics(self._topic, self._remaining_s())
             if transactional:
                 self._producer.init_transactions(self._remaining_s())
@@ -351,7 +353,7 @@ class KafkaClient:
         for count in range(BATCH_MAX):
             wait_s = POLL_S if count == 0 else 0
             message = self._consumer.poll(wait_s)  # the driver calls `note_rebalance` in here
-            if message is not None and message.error() is None:  # the driver recovers from errors by itself
+            if message is not None and message.error() is None:  # the driver recovers from errors on its own
                 batch = after_rebalance if self._rebalanced else records
                 add_record(batch, message)
             if message is None or self._rebalanced:
@@ -380,7 +382,7 @@ class KafkaClient:
         return offsets
 
     def _committed(self, keys: Sequence[str]) -> dict[str, int | None]:
-        """Ask for the group's offsets. At read-committed, the broker first waits for open transactions."""
+        """Fetch the group's offsets. At read-committed, the broker first waits for open transactions."""
         with closing(self._open_consumer({"isolation.level": "read_committed"})) as consumer:
             partitions = consumer.committed(list_partitions(self._topic, dict.fromkeys(keys, 0)), self._remaining_s())
         raise_first_error(partitions)
@@ -397,7 +399,7 @@ class KafkaClient:
         records: Records = {key: [] for key in keys}
         settings = {
             "enable.partition.eof": True,  # report the end of a partition, as an error
-            "fetch.wait.max.ms": 10,  # a broker that has nothing more says so at once, not after 500 ms
+            "fetch.wait.max.ms": 10,  # a broker with no more messages responds immediately, not after 500 ms
         }
         with closing(self._open_consumer(settings)) as consumer:
             consumer.list_topics(self._topic, self._remaining_s())
@@ -456,7 +458,7 @@ class KafkaClient:
 
 
 def add_record(records: Records, message: Any) -> None:
-    """Append a message of the driver to the records of its key."""
+    """Append a driver message to the records of its key."""
     key = KAFKA_KEYS[message.partition()]
     record = [message.offset(), parse_message(message)]
     records.setdefault(key, []).append(record)

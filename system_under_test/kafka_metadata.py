@@ -1,7 +1,7 @@
-"""Asks one Kafka broker what it believes about the tested topic.
+"""Fetches one Kafka broker's view of the topic under test.
 
 The driver cannot do that: it chooses the broker itself, and hides the leader's generation. So this module speaks
-version 7 of the request Metadata (https://kafka.apache.org/protocol#The_Messages_Metadata). All numbers in that
+version 7 of the Metadata request (https://kafka.apache.org/protocol#The_Messages_Metadata). All numbers in that
 protocol are signed and big-endian.
 """
 
@@ -20,7 +20,7 @@ METADATA_VERSION = 7
 
 
 class PartitionState(NamedTuple):
-    """The id of a partition's leader (-1 for none), its generation, and the ids of the replicas that are in sync."""
+    """The id of a partition's leader (-1 for none), its generation, and the ids of the in-sync replicas."""
 
     leader: int
     generation: int
@@ -39,8 +39,8 @@ def broker_id(name: str) -> int:
     return int(name.removeprefix("n"))
 
 
-async def ask_metadata(node: sb.Node) -> Metadata:
-    """Ask the broker on a node. The caller limits the time."""
+async def fetch_metadata(node: sb.Node) -> Metadata:
+    """Query the broker on a node. The caller sets the timeout."""
     request = encode_request()
     reader, writer = await asyncio.open_connection(node.host, node.ports["client"])
     try:
@@ -68,30 +68,30 @@ def encode_request() -> bytes:
 
 
 class FieldReader:
-    """Reads the fields of an answer, one after another."""
+    """Reads the fields of a response, one after another."""
 
-    def __init__(self, answer: bytes) -> None:
-        self._stream = BytesIO(answer)
+    def __init__(self, response: bytes) -> None:
+        self._stream = BytesIO(response)
 
     def read_number(self, size: int = 4) -> int:
         """Read a number of `size` bytes."""
         return int.from_bytes(self._stream.read(size), signed=True)
 
     def read_numbers(self) -> list[int]:
-        """Read a count, and then so many numbers."""
+        """Read a count, and then that many numbers."""
         count = self.read_number()
         return [self.read_number() for _ in range(count)]
 
     def skip_text(self) -> None:
-        """Skip a length, and then so many bytes. The length -1 stands for no text."""
+        """Skip a length, and then that many bytes. The length -1 stands for no text."""
         length = self.read_number(size=2)
         if length > 0:
             self._stream.read(length)
 
 
-def parse_metadata(answer: bytes) -> Metadata:
-    """Decode the answer to a request for one topic. Comments name the fields that are skipped."""
-    fields = FieldReader(answer)
+def parse_metadata(response: bytes) -> Metadata:
+    """Decode the response to a request for one topic. Comments name the fields that are skipped."""
+    fields = FieldReader(response)
     fields.read_number()  # the number of the request
     fields.read_number()  # for how long the client is throttled
 

@@ -1,11 +1,11 @@
-"""The control plane of Kubernetes (https://kubernetes.io), laid out as kubeadm does it.
+"""The Kubernetes control plane (https://kubernetes.io), laid out as kubeadm does it.
 
     splitbrain run kubernetes
     splitbrain run kubernetes --workload pod-networks --nemesis pause --target lease-holder:manager
 
 Each node runs etcd, an API server that uses only that etcd, and a controller manager that uses only that API server.
 There is no kubelet, so no Pod runs. There are two leaders: `--target leader` is etcd's, and `--target lease-holder` is
-the node whose manager holds the Lease. docs/reference/products.md has the rest.
+the node whose manager holds the Lease. docs/reference/systems.md has the rest.
 """
 
 from __future__ import annotations
@@ -36,8 +36,8 @@ from splitbrain.system_under_test.kubernetes_client import (
     ApiSession,
     ConfigMapStore,
     KubernetesClient,
-    ask,
     open_api,
+    send_request,
 )
 
 LEASE_TIMES = {
@@ -58,7 +58,7 @@ PROBE = "splitbrain-probe"
 PROBE_S = 20.0
 """How long an API server may take to create or show that Node."""
 ASK_S = 0.8
-"""How long a program may take to answer the harness, which itself waits for a second."""
+"""How long a program may take to respond to the harness, which itself waits for a second."""
 
 # The files of a node.
 CERTIFICATE = "certificate.pem"
@@ -112,7 +112,7 @@ def format_api_server_command(node: sb.Node) -> list[str]:
         "etcd-cafile": f"{node.files}/{CERTIFICATE}",
         "etcd-certfile": f"{node.files}/{CERTIFICATE}",
         "etcd-keyfile": f"{node.files}/{KEY}",
-        # It rejects to start without these, although there are no Pods and no Services.
+        # It refuses to start without these, although there are no Pods and no Services.
         "service-account-issuer": "https://kubernetes.default.svc",
         "service-account-key-file": f"{node.files}/{SIGNING_KEY}",
         "service-account-signing-key-file": f"{node.files}/{SIGNING_KEY}",
@@ -165,38 +165,38 @@ def make_signing_key(password: str) -> bytes:
     return key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption())
 
 
-def ask_etcd(node: sb.Node) -> sb.Status:
+def fetch_etcd_status(node: sb.Node) -> sb.Status:
     """Return the status of a node's etcd."""
     with sb.open_http(node, ASK_S, port="etcd", tls=sb.make_tls_context(node.members)) as http:
         return etcd.read_status(http)
 
 
 def read_lease(node: sb.Node) -> tuple[int, str]:
-    """Return how often the Lease has changed hands, and its holder. The cache answers even without a majority."""
+    """Return the Lease's transition count and its holder. The cache serves this even without a quorum."""
     with open_api(node, ASK_S) as api:
-        lease = ask(api, "GET", f"{LEASE_PATH}?resourceVersion=0")["spec"]
+        lease = send_request(api, "GET", f"{LEASE_PATH}?resourceVersion=0")["spec"]
     # A manager calls itself HOSTNAME_UUID, and a container's host name is its node's name.
     holder, _, _ = lease["holderIdentity"].partition("_")
     return lease["leaseTransitions"], holder
 
 
 def find_missing(api: HTTPConnectionPool, *, is_new: bool) -> str:
-    """Say what keeps an API server from serving; "" if nothing does. A new cluster has yet to create two objects."""
+    """Return why an API server is not ready; "" if it is. A new cluster has yet to create two objects."""
     status, _ = sb.request_json(api, "GET", "/readyz")
     if status != HTTPStatus.OK:
         return "the API server is not ready"
-    if is_new and ask(api, "GET", LEASE_PATH, unless=(HTTPStatus.NOT_FOUND,)) is None:
+    if is_new and send_request(api, "GET", LEASE_PATH, unless=(HTTPStatus.NOT_FOUND,)) is None:
         return "no manager has taken the Lease"
-    if is_new and ask(api, "GET", NAMESPACE, unless=(HTTPStatus.NOT_FOUND,)) is None:
+    if is_new and send_request(api, "GET", NAMESPACE, unless=(HTTPStatus.NOT_FOUND,)) is None:
         return "there is no namespace yet"
     return ""
 
 
 def has_working_manager(node: sb.Node) -> bool:
-    """Create the Node `PROBE` at this API server unless it exists, and say whether it has a pod network yet."""
+    """Create the Node `PROBE` at this API server unless it exists, and return whether it has a pod network yet."""
     with open_api(node, PROBE_S) as api:
-        ask(api, "POST", NODES, {"metadata": {"name": PROBE}}, unless=(HTTPStatus.CONFLICT,))
-        return "podCIDR" in ask(api, "GET", f"{NODES}/{PROBE}")["spec"]
+        send_request(api, "POST", NODES, {"metadata": {"name": PROBE}}, unless=(HTTPStatus.CONFLICT,))
+        return "podCIDR" in send_request(api, "GET", f"{NODES}/{PROBE}")["spec"]
 
 
 class Kubernetes(sb.KeyValue):
@@ -243,7 +243,7 @@ class Kubernetes(sb.KeyValue):
     }
 
     options = (READ, LEASE)
-    # No increment: the guarantees below could not tell ids from a counter from pod networks.
+    # No increment: the guarantees below could not distinguish counter ids from pod networks.
     operations = (sb.KeyValue.operations - {"increment"}) | {
         "put",
         "delete",
@@ -264,7 +264,7 @@ class Kubernetes(sb.KeyValue):
         ),
         sb.Break(
             guarantees="unique-ids",
-            reason="a manager can lose the Lease before it knows, and the API server still takes its writes",
+            reason="a manager can lose the Lease before it notices, and the API server still accepts its writes",
             anomalies="duplicate-id",
         ),
         guarantees=("linearizability", "durability", "read-your-writes", "monotonic-reads", "unique-ids"),
@@ -275,7 +275,7 @@ class Kubernetes(sb.KeyValue):
             raise PlanError("kubernetes runs only with --on docker, where a manager's host name tells its node.")
 
     def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> Any:
-        """Start all programs at once; each waits for the one before it. The harness restarts them, as a kubelet does.
+        """Start all programs concurrently; each waits for the previous one. The harness restarts them like a kubelet.
 
         An API server exits if etcd does not serve while it starts, and a manager when it has lost the Lease.
         """
@@ -288,37 +288,37 @@ class Kubernetes(sb.KeyValue):
         }
 
     def status(self, node: sb.Node) -> sb.Status:
-        """Report whether the node's etcd leads, and whether Kubernetes is ready there."""
-        status = ask_etcd(node)
+        """Report whether the node's etcd is the leader, and whether Kubernetes is ready there."""
+        status = fetch_etcd_status(node)
         with open_api(node, ASK_S) as api:
-            version = ask(api, "GET", "/version")["gitVersion"].removeprefix("v")
+            version = send_request(api, "GET", "/version")["gitVersion"].removeprefix("v")
             missing = status.missing or find_missing(api, is_new=not node.members.formed)
         return dataclasses.replace(status, missing=missing, version=version)
 
     async def find_stalled(self, cluster: Cluster) -> str:
         """Most workloads need no manager, and one that keeps exiting is restarted. So give the managers some work."""
         nodes = self.members_of(cluster).nodes
-        answers = await asyncio.gather(*(call(has_working_manager, node) for node in nodes), return_exceptions=True)
-        if True in answers:  # the others are False, or exceptions
+        results = await asyncio.gather(*(call(has_working_manager, node) for node in nodes), return_exceptions=True)
+        if True in results:  # the others are False, or exceptions
             return ""
         return "no manager gave a new Node its pod network"
 
     async def cluster_status(self, cluster: Cluster) -> ClusterStatus:
-        """Find both leaders. Each program is asked by itself, since a fault may have hit only the other."""
+        """Find both leaders. Each program is queried separately, since a fault may affect only one."""
         nodes = self.members_of(cluster).nodes
         statuses, leases = await asyncio.gather(
-            asyncio.gather(*(call(ask_etcd, node) for node in nodes), return_exceptions=True),
+            asyncio.gather(*(call(fetch_etcd_status, node) for node in nodes), return_exceptions=True),
             asyncio.gather(*(call(read_lease, node) for node in nodes), return_exceptions=True),
         )
-        # A program that did not answer has an exception in its place.
-        answers = {}
+        # A program that did not respond has an exception in its place.
+        results = {}
         for node, status in zip(nodes, statuses, strict=True):
             if isinstance(status, sb.Status):
-                answers[node.name] = status
+                results[node.name] = status
         # A cache may be stale, so believe the one that has seen the most transitions.
         known_leases = [lease for lease in leases if isinstance(lease, tuple)]
         _transitions, holder = max(known_leases, default=(0, None))
-        return dataclasses.replace(self.find_leaders(answers), lease_holder=holder)
+        return dataclasses.replace(self.find_leaders(results), lease_holder=holder)
 
     def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> KubernetesClient:
         return KubernetesClient(self, self.members_of(cluster), home, {**options, "session": ApiSession()})

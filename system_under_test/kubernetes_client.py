@@ -1,4 +1,4 @@
-"""The client of Kubernetes: a key is a ConfigMap, and its version is the resourceVersion.
+"""The Kubernetes client: a key is a ConfigMap, and its version is the resourceVersion.
 
 It speaks to the API directly. Client libraries retry, and hide which of the reads in `READ` they use.
 """
@@ -45,19 +45,21 @@ def open_api(node: sb.Node, timeout_s: float) -> HTTPConnectionPool:
     return sb.open_http(node, timeout_s, headers=headers, tls=sb.make_tls_context(node.members))
 
 
-def ask(api: HTTPConnectionPool, method: str, path: str, body: Any = None, *, unless: tuple[int, ...] = ()) -> Any:
-    """Send one request. Return the answer, or None if its status code is in `unless`.
+def send_request(
+    api: HTTPConnectionPool, method: str, path: str, body: Any = None, *, unless: tuple[int, ...] = ()
+) -> Any:
+    """Send one request. Return the response, or None if its status code is in `unless`.
 
     Raises:
         Refused: The request did not happen and never will.
         OSError: The request may have happened.
     """
-    status, answer = sb.request_json(api, method, path, body)
+    status, response = sb.request_json(api, method, path, body)
     if status < HTTPStatus.MULTIPLE_CHOICES:
-        return answer
+        return response
     if status in unless:
         return None
-    message = answer.get("message") if isinstance(answer, dict) else answer
+    message = response.get("message") if isinstance(response, dict) else response
     # After a timeout or an error of the server, etcd may still commit. Other errors come before or instead of a write.
     if status < HTTPStatus.INTERNAL_SERVER_ERROR:
         raise sb.Refused(f"{status} {message}")
@@ -65,7 +67,7 @@ def ask(api: HTTPConnectionPool, method: str, path: str, body: Any = None, *, un
 
 
 def encode_name(key: str) -> str:
-    """Name the ConfigMap of a key. Names must be lower-case DNS names."""
+    """Return the name of a key's ConfigMap. Names must be lower-case DNS names."""
     return f"key-{key.encode().hex()}"
 
 
@@ -75,7 +77,7 @@ def select_key(key: str) -> dict[str, str]:
 
 
 def parse_revision(resource: Mapping[str, Any]) -> int:
-    """Return the resourceVersion, which is a revision of etcd."""
+    """Return the resourceVersion, which is an etcd revision."""
     return int(resource["metadata"]["resourceVersion"])
 
 
@@ -88,7 +90,7 @@ class ApiSession:
 
     def __init__(self) -> None:
         self.newest = 0
-        self._lock = Lock()  # a request that was given up may still be answered, on its own thread
+        self._lock = Lock()  # an abandoned request may still complete, on its own thread
 
     def note(self, resource: Mapping[str, Any]) -> int:
         """Remember the version of a resource, and return it."""
@@ -113,27 +115,27 @@ class ConfigMapStore:
         self.session = session
 
     def get(self, key: str) -> tuple[str | None, int]:
-        """Read as `--read` says."""
+        """Read in the mode that `--read` selects."""
         if self.read == "get":
             return self.get_latest(key)
         query = select_key(key)
-        if self.read == "any":  # the API server answers from its cache, however old
+        if self.read == "any":  # the API server serves from its cache, however old
             query["resourceVersion"] = "0"
         elif self.read == "not-older":  # it waits until its cache has that version
             query["resourceVersion"] = str(self.session.newest)
             query["resourceVersionMatch"] = "NotOlderThan"
-        answer = ask(self.api, "GET", f"{CONFIG_MAPS}?{urlencode(query)}")
-        self.listed_at = parse_revision(answer)
-        config_map = answer["items"][0] if answer["items"] else None
+        response = send_request(self.api, "GET", f"{CONFIG_MAPS}?{urlencode(query)}")
+        self.listed_at = parse_revision(response)
+        config_map = response["items"][0] if response["items"] else None
         return self._parse(config_map)
 
     def get_latest(self, key: str) -> tuple[str | None, int]:
-        """Read through a majority of etcd."""
+        """Do a quorum read in etcd."""
         path = f"{CONFIG_MAPS}/{encode_name(key)}"
-        return self._parse(ask(self.api, "GET", path, unless=(HTTPStatus.NOT_FOUND,)))
+        return self._parse(send_request(self.api, "GET", path, unless=(HTTPStatus.NOT_FOUND,)))
 
     def put(self, key: str, text: str, version: int | None = None) -> int | None:
-        """Write, and return the new version. With a `version`, return None unless the key still has it."""
+        """Write, and return the new version; None if `version` is given and does not match the key's."""
         if version == 0:
             return self._create(key, text)
         if version is not None:
@@ -145,15 +147,17 @@ class ConfigMapStore:
                 return written
 
     def delete(self, key: str) -> bool:
-        """Delete, and return whether the key existed. The answer does not tell the revision of the deletion."""
+        """Delete, and return whether the key existed. The response does not include the revision of the deletion."""
         path = f"{CONFIG_MAPS}/{encode_name(key)}"
-        return ask(self.api, "DELETE", path, unless=(HTTPStatus.NOT_FOUND,)) is not None
+        return send_request(self.api, "DELETE", path, unless=(HTTPStatus.NOT_FOUND,)) is not None
 
     def close(self) -> None:
         self.api.close()
 
     def _create(self, key: str, text: str) -> int | None:
-        created = ask(self.api, "POST", CONFIG_MAPS, _build_config_map(key, text), unless=(HTTPStatus.CONFLICT,))
+        created = send_request(
+            self.api, "POST", CONFIG_MAPS, _build_config_map(key, text), unless=(HTTPStatus.CONFLICT,)
+        )
         return None if created is None else self.session.note(created)
 
     def _update(self, key: str, text: str, version: int | None) -> int | None:
@@ -161,7 +165,7 @@ class ConfigMapStore:
         if version is not None:
             config_map["metadata"]["resourceVersion"] = str(version)
         path = f"{CONFIG_MAPS}/{encode_name(key)}"
-        updated = ask(self.api, "PUT", path, config_map, unless=(HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT))
+        updated = send_request(self.api, "PUT", path, config_map, unless=(HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT))
         return None if updated is None else self.session.note(updated)
 
     def _parse(self, config_map: Mapping[str, Any] | None) -> tuple[str | None, int]:
@@ -197,7 +201,7 @@ class KubernetesClient(WatchingClient):
         return [["put", key, parse_or_describe(resource["data"]["text"]), revision]]
 
     async def _read(self, op: Op, store: Any) -> Op:
-        """Also record how far the API server was. That tells a cache that lags from a write that was lost."""
+        """Also record how far the API server was. That distinguishes a lagging cache from a lost write."""
         completion = await super()._read(op, store)
         if store.listed_at is None:
             return completion
@@ -209,7 +213,7 @@ class KubernetesClient(WatchingClient):
             # A watch starts after its resourceVersion. With 0, it would start anywhere and invent events for the past.
             after = max(1, op.value["from"] - 1)
         else:
-            listing = await self._call(ask, store.api, "GET", f"{CONFIG_MAPS}?limit=1")
+            listing = await self._call(send_request, store.api, "GET", f"{CONFIG_MAPS}?limit=1")
             after = parse_revision(listing)
         query = {"watch": "true", "allowWatchBookmarks": "true", "timeoutSeconds": STREAM_S, "resourceVersion": after}
         if "key" in op.value:
@@ -222,7 +226,7 @@ class KubernetesClient(WatchingClient):
 
     async def _read_at(self, op: Op, store: Any) -> Op:
         query = select_key(op.key) | {"resourceVersion": str(op.value), "resourceVersionMatch": "Exact"}
-        listing = await self._call(ask, store.api, "GET", f"{CONFIG_MAPS}?{urlencode(query)}")
+        listing = await self._call(send_request, store.api, "GET", f"{CONFIG_MAPS}?{urlencode(query)}")
         if not listing["items"]:
             return op.ok(value=None)
         return op.ok(value=parse_or_describe(listing["items"][0]["data"]["text"]))
@@ -237,14 +241,14 @@ class KubernetesClient(WatchingClient):
         return op.ok(value=has_existed)
 
     async def _generate(self, op: Op, store: Any) -> Op:
-        """Create the Node that the key names unless it exists, and wait until a manager has given it a pod network."""
+        """Create the key's Node unless it exists, and wait until a manager has given it a pod network."""
         self._is_writing = True
         node = {"metadata": {"name": op.key}}
-        await self._call(lambda: ask(store.api, "POST", NODES, node, unless=(HTTPStatus.CONFLICT,)))
+        await self._call(lambda: send_request(store.api, "POST", NODES, node, unless=(HTTPStatus.CONFLICT,)))
         path = f"{NODES}/{op.key}?resourceVersion=0"  # the cache will do, since a pod network never changes
         while True:
             await asyncio.sleep(NETWORK_POLL_S)
             with suppress(sb.Refused, ConnectionRefusedError):  # the Node exists, so the operation must not fail
-                stored_node = await self._call(ask, store.api, "GET", path)
+                stored_node = await self._call(send_request, store.api, "GET", path)
                 if "podCIDR" in stored_node["spec"]:
                     return op.ok(value=stored_node["spec"]["podCIDR"])

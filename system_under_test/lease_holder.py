@@ -3,7 +3,7 @@
     python3 lease_holder.py settings.json
 
 It runs on every node of `etcd-lock`, beside etcd, and needs only the standard library.
-`GET /status` returns its fencing token, or 0. `POST /increment` answers 409 if nothing happened, and 500 if it does not
+`GET /status` returns its fencing token, or 0. `POST /increment` returns 409 if nothing happened, and 500 if it does not
 know. Whether it holds the lease is a local belief, which a pause does not change. With fencing, etcd checks writes.
 """
 
@@ -30,7 +30,7 @@ RETRY_PERIOD_S = 0.4
 
 REQUEST_TIMEOUT_S = 1.0
 WORK_S = 0.1
-"""How long the holder of the lock works with what it has read. Most pauses hit it in this time."""
+"""How long the holder of the lock works with what it has read. Most pauses start during this time."""
 
 
 class RefusedError(Exception):
@@ -54,22 +54,22 @@ class LocalEtcd:
     host: str
     port: int
 
-    def ask(self, path: str, **body: Any) -> Any:
-        """Send one request on a connection of its own, and return the answer."""
+    def send_request(self, path: str, **body: Any) -> Any:
+        """Send one request on a connection of its own, and return the response."""
         with closing(HTTPConnection(self.host, self.port, timeout=REQUEST_TIMEOUT_S)) as connection:
             try:
                 connection.request("POST", f"/v3/{path}", json.dumps(body))
-                response = connection.getresponse()
-                answer = json.load(response)
+                http_response = connection.getresponse()
+                response = json.load(http_response)
             except (HTTPException, ValueError) as error:
                 raise OSError(repr(error)) from error
-        if response.status != HTTPStatus.OK or "error" in answer:  # a stream reports its errors with status 200
-            raise OSError(str(answer))
-        return answer
+        if http_response.status != HTTPStatus.OK or "error" in response:  # a stream reports its errors with status 200
+            raise OSError(str(response))
+        return response
 
     def get(self, key: str) -> tuple[Any, int]:
         """Return the value and the revision of its last change; (None, 0) if there is none."""
-        pairs = self.ask("kv/range", key=encode(key)).get("kvs")
+        pairs = self.send_request("kv/range", key=encode(key)).get("kvs")
         if not pairs:
             return None, 0
         text = decode(pairs[0].get("value", ""))  # the key of a lock has no value
@@ -84,10 +84,10 @@ class LocalEtcd:
         for key, value in values.items():
             writes.append({"request_put": {"key": encode(key), "value": encode(json.dumps(value))}})
 
-        answer = self.ask("kv/txn", compare=conditions, success=writes)
-        if not answer.get("succeeded"):
+        response = self.send_request("kv/txn", compare=conditions, success=writes)
+        if not response.get("succeeded"):
             return 0
-        return int(answer["header"]["revision"])
+        return int(response["header"]["revision"])
 
 
 @dataclass
@@ -115,9 +115,9 @@ class Holder:
 
     def acquire(self) -> Tenure | None:
         """Try once to get the lock."""
-        self._lease_id = self.etcd.ask("lease/grant", TTL=LEASE_DURATION_S)["ID"]
+        self._lease_id = self.etcd.send_request("lease/grant", TTL=LEASE_DURATION_S)["ID"]
         # While another holds the lock, this request times out, and `compete` tries again.
-        lock = self.etcd.ask("lock/lock", name=encode("lock"), lease=self._lease_id)
+        lock = self.etcd.send_request("lock/lock", name=encode("lock"), lease=self._lease_id)
         key = decode(lock["key"])
         _, token = self.etcd.get(key)
         if not token:  # the lease has expired already
@@ -127,10 +127,10 @@ class Holder:
     def renew(self) -> bool:
         """Extend the lease, and give up on any error. That does not stop an increment that has begun."""
         try:
-            answer = self.etcd.ask("lease/keepalive", ID=self._lease_id)
+            response = self.etcd.send_request("lease/keepalive", ID=self._lease_id)
         except OSError:
             return False
-        return "TTL" in answer["result"]  # the gateway omits a TTL of zero
+        return "TTL" in response["result"]  # the gateway omits a TTL of zero
 
     def read(self, key: str) -> int:
         """Read a counter, and take some time before the write, as real work would."""
@@ -168,7 +168,7 @@ class Holder:
             except OSError as error:
                 raise RefusedError(str(error)) from error
 
-            # The lease may have run out since the check above. Only etcd can notice that, by the token.
+            # The lease may have expired since the check above. Only etcd can notice that, by the token.
             fence = {tenure.key: tenure.token} if self.is_fenced else {}
             try:
                 revision = self.etcd.put({key: total}, revisions=fence)
@@ -183,14 +183,14 @@ class Holder:
 class HolderServer(ThreadingTCPServer):
     """Serves each connection on a thread of its own."""
 
-    allow_reuse_address = True  # a restarted holder can listen at once
+    allow_reuse_address = True  # a restarted holder can listen immediately
     daemon_threads = True
     request_queue_size = 1024  # connections pile up during a pause
     holder: Holder
 
 
 class HolderRequestHandler(BaseHTTPRequestHandler):
-    """Answers `GET /status` and `POST /increment`."""
+    """Handles `GET /status` and `POST /increment`."""
 
     server: HolderServer
     protocol_version = "HTTP/1.1"  # clients keep their connections
@@ -203,7 +203,7 @@ class HolderRequestHandler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         tenure = self.server.holder.tenure
         token = 0 if tenure is None else tenure.token
-        self._answer(HTTPStatus.OK, token)
+        self._respond(HTTPStatus.OK, token)
 
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers["Content-Length"]))
@@ -211,14 +211,14 @@ class HolderRequestHandler(BaseHTTPRequestHandler):
             request = json.loads(body)
             total = self.server.holder.increment(request["key"], request["number"])
         except RefusedError as error:
-            self._answer(HTTPStatus.CONFLICT, str(error))
+            self._respond(HTTPStatus.CONFLICT, str(error))
         except (OSError, ValueError) as error:
-            self._answer(HTTPStatus.INTERNAL_SERVER_ERROR, str(error))
+            self._respond(HTTPStatus.INTERNAL_SERVER_ERROR, str(error))
         else:
-            self._answer(HTTPStatus.OK, total)
+            self._respond(HTTPStatus.OK, total)
 
-    def _answer(self, status: HTTPStatus, answer: int | str) -> None:
-        body = json.dumps(answer).encode()
+    def _respond(self, status: HTTPStatus, response: int | str) -> None:
+        body = json.dumps(response).encode()
         self.send_response_only(status)  # unlike `send_response`, this logs nothing
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()

@@ -2,7 +2,7 @@
 
     splitbrain run mongodb --write-concern 1 --read-concern local --nemesis partition --target leader
 
-With the write concern 1, a primary that is cut off acknowledges writes until it steps down. When it returns, it rolls
+With write concern 1, an isolated primary acknowledges writes until it steps down. When it returns, it rolls
 them back, and saves the documents in its directory `rollback`. A run keeps that directory.
 """
 
@@ -30,12 +30,12 @@ OPERATOR = "__system"
 CLIENT = "client"
 ACCOUNT_DATABASES = {OPERATOR: "local", CLIENT: DATABASE}
 OPERATOR_S = 60
-"""How long one step of the set-up may take."""
+"""How long one step of the setup may take."""
 STATUS_S = 1
 READ_REPLICA_S = 2
 VOTERS_MAX = 7
 HEARTBEAT_MS = 500
-"""How often members ask each other for their state."""
+"""The interval between members' heartbeats."""
 ELECTION_TIMEOUT_MS = 2000
 """After this silence a secondary calls an election, and a primary steps down. The default of 10 s outlasts faults."""
 PARAMETERS = {
@@ -47,7 +47,7 @@ PARAMETERS = {
 WRITE_CONCERN = sb.Option(
     name="write_concern",
     default="majority",
-    help="how many members must have a write before it is acknowledged",
+    help="how many members must store a write before it is acknowledged",
     choices=("majority", "1"),
 )
 READ_CONCERN = sb.Option(
@@ -62,7 +62,7 @@ CAUSAL_SESSIONS = sb.Option(
     help="whether a read waits until its node has all that the client has written or seen",
     choices=("on", "off"),
 )
-SECONDARY_LAGS = "a secondary answers from what it has applied so far"
+SECONDARY_LAGS = "a secondary serves reads from its local state, which may lag"
 # The manual has the guarantees of sessions in "Causal Consistency and Read and Write Concerns".
 GUARANTEES = sb.GuaranteeTable(
     {  # the safest value of each option comes first
@@ -78,12 +78,12 @@ GUARANTEES = sb.GuaranteeTable(
     ),
     sb.Break(
         guarantees="linearizability read-your-writes monotonic-reads",
-        reason="a read may show writes that are rolled back later, or come from a primary that has been replaced",
+        reason="a read may show writes that are rolled back later, or come from a deposed primary",
         read_concern=["local"],
     ),
     sb.Break(
         guarantees="linearizability",
-        reason="a primary that has been replaced answers until it steps down",
+        reason="a deposed primary serves reads until it steps down",
         read_concern=["snapshot", "majority"],
     ),
     sb.Break(guarantees="linearizability", reason=SECONDARY_LAGS, read=["replica"]),
@@ -95,13 +95,13 @@ GUARANTEES = sb.GuaranteeTable(
     ),
     sb.Break(
         guarantees="read-your-writes monotonic-reads",
-        reason="a client may come upon a primary that has been replaced",
+        reason="a client may reach a deposed primary",
         causal_sessions=["off"],
         read_concern=["snapshot", "majority"],
     ),
     sb.Break(
         guarantees="transactions",
-        reason="only the read concern snapshot guarantees a transaction one snapshot",
+        reason="only read concern snapshot gives a transaction a single snapshot",
         read_concern=["majority", "local"],
     ),
     isolation="snapshot-isolation",
@@ -160,8 +160,8 @@ def open_pool(node: sb.Node, account: str) -> MongoClient[Any]:
         retryReads=False,
         retryWrites=False,
         heartbeatFrequencyMS=1000,  # how soon it finds a node that has returned; the server allows no less
-        minPoolSize=1,  # logs in ahead of time, which can take longer than a request for the status may
-        connectTimeoutMS=ELECTION_TIMEOUT_MS,  # after this silence, clients no longer take a node for the primary
+        minPoolSize=1,  # logs in ahead of time, which can take longer than a status request may
+        connectTimeoutMS=ELECTION_TIMEOUT_MS,  # after this silence, clients no longer consider a node the primary
         **login,
     )
 
@@ -225,7 +225,7 @@ class Mongodb(sb.KeyValue):
             f"--bind_ip={node.host}",
             f"--port={node.ports['client']}",
             f"--dbpath={node.data}",
-            f"--keyFile={key_file}",  # with it, the server demands a login from everybody
+            f"--keyFile={key_file}",  # with it, the server requires authentication
             "--nounixsocket",  # all servers of a machine would put theirs in /tmp
             "--quiet",  # no log lines about each connection
             # These three keep a server small, so that a machine can run several.
@@ -271,14 +271,14 @@ class Mongodb(sb.KeyValue):
         pool = self._operator_pools.get(node)
         with pymongo.timeout(STATUS_S):
             replica_set = pool.admin.command("replSetGetStatus")
-            # A primary that has won its election catches up before it takes writes.
+            # A primary that has won its election catches up before it accepts writes.
             leads = pool.admin.command("hello")["isWritablePrimary"]
             version = pool.server_info()["version"]
         missing = []
         for member in replica_set["members"]:
             if member["stateStr"] not in ("PRIMARY", "SECONDARY"):
                 missing.append(f"it sees {member['name']} as {member['stateStr']}")
-        return sb.Status(leads=leads, term=replica_set["term"], missing=", ".join(missing), version=version)
+        return sb.Status(is_leader=leads, term=replica_set["term"], missing=", ".join(missing), version=version)
 
     def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> KeyValueClient:
         """Give each client a session, which goes with it from node to node."""
@@ -312,7 +312,7 @@ class Mongodb(sb.KeyValue):
         await asyncio.to_thread(self._operator_pools.close)
 
     def _wait_for_primary(self, cluster: sb.Members) -> MongoClient[Any]:
-        """Return the operator's pool for the node that takes writes. The caller sets a time limit."""
+        """Return the operator's pool for the node that accepts writes. The caller sets a time limit."""
         while True:
             for node in cluster.nodes:
                 pool = self._operator_pools.get(node)

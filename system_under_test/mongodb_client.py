@@ -1,4 +1,4 @@
-"""The clients of MongoDB. Each key is a document: {_id: key, text: its value as JSON, writes: how many it has had}."""
+"""The MongoDB client. Each key is a document: {_id: key, text: its value as JSON, writes: how many it has had}."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ NO_DOCUMENT = ""
 """The version of a key that has no document. Otherwise, the text serves as the version: after a rollback, a number
 could stand for two different texts."""
 NOT_WRITABLE_PRIMARY = 10107
-"""The node refused a write before it began. The driver raises the same class for a write that was interrupted."""
+"""The node rejected a write before it began. The driver raises the same class for a write that was interrupted."""
 NO_SESSIONS = "Sessions are not supported"
-"""What the driver says, before it sends anything, on a connection that it opened while the member was starting."""
+"""The driver's error, before it sends anything, on a connection that it opened while the member was starting."""
 WRITE_CONCERNS = {"majority": WriteConcern(w="majority"), "1": WriteConcern(w=1)}
 
 
@@ -45,7 +45,7 @@ class Pools(Protocol):
 class MongodbSession:
     """What a client has written or seen, as times of the cluster's logical clock.
 
-    A session of the driver belongs to one pool, and so to one node. These two times carry it over to another.
+    A driver session belongs to one pool, and so to one node. These two times carry it over to another.
     """
 
     def __init__(self) -> None:
@@ -73,14 +73,14 @@ class MongodbStore:
     """Implements `harness.products.key_value.Store`.
 
     Args:
-        shared: The pools of all clients. They connect to the `servers`, and know which of them takes writes.
+        shared: The pools of all clients. They connect to the `servers`, and know which of them accepts writes.
         own: Pools for this store alone, which then carry its operations; None if the shared ones do.
         home: The client's own node. Its `members` have the addresses that operations go to.
         options: The system's options, and the client's `MongodbSession` as "session".
         deadline_s: How long a call may take.
 
     Attributes:
-        served_by: The node that carried out the last operation.
+        served_by: The node that executed the last operation.
         database, collection: Where the documents are.
     """
 
@@ -193,15 +193,15 @@ class MongodbStore:
             with pymongo.timeout(self._deadline_s), self._session.resume(pool, is_causal=is_causal) as session:
                 yield session
         except (errors.ConfigurationError, sb.Refused) as error:
-            # The driver would use such a connection for ever, although the member has long been serving.
+            # The driver would use such a connection forever, although the member has long been serving.
             if NO_SESSIONS in str(error) and any(server.is_readable for server in _list_servers(pool)):
                 self._pools.discard(pool)
             raise
 
     def _find_primary(self) -> str:
-        """Name a node that last said it takes writes.
+        """Return a node that last reported itself writable.
 
-        The client's own node comes first, so some clients stay with a primary that is cut off.
+        The client's own node comes first, so some clients stay with an isolated primary.
 
         Raises:
             Refused: There is none.
@@ -209,7 +209,7 @@ class MongodbStore:
         for node in [self._servers[self._home], *self._servers.nodes]:
             if any(server.is_writable for server in _list_servers(self._shared.get(node))):
                 return node.name
-        raise sb.Refused("no node takes writes")
+        raise sb.Refused("no node accepts writes")
 
     def _get_collection(self, session: ClientSession) -> Collection[Any]:
         return session.client[self.database][self.collection]
@@ -248,6 +248,6 @@ def _is_rejection(error: errors.PyMongoError) -> bool:
 
 
 def _describe(error: errors.PyMongoError) -> str:
-    """Format an error without the copy of the server's whole answer."""
+    """Format an error without the copy of the server's whole response."""
     message, _, _ = str(error).partition(", full error:")
     return f"{type(error).__name__}: {message}"

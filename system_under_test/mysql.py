@@ -2,9 +2,9 @@
 
     splitbrain run mariadb --workload set --fall-back 1s --nemesis mariadb-failover
 
-A commit waits until one replica has received it. If none answers in time, the primary falls back to asynchronous
-replication, and tells no client. Neither product knows which node is the primary. So a promoted node gets a row in its
-table `promotion`, which is not replicated, and a node without one starts read-only.
+A commit waits until one replica has received it. If none responds in time, the primary silently falls back to
+asynchronous replication. Neither product knows which node is the primary. So a promoted node gets a row in its table
+`promotion`, which is not replicated, and a node without one starts read-only.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from splitbrain.base.errors import SetupError
 from splitbrain.harness import products as sb
 from splitbrain.harness.products.sql import READ_OPTION
 from splitbrain.system_under_test import mysql_family as family
-from splitbrain.system_under_test.mysql_family import OPERATOR_S, POLL_S, UNREPLICATED, ask
+from splitbrain.system_under_test.mysql_family import OPERATOR_S, POLL_S, UNREPLICATED, run_statements
 
 FALL_BACK_MS = {
     "never": 2**32 - 1,  # the most that the servers accept: 49 days
@@ -36,7 +36,7 @@ SERIAL_NUMBERS = itertools.count(1)
 """For terms and server ids. A rebuilt node needs a new id, or it would skip the commits that it made as a primary."""
 CREATE_PROMOTION = "CREATE TABLE splitbrain.promotion (term int PRIMARY KEY)"
 STATUS = "SELECT @@read_only AS read_only, @@version AS version, MAX(term) AS term FROM promotion"
-REPLICA_LAGS = "a replica answers from what it has applied so far"
+REPLICA_LAGS = "a replica serves reads from its local state, which may lag"
 
 
 def list_guarantees(failover: str) -> sb.GuaranteeTable:
@@ -52,13 +52,13 @@ def list_guarantees(failover: str) -> sb.GuaranteeTable:
         family.MIXED_SNAPSHOTS,
         sb.Break(
             guarantees="durability linearizability transactions",
-            reason="a primary that hears from no replica acknowledges alone, and these commits are lost in a failover",
+            reason="if no replica responds, the primary acknowledges unreplicated commits, which a failover loses",
             faults=failover,
             fall_back=["10s", "1s"],
         ),
         sb.Break(
             guarantees="linearizability transactions read-your-writes monotonic-reads",
-            reason="the old primary answers until it is stopped",
+            reason="the old primary serves reads until it is stopped",
             faults=failover,
         ),
         isolation=family.ISOLATION_LEVELS,
@@ -76,8 +76,8 @@ def count_commits(position: str) -> int:
 
 async def run_failover_step(node: sb.Node, *statements: str) -> list[dict[str, Any]]:
     """Run one step of a failover on a node, and return its rows."""
-    # One second more, so that a statement that waits for `OPERATOR_S` itself can still answer.
-    return await asyncio.to_thread(ask, node, *statements, timeout_s=OPERATOR_S + 1)
+    # One second more, so that a statement that waits for `OPERATOR_S` itself can still respond.
+    return await asyncio.to_thread(run_statements, node, *statements, timeout_s=OPERATOR_S + 1)
 
 
 class SemiSynchronous(family.MysqlClients):
@@ -86,7 +86,7 @@ class SemiSynchronous(family.MysqlClients):
     Attributes:
         server: The server's program.
         install: The command that creates its data directory.
-        settings: Further settings of the server.
+        settings: Additional server settings.
         semi_sync: The prefix of the primary's settings for semi-synchronous replication.
         follow: The statement that points a replica at `{host}` and `{port}`, with `{password}`.
         threads: The columns of SHOW REPLICA STATUS that say whether the replica receives and applies.
@@ -141,14 +141,14 @@ class SemiSynchronous(family.MysqlClients):
             command=family.format_command(node, self.server, "--read-only", f"--init-file={node.files}/start.sql"),
             files=family.format_files(node, settings, statements),
             before=before,
-            user="mysql",  # the server rejects to run as root
+            user="mysql",  # the server refuses to run as root
         )
 
     def status(self, node: sb.Node) -> sb.Status:
-        server, *sources = ask(node, STATUS, "SHOW REPLICA STATUS")
+        server, *sources = run_statements(node, STATUS, "SHOW REPLICA STATUS")
         leads = not server["read_only"]
         return sb.Status(
-            leads=leads,
+            is_leader=leads,
             term=server["term"] or 0,
             missing="" if leads else self._describe_broken_replication(sources),
             version=family.drop_version_suffix(server["version"]),
@@ -208,7 +208,7 @@ class SemiSynchronous(family.MysqlClients):
         return count_commits(applied["position"])
 
     def _describe_broken_replication(self, sources: Sequence[Mapping[str, Any]]) -> str:
-        """Say why a replica does not replicate, given its rows of SHOW REPLICA STATUS; "" if it does."""
+        """Return why a replica does not replicate, given its rows of SHOW REPLICA STATUS; "" if it does."""
         problem = "it does not follow a primary"
         if not sources:
             return problem
@@ -230,7 +230,7 @@ class SemiSynchronous(family.MysqlClients):
         return f"INSERT INTO splitbrain.promotion VALUES ({next(SERIAL_NUMBERS)})"  # noqa: S608 (a number of our own)
 
     def _assume_role(self, cluster: sb.Members) -> list[str]:
-        """Return the statements that make a server take writes, and wait for replicas, if it was ever promoted."""
+        """Return the statements that make a server accept writes, and wait for replicas, if it was ever promoted."""
         has_replicas = len(cluster.nodes) > 1
         return [
             "SET @leads = EXISTS (SELECT * FROM splitbrain.promotion)",
@@ -289,7 +289,7 @@ class Mariadb(SemiSynchronous):
     install = family.MARIADB_INSTALL
     settings = {
         "rpl_semi_sync_slave_enabled": "ON",  # a replica acknowledges what it receives
-        "rpl_semi_sync_slave_kill_conn_timeout": 1,  # STOP REPLICA waits this long for a primary that is cut off
+        "rpl_semi_sync_slave_kill_conn_timeout": 1,  # STOP REPLICA waits this long for an isolated primary
         "binlog_format": "ROW",  # replicas get the changed rows, instead of running the statements again
         "gtid_strict_mode": "ON",  # a replica whose log has diverged stops with an error
         "log_slave_updates": "ON",  # a replica logs what it applies, so that it can serve others once it is promoted

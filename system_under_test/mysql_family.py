@@ -94,7 +94,7 @@ REJECTIONS = {
 
 
 class StatementError(Exception):
-    """An error of the driver, with the `sqlstate` by which the family `Sql` classifies it; "" leaves that open."""
+    """A driver error, with the `sqlstate` by which the `Sql` family classifies it; "" leaves that open."""
 
     def __init__(self, error: pymysql.Error) -> None:
         super().__init__(" ".join(str(argument) for argument in error.args))
@@ -128,7 +128,7 @@ def log_in(node: sb.Node, user: str, timeout_s: float) -> Any:
         "user": user,
         "password": node.members.password,
         "database": "splitbrain",
-        "ssl_disabled": True,  # a handshake would slow down every request for a status
+        "ssl_disabled": True,  # a handshake would slow down every status request
         **node.members.login,
     }
     connect = pymysql.connect if login["ssl_disabled"] or "ssl" in login else _OptionalTlsConnection
@@ -143,7 +143,7 @@ def log_in(node: sb.Node, user: str, timeout_s: float) -> Any:
     )
 
 
-def ask(node: sb.Node, *statements: str, timeout_s: float = 1.0) -> list[dict[str, Any]]:
+def run_statements(node: sb.Node, *statements: str, timeout_s: float = 1.0) -> list[dict[str, Any]]:
     """Run `statements` on a `node` as the operator, each within `timeout_s`, and return the rows of all."""
     rows: list[dict[str, Any]] = []
     with closing(log_in(node, "operator", timeout_s)) as connection:
@@ -183,7 +183,7 @@ def drop_version_suffix(version: str) -> str:
 
 
 class MysqlConnection:
-    """A client's connection, in the shape that the family `Sql` expects."""
+    """A client's connection, in the shape that the `Sql` family expects."""
 
     def __init__(self, node: sb.Node, timeout_s: float) -> None:
         self.node = node
@@ -216,14 +216,14 @@ def connect_if_primary(node: sb.Node, deadline_s: float) -> MysqlConnection | No
 class MysqlClients(sb.Sql):
     """A product whose clients speak MySQL's dialect."""
 
-    value_bytes_max = 65_000  # a column of the type text holds 65,535 bytes
-    # The family `Sql` explains these three. Its own are in PostgreSQL's dialect.
+    value_bytes_max = 65_000  # a TEXT column holds 65,535 bytes
+    # The `Sql` family explains these three. Its own are in PostgreSQL's dialect.
     begin = ("SET TRANSACTION ISOLATION LEVEL {level}", "START TRANSACTION")
     upsert = f"{INSERT} ON DUPLICATE KEY UPDATE v = %s, n = n + 1"
     append = f"{INSERT} ON DUPLICATE KEY UPDATE v = CONCAT(TRIM(TRAILING ']' FROM v), ', ', %s, ']'), n = n + 1"
 
     def open(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float, writable: bool) -> MysqlConnection:
-        """Connect. Clients try their own node first, so that some of them stay with a primary that is cut off."""
+        """Connect. Clients try their own node first, so that some of them stay with an isolated primary."""
         if not writable:
             return MysqlConnection(node, deadline_s)
         others = [other for other in node.members.nodes if other is not node]
@@ -236,13 +236,13 @@ class MysqlClients(sb.Sql):
                 continue
             if connection is not None:
                 return connection
-        raise OSError(f"no node takes writes{problem}")
+        raise OSError(f"no node accepts writes{problem}")
 
     def node_of(self, connection: MysqlConnection, node: sb.Node) -> str:
         return connection.node.name
 
     async def wait_for_primary(self, nodes: Sequence[sb.Node]) -> sb.Node | None:
-        """Ask repeatedly which node leads: it may be starting, or too busy for one request. None if none does."""
+        """Poll for the primary, which may be starting or too busy to respond. Returns None if there is none."""
         with suppress(TimeoutError):
             async with asyncio.timeout(OPERATOR_S):
                 while True:

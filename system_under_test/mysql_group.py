@@ -3,7 +3,7 @@
     splitbrain run mysql-group --nemesis partition --target leader
 
 A commit waits until a majority has agreed on its place in the log. The group expels a member that is silent for five
-seconds, and elects another primary if necessary. A primary that is cut off commits nothing, but still answers reads.
+seconds, and elects another primary if necessary. An isolated primary commits nothing, but still serves reads.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ from splitbrain.plan import Plan
 from splitbrain.system_under_test import mysql_family as family
 
 GROUP_NAME = "5b117b2a-0000-4000-8000-000000000001"
-"""Any UUID will do. It is no secret: members log in to each other."""
+"""Any UUID will do. It is not a secret: members log in to each other."""
 MEMBERS_MAX = 9
 SELF_HEALING_S = 25
-"""How long the group gets after the last fault to take its members back by itself."""
+"""How long the group gets after the last fault to readmit its members automatically."""
 JOIN_S = 90
-"""How long START GROUP_REPLICATION may take. It gives up by itself after a minute."""
+"""How long START GROUP_REPLICATION may take. It times out after a minute."""
 MEMBERS = (
     "SELECT member_id = @@server_uuid AS is_self, member_state AS state, member_role AS role, view_id"
     " FROM performance_schema.replication_group_members"
@@ -54,19 +54,19 @@ GUARANTEES = sb.GuaranteeTable(
     },
     sb.Break(
         guarantees="linearizability transactions read-your-writes monotonic-reads",
-        reason="a member answers from what it has applied so far",
+        reason="a member serves reads from its local state, which may lag",
         consistency=["before-on-primary-failover", "eventual"],
         read=["replica"],
     ),
     sb.Break(
         guarantees="read-your-writes monotonic-reads",
-        reason="a member answers from what it has applied so far",
+        reason="a member serves reads from its local state, which may lag",
         consistency=["before-on-primary-failover", "eventual"],
         read=["auto"],
     ),
     sb.Break(
         guarantees="linearizability transactions read-your-writes monotonic-reads",
-        reason="a member that the group has expelled still answers reads",
+        reason="an expelled member still serves reads",
         consistency=["after", "before-on-primary-failover", "eventual"],
     ),
     family.MIXED_SNAPSHOTS,
@@ -85,14 +85,14 @@ async def operate(node: sb.Node, *statements: str) -> list[dict[str, Any]]:
     async with asyncio.timeout(JOIN_S):
         while True:
             with suppress(pymysql.OperationalError):
-                await asyncio.to_thread(family.ask, node, "DO 0")  # a statement that does nothing
+                await asyncio.to_thread(family.run_statements, node, "DO 0")  # a statement that does nothing
                 break
             await asyncio.sleep(family.POLL_S)
-    return await asyncio.to_thread(family.ask, node, *statements, timeout_s=JOIN_S)
+    return await asyncio.to_thread(family.run_statements, node, *statements, timeout_s=JOIN_S)
 
 
 async def bootstrap_group(founder: sb.Node, cluster: sb.Members) -> None:
-    """Found the group on one node, and let the others join, one by one. None of them may be in a group."""
+    """Bootstrap the group on one node, and let the others join, one by one. None of them may be in a group."""
     bootstrap = "SET GLOBAL group_replication_bootstrap_group"
     await operate(founder, f"{bootstrap} = ON", "START GROUP_REPLICATION", f"{bootstrap} = OFF")
     for node in cluster.nodes:
@@ -130,7 +130,8 @@ class MysqlGroup(family.MysqlClients):
     lifecycle = sb.Lifecycle(
         start_s=300, elect_s=10, recover_s=180, are_estimates=True, may_lose_majority=False, crash_log=family.CRASH_LOG
     )
-    # Once a majority has left, the group serves nothing until an operator comes. So faults hit one node, and are rare.
+    # Once a majority has left, the group serves nothing until an operator intervenes. So faults target one node, and
+    # are rare.
     defaults = {"target": "leader", "interval_s": 20.0, "duration_s": 12.0, "time_limit_s": 90.0}
     events = {
         "up": "ready for connections",
@@ -150,12 +151,12 @@ class MysqlGroup(family.MysqlClients):
             raise PlanError(f"A group has at most {MEMBERS_MAX} members, not {plan.nodes}: lower --nodes.")
 
     def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:
-        """Start read-only. A member that returns joins the group by itself; a new one waits for the operator."""
+        """Start read-only. A member that returns rejoins the group automatically; a new one waits for the operator."""
         joins = node.has_data and cluster.formed and node.name not in self._staying_out
         self._staying_out.discard(node.name)
         group = {
             "group_name": GROUP_NAME,
-            # Members then talk through the client port, and log in. The default, XCom, lets in whoever reaches it.
+            # Members then talk through the client port, and log in. The default, XCom, accepts anyone who can reach it.
             "communication_stack": "MYSQL",
             "local_address": format_address(node),
             "group_seeds": ",".join(format_address(member) for member in cluster.nodes),
@@ -163,7 +164,7 @@ class MysqlGroup(family.MysqlClients):
             "recovery_reconnect_interval": 1,  # seconds until a member that catches up tries again; the default is 60
             "start_on_boot": "ON" if joins else "OFF",
             "member_expel_timeout": 0,  # seconds after the five of suspicion; the default of 5 outlasts most faults
-            "exit_state_action": "READ_ONLY",  # the default shuts clients out until an operator lets them in again
+            "exit_state_action": "READ_ONLY",  # the default blocks clients until an operator intervenes
             "message_cache_size": "128M",  # the least that is allowed
         }
         settings = {
@@ -193,7 +194,7 @@ class MysqlGroup(family.MysqlClients):
             command=family.format_command(node, "mysqld", *arguments),
             files=family.format_files(node, settings, statements),
             before=before,
-            user="mysql",  # the server rejects to run as root
+            user="mysql",  # the server refuses to run as root
         )
 
     async def form(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:
@@ -201,23 +202,23 @@ class MysqlGroup(family.MysqlClients):
 
     def status(self, node: sb.Node) -> sb.Status:
         """Report the number of the member's view as its term. A node outside the majority has term 0."""
-        server, *members = family.ask(node, "SELECT @@read_only AS read_only, @@version AS version", MEMBERS)
+        server, *members = family.run_statements(node, "SELECT @@read_only AS read_only, @@version AS version", MEMBERS)
         version = family.drop_version_suffix(server["version"])
         own = next((member for member in members if member["is_self"]), None)
         if own is None or own["state"] not in ("ONLINE", "RECOVERING"):
-            return sb.Status(leads=False, missing="it is in no group", version=version)
+            return sb.Status(is_leader=False, missing="it is in no group", version=version)
 
         leads = own["role"] == "PRIMARY" and not server["read_only"]
         reachable = [member for member in members if member["state"] != "UNREACHABLE"]
         if 2 * len(reachable) <= len(members):
-            return sb.Status(leads=leads, missing="it reaches no majority of its group", version=version)
+            return sb.Status(is_leader=leads, missing="it reaches no majority of its group", version=version)
 
         online = [member for member in members if member["state"] == "ONLINE"]
         missing = ""
         if len(online) < len(node.members.nodes):
             missing = f"it sees only {len(online)} of the members online"
         _, _, view_number = (own["view_id"] or "").rpartition(":")  # such as "17982674581234567:3"
-        return sb.Status(leads=leads, term=int(view_number or 1), missing=missing, version=version)
+        return sb.Status(is_leader=leads, term=int(view_number or 1), missing=missing, version=version)
 
     def open(
         self, node: sb.Node, options: Mapping[str, Any], deadline_s: float, writable: bool
@@ -232,24 +233,27 @@ class MysqlGroup(family.MysqlClients):
         return connection
 
     async def wait_ready(self, cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
-        """Wait as usual, but step in as an operator if the group does not heal by itself after the faults."""
+        """Wait as usual, but step in as an operator if the group does not recover on its own after the faults."""
         members = self.members_of(cluster)
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + timeout_s
-        # Each round lets the group heal by itself, as long as there would still be time for a repair afterwards.
+        # Each iteration lets the group recover on its own, as long as there would still be time for a repair
+        # afterwards.
         while members.formed and deadline_s - loop.time() > 2 * SELF_HEALING_S:
             with suppress(SetupError):
                 await super().wait_ready(cluster, options, timeout_s=SELF_HEALING_S)
                 return
             await self.check_servers(cluster)
-            with suppress(pymysql.Error, TimeoutError):  # the next round tries again, or the wait says what is missing
+            with suppress(
+                pymysql.Error, TimeoutError
+            ):  # the next iteration retries, or the wait reports what is missing
                 async with asyncio.timeout_at(deadline_s):
                     await self.repair(members)
         remaining_s = round(deadline_s - loop.time())
         await super().wait_ready(cluster, options, timeout_s=max(remaining_s, 1))
 
     async def repair(self, cluster: sb.Members) -> None:
-        """Bring back the nodes that are outside the group. If no majority is left, found the group again.
+        """Bring back the nodes that are outside the group. If no majority is left, bootstrap the group again.
 
         Nodes are restarted, because STOP GROUP_REPLICATION hangs in a minority, and is rejected during a join.
         """

@@ -29,7 +29,7 @@ CREATE_TRIES = 80
 RESTART_AT_TRY = 20
 CREATE_PAUSE_S = 0.5
 EXPECTED_SEQUENCE = "Nats-Expected-Last-Subject-Sequence"
-# Error codes of JetStream.
+# JetStream error codes.
 NO_SUITABLE_PEERS = 10005
 NO_STREAM = 10059
 WRONG_LAST_SEQUENCE = (10071, 10164)
@@ -57,7 +57,7 @@ GUARANTEES = sb.GuaranteeTable(
     sb.stale_reads(read=["direct"]),
     sb.Break(
         guarantees="linearizability read-your-writes monotonic-reads",
-        reason="a leader answers reads without asking whether it was replaced",
+        reason="a leader serves reads without confirming its leadership",
         faults="partition pause nats-step-down",
     ),
 )
@@ -81,15 +81,15 @@ async def dial(node: sb.Node) -> Any:
 
 
 async def try_to_create_bucket(cluster: sb.Members, replicas: int) -> None:
-    """Create the bucket on so many servers, unless it exists, and write to it."""
+    """Create the bucket on this many servers, unless it exists, and write to it."""
     async with await dial(cluster.nodes[0]) as connection:
-        # `direct` only allows replicas to answer. Each read says whether they may.
+        # `direct` only allows replicas to serve reads. Each read specifies whether they may.
         bucket = await connection.jetstream().create_key_value(bucket=cluster.name, replicas=replicas, direct=True)
         await bucket.put("ready", b"true")
 
 
 async def create_bucket(cluster: sb.Members) -> None:
-    """Create the bucket and write to it. Keep trying: a new cluster rejects until its leader has heard every node."""
+    """Create the bucket and write to it. Retries: a new cluster rejects this until its leader knows every node."""
     replicas = min(len(cluster.nodes), REPLICAS_MAX)
     for attempt in range(1, CREATE_TRIES + 1):
         try:
@@ -98,7 +98,8 @@ async def create_bucket(cluster: sb.Members) -> None:
         except nats.errors.Error as error:
             if attempt == CREATE_TRIES:
                 raise
-            # On a busy machine, a new cluster sometimes goes on rejecting. Restarted servers introduce themselves anew.
+            # On a busy machine, a new cluster sometimes keeps rejecting it. Restarted servers announce themselves
+            # again.
             if attempt == RESTART_AT_TRY and isinstance(error, APIError) and error.err_code == NO_SUITABLE_PEERS:
                 for node in cluster.nodes:
                     await node.restart()
@@ -130,7 +131,7 @@ def find_leader(node: sb.Node, jetstream: Mapping[str, Any]) -> str | None:
         group = jetstream["meta_cluster"]
     else:
         group = find_stream(jetstream).get("cluster", {})
-        if not group.get("replicas"):  # a server that is still starting names itself, and no other replica
+        if not group.get("replicas"):  # a server that is still starting reports itself, and no other replica
             return None
     leader: str | None = group.get("leader")
     return leader
@@ -140,7 +141,7 @@ class NatsStore:
     """A connection to one node. A key's version is the sequence number of its last message.
 
     Attributes:
-        direct: Whether any replica may answer a read, instead of the leader alone.
+        direct: Whether any replica may serve a read, instead of the leader alone.
     """
 
     def __init__(self, connection: Any, direct: bool, deadline_s: float, bucket: str = BUCKET) -> None:
@@ -152,7 +153,7 @@ class NatsStore:
         self.direct = direct
 
     async def get(self, key: str) -> tuple[str | None, int]:
-        """Read as `--read` says."""
+        """Read in the mode that `--read` selects."""
         return await self.read(key, direct=self.direct)
 
     async def get_latest(self, key: str) -> tuple[str | None, int]:
@@ -182,7 +183,7 @@ class NatsStore:
         return await self.publish(key, text, headers)
 
     async def delete(self, key: str) -> bool:
-        """Write the marker by which buckets say that a key is deleted."""
+        """Write the bucket's delete marker for a key."""
         await self.publish(key, "", {"KV-Operation": "DEL"})
         return True
 
@@ -208,7 +209,7 @@ class Nats(sb.KeyValue):
     """A cluster of NATS servers with JetStream."""
 
     name = "nats"
-    summary = "a key-value bucket of NATS JetStream, on Raft"
+    summary = "a NATS JetStream key-value bucket, replicated with Raft"
     version = "2.10.27"
     image = "nats:{version}-alpine"
     upgrades = sb.Upgrades(reach="next-minor", version_command=("nats-server", "--version"))
@@ -225,7 +226,7 @@ class Nats(sb.KeyValue):
     options: tuple[sb.Option, ...] = (READ, FSYNC)
     varies = {"read": READ.choices, "fsync": FSYNC.choices}
     operations = sb.KeyValue.operations | {"delete", "send", "assign", "poll", "drain", sb.LARGE_VALUE}
-    value_bytes_max = 750_000  # a message may have 1 MiB, and the leader answers a read in Base64
+    value_bytes_max = 750_000  # a message may have 1 MiB, and the leader returns it in Base64
     applies_in_order = True
     guarantees = GUARANTEES
 
@@ -252,21 +253,22 @@ class Nats(sb.KeyValue):
         )
 
     def status(self, node: sb.Node) -> sb.Status:
-        """Ask the server's monitoring port."""
+        """Query the server's monitoring port."""
         http = sb.open_http(node, timeout_s=1, port="monitor")
         _, health = sb.request_json(http, "GET", "/healthz")
         _, jetstream = sb.request_json(http, "GET", "/jsz?streams=true")
         _, server = sb.request_json(http, "GET", "/varz")
         return sb.Status(
-            leads=find_leader(node, jetstream) == node.name,
-            # A leader that is cut off claims to lead for long. The report has no term, but a successor has more writes.
+            is_leader=find_leader(node, jetstream) == node.name,
+            # An isolated leader keeps claiming leadership for a long time. The report has no term, but a successor has
+            # more writes.
             term=find_stream(jetstream).get("state", {}).get("last_seq", 0),
             missing=health.get("error", ""),
             version=server["version"],
         )
 
     def digest_replica(self, node: sb.Node) -> sb.Digest:
-        """Count what a server has stored. Only the leader's keys can be read: any replica may answer a direct read."""
+        """Count what a server has stored. Only the leader's keys can be read: any replica may serve a direct read."""
         with sb.open_http(node, timeout_s=1, port="monitor") as http:
             _, jetstream = sb.request_json(http, "GET", "/jsz?streams=true")
         stream = find_stream(jetstream)
@@ -290,14 +292,14 @@ class Nats(sb.KeyValue):
         """Read from the leader, which `make_leader` has made this node."""
         async with await dial(node) as connection:
             store = NatsStore(connection, direct=False, deadline_s=2)
-            answers = await asyncio.gather(*map(store.get_latest, keys))
+            results = await asyncio.gather(*map(store.get_latest, keys))
             stream = await store.jetstream.stream_info(STREAM)
         if stream.cluster.leader != node.name:
-            raise LookupError(f"{node.name} does not lead")
-        return {key: text for key, (text, _) in zip(keys, answers, strict=True)}
+            raise LookupError(f"{node.name} is not the leader")
+        return {key: text for key, (text, _) in zip(keys, results, strict=True)}
 
     async def prepare(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:
-        """Create the bucket and sync its files. A power failure should hit writes, not the creation of the bucket."""
+        """Create the bucket and sync its files. A power loss should affect writes, not the creation of the bucket."""
         await create_bucket(cluster)
         await asyncio.gather(*(sync_data(node) for node in cluster.nodes))
 
@@ -311,13 +313,13 @@ class Nats(sb.KeyValue):
         """Ask the stream's leader to hand over to another replica.
 
         Raises:
-            OSError: JetStream refused.
+            OSError: JetStream rejected the request.
         """
         async with await dial(node) as connection:
             reply = await connection.request(f"$JS.API.STREAM.LEADER.STEPDOWN.{STREAM}", timeout=5)
-        answer = json.loads(reply.data)
-        if not answer.get("success"):
-            raise OSError(str(answer.get("error")))
+        response = json.loads(reply.data)
+        if not response.get("success"):
+            raise OSError(str(response.get("error")))
         return "stepped down"
 
     def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> NatsClient:

@@ -1,4 +1,4 @@
-"""JetStream's consumers, for the workload kafka.
+"""JetStream's consumers, for the kafka workload.
 
     splitbrain run nats --workload kafka
 
@@ -25,9 +25,9 @@ from splitbrain.history.op import Op
 BATCH_MAX = 200
 BATCH_BYTES_MAX = 4_000_000
 BATCH_ENDS = ("404", "408", "409")
-"""The statuses by which a server says that it has no more messages, or that the next one would exceed a limit."""
+"""The statuses by which a server reports that it has no more messages, or that the next one would exceed a limit."""
 IDLE_S = 10.0
-"""The servers remove a consumer that is not used for so long."""
+"""The servers remove a consumer that is idle for this long."""
 CATCH_UP_PAUSE_S = 0.02
 
 Records = list[list[Any]]
@@ -75,7 +75,7 @@ class PullConsumer:
             if status in BATCH_ENDS:
                 break
             if status:
-                raise OSError(f"the consumer answers with status {status}")
+                raise OSError(f"the consumer responded with status {status}")
             self._delivered += 1
             sequence = message.metadata.sequence
             if sequence.consumer != self._delivered:

@@ -3,10 +3,10 @@
     splitbrain run patroni --nemesis partition --target leader --fault-duration 30 --time-limit 60
 
 Each node runs two programs, `etcd` and `patroni`. Patroni starts PostgreSQL itself, so that is part of the program
-`patroni`. A fault hits both programs, unless its target names one, as `--target leader:etcd` does.
+`patroni`. A fault affects both programs, unless its target specifies one, as `--target leader:etcd` does.
 
-Whoever can change Patroni's settings can run programs. So its REST API demands the run's password for changes, and
-etcd, which stores the settings, demands the run's certificate.
+Anyone who can change Patroni's settings can run programs. So its REST API requires the run's password for changes, and
+etcd, which stores the settings, requires the run's certificate.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ REPLICATION = sb.Option(
 ETCD_API = sb.Option(
     name="etcd_api",
     default="v3",
-    help="the API of etcd that Patroni uses",
+    help="the etcd API that Patroni uses",
     choices=tuple(ETCD_SECTIONS),
 )
 GUARANTEES = sb.GuaranteeTable(
@@ -51,7 +51,7 @@ GUARANTEES = sb.GuaranteeTable(
     },
     sb.Break(
         guarantees="durability linearizability transactions read-your-writes monotonic-reads",
-        reason="the primary acknowledges alone, and unreplicated commits are lost when a standby takes over",
+        reason="the primary acknowledges unreplicated commits, which are lost when a standby takes over",
         faults="partition kill pause",
         replication=["async"],
     ),
@@ -67,7 +67,7 @@ def format_address(node: sb.Node, port: str) -> str:
 
 
 def format_etcd_command(node: sb.Node, cluster: sb.Members) -> list[str]:
-    """Build the command line of the node's member of etcd, in which Patroni keeps its leader lock."""
+    """Build the command line of the node's etcd member, in which Patroni keeps its leader lock."""
     client_url = f"https://{format_address(node, 'etcd')}"
     peer_url = f"https://{format_address(node, 'peer')}"
     members = [f"{peer.name}=https://{format_address(peer, 'peer')}" for peer in cluster.nodes]
@@ -98,17 +98,17 @@ def configure_cluster(options: Mapping[str, Any]) -> dict[str, Any]:
     """Return the settings that the first leader stores in etcd, for all nodes."""
     return {
         # The leader lock lasts for `ttl` seconds, and Patroni accepts no less than 20. It requires
-        # loop_wait + 2 * retry_timeout <= ttl, so that a leader that is cut off steps down before its lock expires.
+        # loop_wait + 2 * retry_timeout <= ttl, so that an isolated leader steps down before its lock expires.
         "ttl": 20,
         "loop_wait": 2,  # seconds between two renewals of the lock
         "retry_timeout": 5,  # seconds for which a failed request to etcd is repeated
         "maximum_lag_on_failover": 1024**3,  # bytes; so many that a standby may take over however far it lags
         "synchronous_mode": options["replication"] == "sync",
         "postgresql": {
-            "use_pg_rewind": True,  # a replaced primary discards its last commits, and follows the new one
+            "use_pg_rewind": True,  # a deposed primary discards its last commits, and follows the new one
             "parameters": {
                 "wal_log_hints": "on",  # pg_rewind needs it
-                "wal_keep_size": 512,  # MiB; a standby that was away still finds the log that it missed
+                "wal_keep_size": 512,  # MiB; retains the WAL that a disconnected standby needs
             },
         },
     }
@@ -180,8 +180,8 @@ class Patroni(PostgresClients):
     guarantees = GUARANTEES
 
     def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> dict[str, sb.Start]:
-        """Start both programs at once. Patroni waits for etcd by itself."""
-        user = "postgres"  # PostgreSQL rejects to run as root, and both programs share the data directory
+        """Start both programs concurrently. Patroni waits for etcd on its own."""
+        user = "postgres"  # PostgreSQL refuses to run as root, and both programs share the data directory
         tls = sb.make_certificate(cluster)
         etcd = sb.Start(
             command=format_etcd_command(node, cluster),
@@ -197,23 +197,23 @@ class Patroni(PostgresClients):
         return {"etcd": etcd, "patroni": patroni}
 
     def status(self, node: sb.Node) -> sb.Status:
-        """Ask Patroni's REST API."""
-        _, answer = sb.request_json(sb.open_http(node, timeout_s=1, port="rest"), "GET", "/patroni")
-        leads = answer["role"] in ("master", "primary")  # Patroni 4 says "primary"
-        followers = answer.get("replication", ())
+        """Query Patroni's REST API."""
+        _, response = sb.request_json(sb.open_http(node, timeout_s=1, port="rest"), "GET", "/patroni")
+        leads = response["role"] in ("master", "primary")  # Patroni 4 says "primary"
+        followers = response.get("replication", ())
 
         missing = ""
         if leads and len(followers) < len(node.members.nodes) - 1:
             missing = "not every standby follows"
         elif leads and not node.members.formed and lacks_synchronous_standby(node):
             missing = "no standby is synchronous yet"
-        elif answer["state"] != "running":
-            missing = f"PostgreSQL is {answer['state']}"
+        elif response["state"] != "running":
+            missing = f"PostgreSQL is {response['state']}"
         return sb.Status(
-            leads=leads,
-            term=int(answer.get("timeline", 0)),
+            is_leader=leads,
+            term=int(response.get("timeline", 0)),
             missing=missing,
-            version=answer["patroni"]["version"],
+            version=response["patroni"]["version"],
         )
 
 

@@ -2,7 +2,7 @@
 
     splitbrain run postgres@17
 
-Nothing fails over by itself. The fault `postgres-failover` does what an operator would.
+There is no automatic failover. The `postgres-failover` fault does what an operator would.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ SETTINGS = {
     "max_connections": 600,
     "deadlock_timeout": "10ms",  # transactions on a few keys deadlock often; at the default of 1 s hardly any commit
     "wal_log_hints": "on",  # so that pg_rewind can be used on the data
-    "wal_keep_size": "256MB",  # a standby that was away still finds the log that it missed
+    "wal_keep_size": "256MB",  # retains the WAL that a disconnected standby needs
     # Both ends of a replication connection notice a partition in 3 s, not in a minute.
     "wal_sender_timeout": "3s",
     "wal_receiver_timeout": "3s",
@@ -79,7 +79,7 @@ SLOW_STATEMENT = sb.Option(
     choices=("wait", "cancel"),
 )
 
-STANDBY_LAGS = "a standby answers from what it has applied so far"
+STANDBY_LAGS = "a standby serves reads from its local state, which may lag"
 ISOLATION_LEVELS = {
     "serializable": "strict-serializable",  # one primary runs all transactions
     "repeatable-read": "snapshot-isolation",
@@ -115,7 +115,7 @@ GUARANTEES = sb.GuaranteeTable(
     sb.Break(guarantees="transactions", reason=STANDBY_LAGS, read=["replica"]),
     sb.Break(
         guarantees="durability linearizability transactions",
-        reason="the primary acknowledges alone, and unreplicated commits are lost when a standby is promoted",
+        reason="the primary acknowledges unreplicated commits, which are lost when a standby is promoted",
         faults="postgres-failover",
         replication=["async"],
     ),
@@ -145,7 +145,7 @@ GUARANTEES = sb.GuaranteeTable(
     ),
     sb.Break(
         guarantees="linearizability transactions",
-        reason="the old primary answers until it is stopped",
+        reason="the old primary serves reads until it is stopped",
         faults="postgres-failover",
     ),
     isolation=ISOLATION_LEVELS,
@@ -160,7 +160,7 @@ def format_target(nodes: Sequence[sb.Node], **settings: Any) -> str:
     For a cluster that runs already, PGUSER, PGPASSWORD and PGDATABASE apply, as in psql.
 
     Args:
-        settings: Further parameters of libpq. Parameters set to None are left out.
+        settings: Additional libpq parameters. Parameters set to None are left out.
     """
     is_started_by_us = bool(nodes[0].data)
     if is_started_by_us:  # it has no other account and no other database, whatever the variables say
@@ -189,7 +189,7 @@ def format_source(primary: sb.Node, standby: sb.Node) -> str:
     )
 
 
-def ask(node: sb.Node, query: str | sql.Composed, timeout_s: int = 1) -> Any:
+def run_query(node: sb.Node, query: str | sql.Composed, timeout_s: int = 1) -> Any:
     """Run a `query` on a `node`, and return the first row. `timeout_s` bounds the wait for a silent network."""
     target = format_target(
         [node],
@@ -229,7 +229,7 @@ class PostgresClients(sb.Sql):
     applies_in_order = True
 
     def open(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float, writable: bool) -> Any:
-        """Connect. Clients try their own node first, so that some of them stay with a primary that is cut off."""
+        """Connect. Clients try their own node first, so that some of them stay with an isolated primary."""
         candidates = [node]
         if writable:
             candidates += [other for other in node.members.nodes if other is not node]
@@ -276,7 +276,7 @@ def choose_settings(node: sb.Node, cluster: sb.Members, options: Mapping[str, An
 def hash_password(password: str) -> str:
     """Hash a password as PostgreSQL stores it (RFC 5802), but with one round instead of 4096.
 
-    A client repeats the rounds at every login, and every request for a status logs in. A random password needs none.
+    A client repeats the rounds at every login, and every status request logs in. A random password needs none.
     """
     salt = b"splitbrain"
     salted = hashlib.pbkdf2_hmac("sha256", password.encode(), salt, iterations=1)
@@ -304,7 +304,7 @@ def create_database(directory: str, password_file: str) -> list[str]:
         f"--pwfile={password_file}",
         "--auth=scram-sha-256",
         "--encoding=UTF8",
-        "--locale=C",  # keys sort by their bytes, as the workload ranges expects
+        "--locale=C",  # keys sort by their bytes, as the ranges workload expects
     ]
 
 
@@ -365,7 +365,7 @@ class Postgres(PostgresClients):
         is_standby = "standby.signal" in marks
         before = []
         if primary is not None and not is_standby:
-            # This is a new node, or a replaced primary, which may have commits that its successor lacks.
+            # This is a new node, or a deposed primary, which may have commits that its successor lacks.
             before.append(["rm", "-rf", directory])
             before.append(copy_database(directory, source=format_source(primary, standby=node)))
         elif not node.has_data:
@@ -396,13 +396,13 @@ class Postgres(PostgresClients):
             },
             before=before,
             environment={"PGPASSWORD": cluster.password},  # for a standby's connections to the primary
-            user="postgres",  # the server rejects to run as root
+            user="postgres",  # the server refuses to run as root
             shared_memory_mib=SHARED_MEMORY_MIB,
             stop_signal="SIGINT",  # after SIGTERM, it would wait until all clients have left
         )
 
     async def find_major_version(self, node: sb.Node) -> int:
-        """Return the first number of the server's version. Only a user's own build has to be asked."""
+        """Return the first number of the server's version. Only a user's own build has to be queried."""
         version = self.version
         if self.custom_build:
             version = await node.run("postgres", "--version", timeout_s=60)
@@ -419,12 +419,12 @@ class Postgres(PostgresClients):
             await asyncio.sleep(POLL_S)
 
     def status(self, node: sb.Node) -> sb.Status:
-        is_standby, version, state, timeline = ask(node, STATUS)
+        is_standby, version, state, timeline = run_query(node, STATUS)
         missing = ""
         if is_standby and state != "streaming":
             missing = "it does not follow a primary"
         return sb.Status(
-            leads=not is_standby,
+            is_leader=not is_standby,
             term=int(timeline, 16),
             missing=missing,
             version=version.split()[0],  # "17.2 (Debian 17.2-1)"
@@ -436,29 +436,29 @@ class Postgres(PostgresClients):
 
     def checkpoint(self, cluster: sb.Members, node: sb.Node) -> str:
         """Write all changed pages to disk, and recycle the log before them. A standby makes a restartpoint."""
-        ask(node, "CHECKPOINT", timeout_s=60)
-        return "made a checkpoint"
+        run_query(node, "CHECKPOINT", timeout_s=60)
+        return "wrote a checkpoint"
 
     def switch_log(self, cluster: sb.Members, node: sb.Node) -> str:
-        """Make the primary begin a new file of its log."""
-        [position] = ask(node, "SELECT pg_switch_wal()", timeout_s=60)
+        """Make the primary switch to a new WAL file."""
+        [position] = run_query(node, "SELECT pg_switch_wal()", timeout_s=60)
         return f"the log file ends at {position}"
 
     def vacuum(self, cluster: sb.Members, node: sb.Node) -> str:
         """Rewrite the table into a new file, without its dead rows. Clients wait meanwhile."""
-        ask(node, "SET lock_timeout = '2s'; CLUSTER splitbrain USING splitbrain_pkey", timeout_s=60)
+        run_query(node, "SET lock_timeout = '2s'; CLUSTER splitbrain USING splitbrain_pkey", timeout_s=60)
         return "rewrote the table"
 
     def failover(self, cluster: sb.Members, node: sb.Node) -> str:
         """Fail over as an operator would: promote the most advanced standby, and point the others at it."""
         standbys = [other for other in cluster.nodes if other is not node]
         successor = max(standbys, key=count_received_bytes)
-        ask(successor, "SELECT pg_promote()", timeout_s=60)
+        run_query(successor, "SELECT pg_promote()", timeout_s=60)
         for standby in standbys:
             if standby is not successor:
                 source = format_source(primary=successor, standby=standby)
-                ask(standby, sql.SQL("ALTER SYSTEM SET primary_conninfo = {}").format(source))
-                ask(standby, "SELECT pg_reload_conf()")
+                run_query(standby, sql.SQL("ALTER SYSTEM SET primary_conninfo = {}").format(source))
+                run_query(standby, "SELECT pg_reload_conf()")
         return f"{successor.name} was promoted"
 
     async def rejoin(self, cluster: sb.Members, node: sb.Node) -> str:
@@ -474,7 +474,7 @@ class Postgres(PostgresClients):
 
 def count_received_bytes(standby: sb.Node) -> int:
     """Ask a standby how far it has received the primary's log."""
-    [received] = ask(standby, RECEIVED_BYTES)
+    [received] = run_query(standby, RECEIVED_BYTES)
     return int(received)
 
 
@@ -482,14 +482,14 @@ SYSTEM = Postgres()
 FAILOVER = sb.failover_fault(product="postgres", promote=Postgres.failover, rejoin=Postgres.rejoin)
 CHECKPOINT = sb.product_fault(
     product="postgres",
-    summary="servers make a checkpoint",
+    summary="servers write a checkpoint",
     inject=Postgres.checkpoint,
     is_maintenance=True,
     real_event="A backup begins, or `checkpoint_timeout` has passed.",
 )
 SWITCH_LOG = sb.product_fault(
     product="postgres",
-    summary="the primary begins a new log file",
+    summary="the primary switches to a new WAL file",
     inject=Postgres.switch_log,
     target="leader",
     is_maintenance=True,

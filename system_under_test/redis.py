@@ -2,7 +2,7 @@
 
     splitbrain run redis
 
-Each node runs two programs, `server` and `sentinel`. A fault hits both, unless its target names one, as
+Each node runs two programs, `server` and `sentinel`. A fault affects both, unless its target specifies one, as
 `--target leader:server` does. A client asks the Sentinel of its own node for the primary before every command. In a
 partition, there are thus clients on both sides.
 """
@@ -47,7 +47,7 @@ CODES = {
 REPLICATION = sb.Option(
     name="replication",
     default="async",
-    help="wait: a write counts once a majority has it (WAIT)",
+    help="wait: a write is acknowledged once a majority has it (WAIT)",
     choices=("wait", "async"),
 )
 FSYNC = sb.Option(
@@ -67,7 +67,7 @@ GUARANTEES = sb.GuaranteeTable(
     ),
     sb.Break(
         guarantees=BROKEN_BY_LOST_WRITES,
-        reason="a replaced primary keeps serving, and Sentinel may promote a replica that lacks writes, even with WAIT",
+        reason="a deposed primary keeps serving, and Sentinel may promote a replica that lacks writes, even with WAIT",
         faults="partition kill pause power",
         needs_replicas=True,
     ),
@@ -108,8 +108,8 @@ class RedisStore:
     """One client's connections. Redis has no versions, so a text serves as its own version.
 
     Attributes:
-        replicas: How many replicas must confirm a write.
-        served_by: The node that carried out the last operation.
+        replicas: How many replicas must acknowledge a write.
+        served_by: The node that executed the last operation.
     """
 
     def __init__(self, node: sb.Node, replicas: int, deadline_s: float) -> None:
@@ -144,11 +144,11 @@ class RedisStore:
         return bool(count)
 
     def name_key(self, key: str) -> str:
-        """Return the name that a key has on the servers."""
+        """Return the server-side name of a key."""
         return key
 
     def send(self, key: str, command: Callable[[Any], Any]) -> tuple[Any, Any]:
-        """Call `command` with a connection to the key's primary. Returns that connection and the answer."""
+        """Call `command` with a connection to the key's primary. Returns that connection and the response."""
         primary = self.connect_to_primary()
         try:
             return primary, command(primary)
@@ -163,11 +163,11 @@ class RedisStore:
         return error
 
     def wait_for_replicas(self, primary: Any) -> None:
-        """Raise OSError unless enough replicas confirm the last write on this connection."""
+        """Raise OSError unless enough replicas acknowledge the last write on this connection."""
         if self.replicas:
             confirmed = primary.wait(self.replicas, WAIT_MS)
             if confirmed < self.replicas:
-                # The primary has the write and may keep it, so this is no rejection.
+                # The primary has the write and may keep it, so this is not a rejection.
                 raise OSError(f"{confirmed} of {self.replicas} replicas confirmed the write")
 
     def close(self) -> None:
@@ -176,7 +176,7 @@ class RedisStore:
             connection.close()
 
     def connect_to_primary(self) -> Any:
-        """Return a connection to the server that the Sentinel names, if that server agrees that it is the primary.
+        """Return a connection to the server that the Sentinel reports, if that server agrees that it is the primary.
 
         Raises:
             Refused: There is no such server. The client's command has not been sent yet.
@@ -186,7 +186,7 @@ class RedisStore:
             group = self.connect(self.node, port="sentinel").sentinel_master(GROUP)
             primary = self.node.members.find(group["ip"], group["port"])
             if primary is None:
-                raise sb.Refused(f"the Sentinel names {group['ip']}:{group['port']}, which is no node")
+                raise sb.Refused(f"the Sentinel names {group['ip']}:{group['port']}, which is not a node")
             self.served_by = primary.name
             connection = self.connect(primary, port="client")
             role = connection.role()[0]
@@ -218,7 +218,7 @@ def configure_server(node: sb.Node, cluster: sb.Members, fsync: str) -> str:
         f"masterauth {cluster.password}",
         "appendonly yes",  # log every write; by default Redis only takes a snapshot now and then
         f"appendfsync {fsync}",
-        "repl-diskless-sync-delay 0",  # by default a full copy waits 5 s for further replicas
+        "repl-diskless-sync-delay 0",  # by default a full sync waits 5 s for more replicas
     ]
     primary = cluster.nodes[0]
     if node is not primary:
@@ -234,13 +234,13 @@ def configure_sentinel(node: sb.Node, cluster: sb.Members) -> str:
         f"bind {node.host}",
         f"port {node.ports['sentinel']}",
         f"requirepass {cluster.password}",  # the Sentinels also use it to log in to each other
-        f"sentinel monitor {GROUP} {format_address(primary)} {majority}",  # so many must agree that it is down
+        f"sentinel monitor {GROUP} {format_address(primary)} {majority}",  # this many must agree that it is down
         f"sentinel auth-pass {GROUP} {cluster.password}",
         # With the defaults of 30 s and 3 min, no fault of a test would last long enough to cause a failover.
         f"sentinel down-after-milliseconds {GROUP} 2000",
         f"sentinel failover-timeout {GROUP} 3000",
     ]
-    # Sentinel would discover the replicas by itself, but looks only every ten seconds.
+    # Sentinel would discover the replicas automatically, but polls only every ten seconds.
     for replica in replicas:
         lines.append(f"sentinel known-replica {GROUP} {format_address(replica)}")
     return "\n".join(lines)
@@ -260,7 +260,7 @@ class Redis(sb.KeyValue):
     executables = ["redis-server"]
 
     ports = {"client": 6379, "sentinel": 26379}
-    # After a pause, a Sentinel distrusts its clock and does nothing for 30 s.
+    # After a pause, a Sentinel enters TILT mode and does nothing for 30 s.
     lifecycle = sb.Lifecycle(
         start_s=60,
         elect_s=8,
@@ -290,7 +290,7 @@ class Redis(sb.KeyValue):
             "sentinel.conf": configure_sentinel(node, cluster),
         }
         # Both programs record a failover in their configuration files. So they get copies in the data directory, once,
-        # and these are synced, so that a power failure does not take them away.
+        # and these are synced, so that a power loss does not lose them.
         before = []
         if not node.has_data:
             originals = [f"{node.files}/{name}" for name in files]
@@ -310,19 +310,19 @@ class Redis(sb.KeyValue):
         return {"server": server, "sentinel": sentinel}
 
     def status(self, node: sb.Node) -> sb.Status:
-        """Report what the server says about itself, and whether its Sentinel agrees."""
+        """Report the server's status, and whether its Sentinel agrees."""
         with dial(node, "client", STATUS_S) as server, dial(node, "sentinel", STATUS_S) as sentinel:
             info = server.info()
             group = sentinel.sentinel_master(GROUP)
         leads = info["role"] == "master"
         version = info["redis_version"]
 
-        # A replica reports the primary that it follows. A primary lacks these fields, and stands for itself.
+        # A replica reports the primary that it follows. A primary lacks these fields, so its own address is used.
         known_host = info.get("master_host", node.host)
         known_port = info.get("master_port", node.ports["client"])
         if (group["ip"], group["port"]) != (known_host, known_port):
-            # Term 0 ranks a replaced primary below its successor.
-            return sb.Status(leads=leads, term=0, missing="its Sentinel names another primary", version=version)
+            # Term 0 ranks a deposed primary below its successor.
+            return sb.Status(is_leader=leads, term=0, missing="its Sentinel names another primary", version=version)
 
         missing = ""
         if not leads and info["master_link_status"] != "up":
@@ -331,7 +331,7 @@ class Redis(sb.KeyValue):
             missing = f"its Sentinel flags the primary as {group['flags']}"
         elif group["num-other-sentinels"] < len(node.members.nodes) - 1:
             missing = "its Sentinel does not know all others"
-        return sb.Status(leads=leads, term=group["config-epoch"], missing=missing, version=version)
+        return sb.Status(is_leader=leads, term=group["config-epoch"], missing=missing, version=version)
 
     def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> RedisStore:
         replicas = 0

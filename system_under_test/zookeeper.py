@@ -2,7 +2,8 @@
 
     splitbrain run zookeeper
 
-A client has a separate session with each node that it asks, so ZooKeeper's order within a session does not span nodes.
+A client has a separate session with each node that it contacts, so ZooKeeper's order within a session does not span
+nodes.
 """
 
 from __future__ import annotations
@@ -59,7 +60,7 @@ LOGGING = """<configuration>
 """
 """For releases that come with Logback, which would otherwise log every request."""
 COMMITTED_LOG_ENTRIES = 500
-"""A leader has so many recent transactions in memory. It sends older ones only if they are smaller than a snapshot."""
+"""A leader keeps this many recent transactions in memory. It sends older ones only if a snapshot is larger."""
 ANY_VERSION = -1
 """As the expected version of a znode, this matches every one."""
 
@@ -80,7 +81,7 @@ GUARANTEES = sb.GuaranteeTable(
     sb.stale_reads(read=["local"]),
     sb.Break(
         guarantees="linearizability read-your-writes monotonic-reads",
-        reason="sync does not ask a majority, so a replaced leader may still answer",
+        reason="sync is not a quorum operation, so a deposed leader may still serve reads",
         faults="partition pause",
         read=["sync"],
     ),
@@ -96,7 +97,7 @@ class ZooKeeperStore:
         self.deadline_s = deadline_s
 
     def get(self, key: str) -> tuple[str | None, int]:
-        """Read as `--read` says."""
+        """Read in the mode that `--read` selects."""
         if self.read == "quorum":
             return self.get_latest(key)
         if self.read == "sync":
@@ -104,7 +105,7 @@ class ZooKeeperStore:
         return self.get_local(key)
 
     def get_latest(self, key: str) -> tuple[str | None, int]:
-        """Write to the root first. That needs a majority, and the node answers only when it has caught up."""
+        """Write to the root first. That needs a majority, and the node responds only when it has caught up."""
         self.wait(self.session.set_async("/", b""))
         return self.get_local(key)
 
@@ -158,7 +159,7 @@ class ZooKeeperStore:
         return int(stat.version) + 1
 
     def wait(self, request: Any) -> Any:
-        """Return the answer to a request. Only the driver's asynchronous calls can have a timeout."""
+        """Return the response to a request. Only the driver's asynchronous calls can have a timeout."""
         return request.get(timeout=self.deadline_s)
 
     def close(self) -> None:
@@ -166,17 +167,17 @@ class ZooKeeperStore:
         self.session.close()
 
 
-def parse_status(answer: str) -> sb.Status:
-    """Read the answer to the command srvr, which has lines such as "Mode: leader"."""
+def parse_status(response: str) -> sb.Status:
+    """Read the response to the srvr command, which has lines such as "Mode: leader"."""
     facts = {}
-    for line in answer.splitlines():
+    for line in response.splitlines():
         name, _, value = line.partition(": ")
         facts[name] = value
     if "Mode" not in facts:
-        return sb.Status(leads=False, missing="it is not part of a quorum")
+        return sb.Status(is_leader=False, missing="it is not part of a quorum")
     version, _, _build = facts["Zookeeper version"].partition("-")
     return sb.Status(
-        leads=facts["Mode"] in ("leader", "standalone"),
+        is_leader=facts["Mode"] in ("leader", "standalone"),
         term=int(facts["Zxid"], 16) >> 32,  # the upper half of a transaction's id is the leader's generation
         version=version,
     )
@@ -190,7 +191,7 @@ def configure(node: sb.Node, cluster: sb.Members, snapshot_count: int) -> str:
         "clientPort": node.ports["client"],
         "tickTime": 500,  # milliseconds; the usual 2000 would outlast short faults
         "initLimit": 20,  # ticks for a follower to catch up with a new leader
-        "syncLimit": 6,  # ticks of silence after which leader and follower give each other up
+        "syncLimit": 6,  # ticks of silence after which leader and follower disconnect
         "maxClientCnxns": 0,  # no limit per address: all clients come from one
         "preAllocSize": 1024,  # KiB by which the log grows; by default, each new log takes 64 MiB
         "snapCount": snapshot_count,
@@ -203,10 +204,10 @@ def configure(node: sb.Node, cluster: sb.Members, snapshot_count: int) -> str:
 
 
 class ZooKeeper(sb.KeyValue):
-    """An ensemble of ZooKeeper, in which every server votes."""
+    """A ZooKeeper ensemble, in which every server votes."""
 
     name = "zookeeper"
-    summary = "a coordination service on the protocol Zab"
+    summary = "a coordination service based on the Zab protocol"
     version = "3.8.0"
     image = "zookeeper:{version}"
     upgrades = sb.Upgrades(reach="next-minor")
@@ -251,7 +252,7 @@ class ZooKeeper(sb.KeyValue):
             # ZooKeeper looks up the name of every address. With this file, Java does not wait for a name server.
             "hosts": "".join(f"{peer.host} {peer.name}\n" for peer in cluster.nodes),
         }
-        # A server reads its number from the data directory. Sync it, so that a power failure does not take it away.
+        # A server reads its number from the data directory. Sync it, so that a power loss does not lose it.
         before = []
         if not node.has_data:
             before.append(["cp", f"{node.files}/myid", node.data])
@@ -272,8 +273,8 @@ class ZooKeeper(sb.KeyValue):
     def status(self, node: sb.Node) -> sb.Status:
         with socket.create_connection((node.host, node.ports["client"]), timeout=1) as connection:
             connection.sendall(b"srvr")  # the only four-letter command that is allowed by default
-            with connection.makefile(encoding="utf-8") as answer:
-                return parse_status(answer.read())
+            with connection.makefile(encoding="utf-8") as response:
+                return parse_status(response.read())
 
     def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> ZooKeeperStore:
         address = f"{node.host}:{node.ports['client']}"
@@ -282,7 +283,7 @@ class ZooKeeper(sb.KeyValue):
         return ZooKeeperStore(session, read=options["read"], deadline_s=deadline_s)
 
     def read_replica(self, node: sb.Node, keys: Sequence[str], options: Mapping[str, Any]) -> dict[str, str]:
-        """A server answers reads from its own copy."""
+        """A server serves reads from its own copy."""
         texts = {}
         with closing(self.connect(node, options, deadline_s=2)) as store:
             requests = {key: store.session.get_async(f"/{key}") for key in keys}

@@ -17,7 +17,7 @@ WORKLOAD = ObjectWorkload(
     model="list",
     examples=messages.LIST,
     change="append",
-    options=object_options("key", ops_per_key=200, reads=Option("reads", 0.4, "share of reads")),
+    options=object_options("key", ops_per_key=200, reads=Option("reads", 0.4, "fraction of reads")),
     create_checkers=lambda: (AppendOnly(),),
     has_impatient_clients=True,
 )

@@ -1,4 +1,4 @@
-"""Transfers between accounts, and reads of all balances, whose total must never change. After the bank test of Jepsen.
+"""Transfers between accounts, and reads of all balances, whose total must never change. Based on Jepsen's bank test.
 
     {"f": "transfer", "key": "bank", "value": {"from": "a1", "to": "a2", "amount": 7}}
     {"f": "read", "key": "bank", "value": ["a1", "a2"]}     →     {"a1": 93, "a2": 107}
@@ -24,7 +24,7 @@ from splitbrain.interfaces.protocols import Option
 from splitbrain.plan import Plan
 from splitbrain.workloads import messages
 from splitbrain.workloads.protocol import Workload
-from splitbrain.workloads.read_back import ask_every_node
+from splitbrain.workloads.read_back import read_from_every_node
 
 KEY: Final = "bank"
 AMOUNT_MAX: Final = 20
@@ -74,7 +74,7 @@ class BankWorkload(Workload):
         return BankOps(_list_accounts(plan))
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        return ask_every_node(plan, [Op(f="read", key=KEY, value=list(_list_accounts(plan)))])
+        return read_from_every_node(plan, [Op(f="read", key=KEY, value=list(_list_accounts(plan)))])
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         return (Bank(),)

@@ -1,9 +1,9 @@
-"""How a workload declares its messages: short examples of requests, each with the right answer.
+"""How a workload declares its messages: short examples of requests, each with the expected response.
 
     Example(
         "A read returns the value that was written, with its type.",
         Exchange("write", value=41),
-        Exchange("read", answer=41),
+        Exchange("read", result=41),
     )
 
 The reference of workloads and the starters of client programs show them. `program_check.py` sends them to a program.
@@ -24,21 +24,21 @@ KEY: Final = "$key"
 
 @dataclass(frozen=True)
 class Exchange:
-    """A request and its answer, on a healthy system with a single client.
+    """A request and its expected response, on a healthy system with a single client.
 
     Attributes:
         f, value: Of the request.
-        answer: The value of the right `ok`; UNSET if it needs none. For a mismatch, the value that the key has.
-        also: Other values that are right as well.
-        error: If the right answer is a `fail`, how its error begins.
-        may_vary: Whether any answer of the same type is right, as with a token.
+        result: The value of the expected `ok`; UNSET if it needs none. For a mismatch, the value that the key has.
+        also: Other acceptable values.
+        error: If a `fail` is expected, the prefix of its error.
+        may_vary: Whether any value of the same type is acceptable, as with a token.
         has_key: Whether the request has the field `key`.
-        version: The `version` of the answer, where one is needed.
+        version: The `version` of the response, where one is needed.
     """
 
     f: str
     value: Any = None
-    answer: Any = UNSET
+    result: Any = UNSET
     also: tuple[Any, ...] = ()
     error: str = ""
     may_vary: bool = False
@@ -50,16 +50,16 @@ class Exchange:
         request = {"f": self.f, "key": SHOWN_KEY if self.has_key else None, "value": self.value}
         return json.dumps(insert_key({name: value for name, value in request.items() if value is not None}, SHOWN_KEY))
 
-    def format_answer(self) -> str:
-        """Format the right answer as JSON, without its `id`."""
+    def format_response(self) -> str:
+        """Format the expected response as JSON, without its `id`."""
         if self.error:
             return json.dumps({"type": "fail", "error": self.error})
-        answer: dict[str, Any] = {"type": "ok"}
-        if self.answer is not UNSET:
-            answer["value"] = insert_key(self.answer, SHOWN_KEY)
+        response: dict[str, Any] = {"type": "ok"}
+        if self.result is not UNSET:
+            response["value"] = insert_key(self.result, SHOWN_KEY)
         if self.version is not None:
-            answer["version"] = self.version
-        return json.dumps(answer)
+            response["version"] = self.version
+        return json.dumps(response)
 
 
 class Example:
@@ -68,7 +68,7 @@ class Example:
     Attributes:
         rule: One sentence. It also begins the message about a program that breaks the rule.
         is_sent: Whether the check sends it. It must not if the workload could see its data, as by a scan.
-        must_succeed: Whether it is a mistake to reject it while other requests succeed.
+        must_succeed: Whether it is an error to reject it while other requests succeed.
         unless: An option of the workload with which it sends no such requests, so that the check does not either.
     """
 

@@ -1,9 +1,9 @@
-"""The final reads of sets and counters that guarantee only to converge: they are repeated while they lack something.
+"""The final reads of sets and counters that are only eventually consistent: they are retried while data is missing.
 
     add 1 → ok   final reads: n1 → [1], n2 → []   pause   n1 → [1], n2 → []   pause   n1 → [1], n2 → [1]
 
-Each round reads the objects that were incomplete, from every node. The checker `eventual` checks the last answer of
-each node, and takes the others for ordinary reads.
+Each round reads the objects that were incomplete, from every node. The checker `eventual` checks the last response of
+each node, and treats the others as ordinary reads.
 """
 
 from __future__ import annotations
@@ -13,16 +13,16 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from splitbrain.generator import Context, Generator, Pending
-from splitbrain.generator.lift import ask, tell
+from splitbrain.generator.lift import apply_event, next_op
 from splitbrain.history.op import Op, encode_canonical
 from splitbrain.plan import Plan
 from splitbrain.verdicts.guarantees import EVENTUAL
-from splitbrain.workloads.read_back import ask_every_node
+from splitbrain.workloads.read_back import read_from_every_node
 
 CONVERGE_S: Final = 30.0
 """How long the reads are repeated, unless the plan sets a limit for a recovery."""
 PAUSE_SHARE: Final = 0.25
-"""A pause lasts this share of the time that has passed, so that a real loss costs few reads."""
+"""A pause lasts this fraction of the time that has passed, so that a real loss costs few reads."""
 PAUSE_MIN_NS: Final = 250_000_000
 
 Contents = frozenset[bytes] | float
@@ -30,7 +30,7 @@ Contents = frozenset[bytes] | float
 
 
 def find_patience_s(plan: Plan) -> float:
-    """Return how long incomplete final reads are repeated; 0 if the plan does not ask for eventual consistency."""
+    """Return how long incomplete final reads are repeated; 0 if the plan does not check eventual consistency."""
     if EVENTUAL not in plan.check:
         return 0.0
     return float(plan.options.get("recovery_limit") or CONVERGE_S)
@@ -43,8 +43,8 @@ class ConvergingReads:
     Attributes:
         reads: The current round.
         required: By key, the least that a read of this round must show.
-        answers: By key and the node that was asked, the latest answer.
-        asked: By process, the node that it has asked last.
+        answers: By key and the queried node, the latest result.
+        asked: By process, the node that it queried last.
         due_ns: When the current round begins.
         began_ns: When the first round began; None before that.
     """
@@ -62,7 +62,7 @@ class ConvergingReads:
             return replace(self, began_ns=ctx.time_ns).op(ctx)
         if ctx.time_ns < self.due_ns:
             return Pending(self.due_ns), self
-        step = ask(self.reads, ctx)
+        step = next_op(self.reads, ctx)
         if step is not None:
             return step[0], replace(self, reads=step[1])
 
@@ -74,7 +74,7 @@ class ConvergingReads:
         return self._begin_round(lacking, due_ns=min(ctx.time_ns + pause_ns, end_ns)).op(ctx)
 
     def update(self, ctx: Context, event: Op) -> Generator:
-        after = replace(self, reads=tell(self.reads, ctx, event))
+        after = replace(self, reads=apply_event(self.reads, ctx, event))
         if event.type == "invoke":
             return replace(after, asked={**self.asked, event.process: event.node})
         if event.type == "ok":
@@ -87,13 +87,13 @@ class ConvergingReads:
         for (key, _), answer in self.answers.items():
             if key in keys and isinstance(elements := required[key], frozenset):
                 required[key] = elements | _to_elements(answer)
-        reads = ask_every_node(self.plan, [Op(f="read", key=key) for key in required if key in keys])
+        reads = read_from_every_node(self.plan, [Op(f="read", key=key) for key in required if key in keys])
         return replace(self, reads=reads, required=required, due_ns=due_ns)
 
 
 def read_until_complete(plan: Plan, reads: Sequence[Op], events: Sequence[Op]) -> Generator:
-    """Send these reads to every node, and again while they lack something that `events` show, for a bounded time."""
-    return ConvergingReads(plan=plan, reads=ask_every_node(plan, reads), required=_find_required(events))
+    """Send these reads to every node, and retry while they miss data that `events` show, for a bounded time."""
+    return ConvergingReads(plan=plan, reads=read_from_every_node(plan, reads), required=_find_required(events))
 
 
 def _find_required(events: Sequence[Op]) -> dict[Any, Contents]:

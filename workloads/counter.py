@@ -14,11 +14,11 @@ from splitbrain.workloads.objects import ObjectWorkload, object_options
 
 WORKLOAD = ObjectWorkload(
     name="counter",
-    summary="increments and reads of counters; checked for lost and repeated increments",
+    summary="increments and reads of counters; checked for lost and duplicated increments",
     model="counter",
     examples=messages.COUNTER,
     change="increment",
     value=1,
-    options=object_options("counter", ops_per_key=400, reads=Option("reads", 0.3, "share of reads")),
+    options=object_options("counter", ops_per_key=400, reads=Option("reads", 0.3, "fraction of reads")),
     create_checkers=lambda: (LinearizableCounter(),),
 )

@@ -18,7 +18,7 @@ VALUE_BYTES: Final = Option(
     is_implicit=True,
 )
 VALUE_SIZES: Final = (0, VALUE_BYTES_MAX, 20_000)
-"""What hunts try. With the last, most values are padded, and many cross the border of a page."""
+"""What hunts try. With the last, most values are padded, and many cross a page boundary."""
 SLOW_MS: Final = Option(
     name="slow_request_ms",
     default=0,
@@ -41,7 +41,7 @@ AWAKE_NS: Final = 1_000_000_000
 
 
 def find_awake_thread(ctx: Context, slow: Collection[int]) -> int | str | Pending:
-    """Find a free thread that is not one of the `slow` consumers in its pause; else say when to ask again."""
+    """Find a free thread that is not one of the `slow` consumers in its pause; else return when to poll again."""
     into_cycle_ns = ctx.time_ns % CYCLE_NS
     for thread in ctx.free:
         if thread not in slow or into_cycle_ns < AWAKE_NS:

@@ -11,8 +11,8 @@ from splitbrain.interfaces.protocols import Client
 class NullDeletes:
     """A `Client` that wraps another one, and sends a write of null as the operation `delete`.
 
-    It drops the version of whatever says that a key is missing. Most systems forget a deleted key, and give it the
-    version of one that was never written. A checker would take that for a lost write.
+    It drops the version of any response that reports a missing key. Most systems forget a deleted key, and give it the
+    version of one that was never written. A checker would mistake that for a lost write.
     """
 
     def __init__(self, client: Client) -> None:
@@ -22,7 +22,7 @@ class NullDeletes:
         if op.f == "write" and op.value is None:
             completion = await self._client.invoke(replace(op, f="delete"))
             if completion.type == "ok" and completion.value is False:
-                # Nothing was written or replicated. A leader that was replaced would answer the same.
+                # Nothing was written or replicated. A leader that was replaced would return the same.
                 return op.fail("absent", node=completion.node)
             return replace(completion, f=op.f, value=None, version=None)
         completion = await self._client.invoke(op)

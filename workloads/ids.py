@@ -30,7 +30,7 @@ class IdsWorkload(Workload):
 
     name: str = "ids"
     examples = messages.IDS
-    summary: str = "ids from a counter; checked for ids that were given out twice"
+    summary: str = "ids from a counter; checked for duplicate ids"
     operations: frozenset[str] = frozenset({"increment"})
     options: tuple[Option, ...] = ()
     allows_further_writes = True

@@ -99,8 +99,8 @@ class LogOps:
     def _choose_producer_op(self, random: Random) -> tuple[str, Any]:
         """Return (f, value)."""
         if self.in_transactions:
-            return "txn", self._draw_sends(random.randint(1, STEPS_MAX), random)
-        return "send", self._draw_sends(1, random)
+            return "txn", self._sample_sends(random.randint(1, STEPS_MAX), random)
+        return "send", self._sample_sends(1, random)
 
     def _choose_consumer_op(self, process: int | str, random: Random) -> tuple[str, Any]:
         """Return (f, value). The value of "subscribe" and "assign" maps each log to the offset to start from."""
@@ -110,17 +110,17 @@ class LogOps:
             logs = sorted(random.sample(KAFKA_KEYS, LOGS_ASSIGNED))
             return "assign", dict.fromkeys(logs, 0)
         if self.in_group and self.in_transactions:
-            return "txn", [["poll"], *self._draw_sends(1, random), ["commit"]]
+            return "txn", [["poll"], *self._sample_sends(1, random), ["commit"]]
         if self.uncommitted.get(process) and random.random() < COMMIT_SHARE:
             return "commit", self.uncommitted[process]
         return "poll", [["poll"]]
 
-    def _draw_sends(self, count: int, random: Random) -> list[list[Any]]:
+    def _sample_sends(self, count: int, random: Random) -> list[list[Any]]:
         return [["send", random.choice(KAFKA_KEYS), self.next_value + number] for number in range(count)]
 
 
 def _advance_offsets(offsets: Mapping[str, int], steps: Sequence[Any]) -> dict[str, int]:
-    """Apply the answer to a poll. Returns the next offset in each log that the member has read and still owns."""
+    """Apply the result of a poll. Returns the next offset in each log that the member has read and still owns."""
     advanced = dict(offsets)
     for kind, logs in steps:
         if kind == "rebalance":
@@ -140,7 +140,7 @@ class KafkaWorkload(Workload):
 
     name: str = "kafka"
     examples = messages.LOGS
-    summary: str = "sends to logs, and polls; checked for messages that are lost, repeated or reordered"
+    summary: str = "sends to logs, and polls; checked for lost, duplicated or reordered messages"
     operations: frozenset[str] = frozenset(
         {"send", "txn", "poll", "assign", "subscribe", "drain", "commit", "committed"}
     )
@@ -161,7 +161,7 @@ class KafkaWorkload(Workload):
     }
 
     def find_needed(self, plan: Plan) -> frozenset[str]:
-        """Transactions and groups are needed only if the options ask for them."""
+        """Transactions and groups are needed only if the options enable them."""
         needed = self.operations
         if not plan.options["transactions"]:
             needed -= {"txn"}
@@ -184,7 +184,7 @@ class KafkaWorkload(Workload):
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Drain all logs in one operation, so that none can be left out, until that succeeds. Then drain every node.
 
-        Only now are the group's offsets read: during a partition, a coordinator that was replaced may still answer.
+        Only now are the group's offsets read: during a partition, a coordinator that was replaced may still respond.
         """
         drain = Op(f="drain", value=list(KAFKA_KEYS))
         phases = [_retry_until_ok(drain), once_per_node(plan, [drain])]

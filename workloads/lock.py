@@ -52,7 +52,7 @@ class LockOps:
     Attributes:
         limit: How many operations a new lock gets.
         created: How many locks were created so far.
-        intruders: The share of operations that try to release with a stale token.
+        intruders: The fraction of operations that try to release with a stale token.
     """
 
     locks: tuple[LiveLock, ...]
@@ -66,7 +66,7 @@ class LockOps:
             return BUSY, self
         process = ctx.process(thread)
 
-        # One draw decides both: low numbers choose the worker's own lock, and high ones an intrusion.
+        # One random number decides both: low values choose the worker's own lock, and high ones a stale release.
         draw = ctx.random.random()
         own_locks = [lock for lock in self.locks if lock.holder == process]
         if own_locks and draw < OWN_LOCK_SHARE:
@@ -122,12 +122,12 @@ class LockWorkload(Workload):
 
     name: str = "lock"
     examples = messages.LOCK
-    summary: str = "locks acquired and released with fencing tokens; checked for one holder at a time"
+    summary: str = "locks acquired and released with fencing tokens; checked for mutual exclusion"
     operations: frozenset[str] = frozenset({"acquire", "release"})
     options: tuple[Option, ...] = (
         Option("keys", 3, "how many locks are in use at a time", most=1000),
         Option("ops-per-key", 200, "operations after which a lock is replaced by a fresh one"),
-        Option("intruders", 0.1, "share of releases with a stale token"),
+        Option("intruders", 0.1, "fraction of releases with a stale token"),
     )
     varies = {"keys": (3, 1), "ops-per-key": (200, 10), "intruders": (0.1, 0.5)}
     allows_further_writes = True

@@ -18,12 +18,12 @@ from splitbrain.interfaces.protocols import Option
 from splitbrain.plan import Plan
 from splitbrain.workloads import messages
 from splitbrain.workloads.protocol import Workload
-from splitbrain.workloads.read_back import ask_every_node
+from splitbrain.workloads.read_back import read_from_every_node
 
 
 @dataclass(frozen=True, slots=True)
 class GroupOps:
-    """Generator that writes each key of a group, reads the whole group as many times, and goes on to the next group.
+    """Generator that writes each key of a group, reads the whole group as many times, and moves to the next group.
 
     Attributes:
         size: The number of keys in a group.
@@ -81,7 +81,7 @@ class LongForkWorkload(Workload):
         """Repeat the last read of a group at every node."""
         transactions = [op for op in events if op.f == "txn" and op.type == "invoke"]
         reads = [op for op in transactions if op.value[0][0] == "r"]  # a step is [f, key, value]
-        return ask_every_node(plan, [Op(f="txn", value=read.value) for read in reads[-1:]])
+        return read_from_every_node(plan, [Op(f="txn", value=read.value) for read in reads[-1:]])
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         return (LongFork(),)

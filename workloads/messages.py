@@ -1,4 +1,4 @@
-"""The messages of the built-in workloads, as examples with the right answers (`workloads/client_examples.py`).
+"""The messages of the built-in workloads, as examples with the expected responses (`workloads/client_examples.py`).
 
 Where the check sends them, a workload's first example is one write and one read that shows it, if it has such a pair.
 """
@@ -11,22 +11,22 @@ from splitbrain.history.functions import OPENING_BALANCE
 from splitbrain.workloads.client_examples import KEY, Example, Exchange
 
 
-def transaction(steps: list[Any], answer: list[Any] | None = None, *also: list[Any]) -> Exchange:
-    """Declare a `txn`. Its answer repeats the steps, unless another is given."""
-    return Exchange("txn", value=steps, answer=answer or steps, also=also, has_key=False)
+def transaction(steps: list[Any], result: list[Any] | None = None, *also: list[Any]) -> Exchange:
+    """Declare a `txn`. Its response repeats the steps, unless another is given."""
+    return Exchange("txn", value=steps, result=result or steps, also=also, has_key=False)
 
 
-def _without_key(f: str, value: Any = None, **answer: Any) -> Exchange:
-    return Exchange(f, value=value, has_key=False, **answer)
+def _without_key(f: str, value: Any = None, **result: Any) -> Exchange:
+    return Exchange(f, value=value, has_key=False, **result)
 
 
 READ_AND_WRITE: Final = (
     Example(
         "A read returns the value that was written, with its type.",
         Exchange("write", value=41),
-        Exchange("read", answer=41),
+        Exchange("read", result=41),
     ),
-    Example("A key that was never written reads as null.", Exchange("read", answer=None), must_succeed=True),
+    Example("A key that was never written reads as null.", Exchange("read", result=None), must_succeed=True),
 )
 REGISTER: Final = (
     *READ_AND_WRITE,
@@ -34,93 +34,93 @@ REGISTER: Final = (
         "A cas of [old, new] writes the new value if the key has the old one.",
         Exchange("write", value=41),
         Exchange("cas", value=[41, 42]),
-        Exchange("read", answer=42),
+        Exchange("read", result=42),
     ),
     Example(
-        "A cas changes nothing if the key has another value, and says so.",
+        "A cas changes nothing if the key has another value, and fails with a mismatch.",
         Exchange("write", value=41),
-        Exchange("cas", value=[77, 42], error="mismatch", answer=41),
+        Exchange("cas", value=[77, 42], error="mismatch", result=41),
     ),
     Example(
         'A cas from null means "if the key is absent".',
         Exchange("cas", value=[None, 41]),
-        Exchange("cas", value=[None, 42], error="mismatch", answer=41),
+        Exchange("cas", value=[None, 42], error="mismatch", result=41),
     ),
     Example(
         "A deleted key reads as null.",
         Exchange("write", value=41),
         Exchange("delete"),
-        Exchange("read", answer=None),
+        Exchange("read", result=None),
     ),
 )
 COUNTER: Final = (
     Example(
         "An increment adds its value and returns the new number, which a read returns as well.",
-        Exchange("increment", value=1, answer=1, also=(None,)),
-        Exchange("read", answer=1),
+        Exchange("increment", value=1, result=1, also=(None,)),
+        Exchange("read", result=1),
     ),
-    Example("A new counter reads as 0.", Exchange("read", answer=0, also=(None,)), must_succeed=True),
+    Example("A new counter reads as 0.", Exchange("read", result=0, also=(None,)), must_succeed=True),
 )
 IDS: Final = (
     Example(
         "An increment returns a number that no other has returned.",
-        Exchange("increment", value=1, answer=17, may_vary=True),
+        Exchange("increment", value=1, result=17, may_vary=True),
     ),
 )
 LIST: Final = (
     Example(
         "A read returns the elements as a list, with their types.",
         Exchange("append", value=41),
-        Exchange("read", answer=[41]),
+        Exchange("read", result=[41]),
     ),
     Example(
         "An append keeps the earlier elements, and puts its own last.",
         Exchange("append", value=42),
         Exchange("append", value=41),
-        Exchange("read", answer=[42, 41]),
+        Exchange("read", result=[42, 41]),
     ),
-    Example("A new list is empty.", Exchange("read", answer=[], also=(None,)), must_succeed=True),
+    Example("A new list is empty.", Exchange("read", result=[], also=(None,)), must_succeed=True),
 )
 SET: Final = (
     Example(
         "A read returns the elements as a list, with their types.",
         Exchange("add", value=41),
-        Exchange("read", answer=[41]),
+        Exchange("read", result=[41]),
     ),
     Example(
         "An add keeps the earlier elements. Their order does not matter.",
         Exchange("add", value=41),
         Exchange("add", value=42),
-        Exchange("read", answer=[41, 42], also=([42, 41],)),
+        Exchange("read", result=[41, 42], also=([42, 41],)),
     ),
-    Example("A new set is empty.", Exchange("read", answer=[], also=(None,)), must_succeed=True),
+    Example("A new set is empty.", Exchange("read", result=[], also=(None,)), must_succeed=True),
 )
 SET_REMOVE: Final = (
     Example(
         "A set contains what was added, until it is removed.",
         Exchange("add", value=4),
-        Exchange("contains", value=4, answer=True),
+        Exchange("contains", value=4, result=True),
         Exchange("remove", value=4),
-        Exchange("contains", value=4, answer=False),
+        Exchange("contains", value=4, result=False),
     ),
-    Example("A new set is empty.", Exchange("contains", value=4, answer=False), must_succeed=True),
+    Example("A new set is empty.", Exchange("contains", value=4, result=False), must_succeed=True),
 )
 QUEUE: Final = (
     Example(
         "A dequeue removes an element and returns it, with its type. The key names the queue.",
         Exchange("enqueue", value=41),
-        Exchange("dequeue", answer=41),
+        Exchange("dequeue", result=41),
     ),
-    Example("An empty queue returns null.", Exchange("dequeue", answer=None)),
+    Example("An empty queue returns null.", Exchange("dequeue", result=None)),
 )
 LOCK: Final = (
     Example(
         "An acquire names the owner, and returns a fencing token: a whole number that grows.",
-        Exchange("acquire", value="0", answer=7, may_vary=True),
+        Exchange("acquire", value="0", result=7, may_vary=True),
     ),
     Example(
         "A lock has one holder, and only the holder's token releases it.",
-        Exchange("acquire", value="0", answer=7),
+        Exchange("acquire", value="0", result=7),
         Exchange("acquire", value="1", error="held"),
         Exchange("release", value=6, error="not-holder"),
         Exchange("release", value=7),
@@ -155,8 +155,8 @@ APPENDS_IN_TRANSACTIONS: Final[tuple[Example, ...]] = (
 )
 BANK: Final = (
     Example(
-        f"A read returns the balances of its accounts at one moment. A new account holds {OPENING_BALANCE}.",
-        Exchange("read", value=["a1", "a2"], answer={"a1": OPENING_BALANCE, "a2": OPENING_BALANCE}),
+        f"A read returns a consistent snapshot of its accounts' balances. A new account holds {OPENING_BALANCE}.",
+        Exchange("read", value=["a1", "a2"], result={"a1": OPENING_BALANCE, "a2": OPENING_BALANCE}),
     ),
     Example(
         "A transfer moves money in one transaction, and fails if it would overdraw. The key names the bank.",
@@ -178,10 +178,10 @@ RANGES: Final = (
 LOGS: Final = (
     Example(
         "A send appends a message to a log, and returns its offset. A poll returns what follows the reader's position.",
-        _without_key("send", [["send", KEY, 41]], answer=[["send", KEY, [0, 41]]]),
+        _without_key("send", [["send", KEY, 41]], result=[["send", KEY, [0, 41]]]),
         _without_key("assign", {KEY: 0}),
-        _without_key("poll", [["poll"]], answer=[["poll", {KEY: [[0, 41]]}]]),
-        _without_key("drain", [KEY], answer={KEY: [[0, 41]]}),
+        _without_key("poll", [["poll"]], result=[["poll", {KEY: [[0, 41]]}]]),
+        _without_key("drain", [KEY], result={KEY: [[0, 41]]}),
         is_sent=False,
     ),
     Example(
@@ -193,22 +193,22 @@ LOGS: Final = (
         "With --consumer-group, readers share the logs, and commit the offset that the group reads next.",
         _without_key("subscribe", {KEY: 0}),
         _without_key("commit", {KEY: 1}),
-        _without_key("committed", [KEY], answer={KEY: 1}),
+        _without_key("committed", [KEY], result={KEY: 1}),
         is_sent=False,
     ),
 )
 WATCH: Final = (
     Example(
-        "Each change has a revision, the second number of `version`. `events` returns what a watch has got since.",
+        "Each change has a revision, the second number of `version`. `events` returns a watch's new changes.",
         _without_key("watch", {"prefix": "k"}, version=(0, 4)),
         Exchange("put", value=41, version=(0, 5)),
-        Exchange("delete", answer=True, version=(0, 6)),
-        _without_key("events", answer=[[["put", KEY, 41, 5]], [["delete", KEY, None, 6]]]),
+        Exchange("delete", result=True, version=(0, 6)),
+        _without_key("events", result=[[["put", KEY, 41, 5]], [["delete", KEY, None, 6]]]),
         is_sent=False,
     ),
     Example(
         "A txn changes several keys in one revision. A compact drops the revisions before its own.",
-        _without_key("txn", [["put", KEY, 42]], answer=[["put", KEY, 42]], version=(0, 7)),
+        _without_key("txn", [["put", KEY, 42]], result=[["put", KEY, 42]], version=(0, 7)),
         _without_key("compact", 7),
         is_sent=False,
     ),
@@ -216,7 +216,7 @@ WATCH: Final = (
 POD_NETWORKS: Final = (
     Example(
         "A generate creates the Node that its key names, unless it exists, and returns its network.",
-        Exchange("generate", answer="10.0.6.0/24"),
+        Exchange("generate", result="10.0.6.0/24"),
         is_sent=False,
     ),
 )

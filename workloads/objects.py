@@ -16,7 +16,7 @@ from splitbrain.workloads.client_examples import Example
 from splitbrain.workloads.convergence import find_patience_s, read_until_complete
 from splitbrain.workloads.keys import RotatingKeys, list_reads
 from splitbrain.workloads.protocol import Workload
-from splitbrain.workloads.read_back import ask_every_node
+from splitbrain.workloads.read_back import read_from_every_node
 from splitbrain.workloads.roles import Roles, assign_roles
 
 
@@ -26,7 +26,7 @@ class ObjectOps:
 
     Attributes:
         change, read: The functions of the two operations, such as "enqueue" and "dequeue".
-        reads: The share of reads.
+        reads: The fraction of reads.
         value: The argument of every change; None for a new element each time.
     """
 
@@ -59,7 +59,7 @@ def object_options(noun: str, *, ops_per_key: int, reads: Option) -> tuple[Optio
     Args:
         noun: What a key holds, such as "queue".
         ops_per_key: The default number of operations on one object.
-        reads: The option for the share of reads, whose name varies.
+        reads: The option for the fraction of reads, whose name varies.
     """
     return (
         Option("keys", 2, f"how many {noun}s are in use at a time", most=1000),
@@ -73,7 +73,7 @@ class ObjectWorkload(Workload):
     """A workload of one kind of object, which starts empty. At the end, every object is read from every node.
 
     Attributes:
-        model: The model that the history is checked by.
+        model: The model that the history is checked against.
         change: The operation that changes an object.
         read, value: As in `ObjectOps`.
         has_impatient_clients: Set this only if a read shows whether an indeterminate change happened. On a counter,
@@ -116,7 +116,7 @@ class ObjectWorkload(Workload):
         return ObjectOps(keys=keys, change=self.change, read=self.read, reads=reads, value=self.value)
 
     def parse_options(self, plan: Plan) -> tuple[RotatingKeys, float]:
-        """Return the keys and the share of reads that the plan's `object_options` ask for."""
+        """Return the keys and the fraction of reads that the plan's `object_options` specify."""
         count, limit, reads = (plan.options[option.name] for option in self.options)
         return RotatingKeys.of(int(count), int(limit)), float(reads)
 
@@ -129,7 +129,7 @@ class ObjectWorkload(Workload):
         reads = list_reads(events, (self.change,))
         if find_patience_s(plan):
             return read_until_complete(plan, reads, events)
-        return ask_every_node(plan, reads)
+        return read_from_every_node(plan, reads)
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         return self.create_checkers()

@@ -2,8 +2,8 @@
 
     7  →  "7:9f86d081884c7d65…"  →  7
 
-The number and the run's seed decide the text, so every client can check every byte that it reads. A text that is cut
-short, damaged, or pieced together from two is recorded as a short description. Nobody wrote that, so the checkers
+The number and the run's seed decide the text, so every client can check every byte that it reads. A string that is
+truncated, corrupt, or spliced from two writes is recorded as a short description. Nobody wrote that, so the checkers
 report it.
 
 Sizes are spread evenly over the orders of magnitude. If that would fill disks and memories, fewer values are large.
@@ -28,7 +28,7 @@ BYTES_PER_S: Final = 1_000_000
 SMALL_BYTES: Final = 256
 """The most that the other values have."""
 PLAIN_BYTES_MAX: Final = 40
-"""A longer text in an answer cannot be a key or a word of the protocol."""
+"""A longer string in a response cannot be a key or a protocol keyword."""
 _PADDED: Final = re.compile(r"(\d{1,18}):")
 
 
@@ -47,7 +47,7 @@ class Padding:
     seed: int
 
     def pad(self, value: Any) -> Any:
-        """Return the text for a whole number. Any other value, and a number that draws a tiny size, stays as it is."""
+        """Return the text for a whole number. Other values, and numbers whose sampled size is tiny, are unchanged."""
         if type(value) is not int or value < 0:
             return value
         head = f"{value}:"
@@ -58,22 +58,24 @@ class Padding:
         filler = hashlib.shake_128(f"{self.seed} {value}".encode()).hexdigest(filler_size // 2 + 1)
         return head + filler[:filler_size]
 
-    def strip(self, answer: Any) -> Any:
-        """Replace each padded text in an answer, at any depth, by its number, or by what is wrong with it."""
-        if isinstance(answer, list | tuple):
-            return [self.strip(part) for part in answer]
-        if isinstance(answer, dict):
-            return {name: self.strip(part) for name, part in answer.items()}
-        if not isinstance(answer, str):
-            return answer
-        head = _PADDED.match(answer)
+    def strip(self, response: Any) -> Any:
+        """Replace each padded string in a response, at any depth, by its number, or by what is wrong with it."""
+        if isinstance(response, list | tuple):
+            return [self.strip(part) for part in response]
+        if isinstance(response, dict):
+            return {name: self.strip(part) for name, part in response.items()}
+        if not isinstance(response, str):
+            return response
+        head = _PADDED.match(response)
         if head is None:
-            return answer if len(answer) <= PLAIN_BYTES_MAX else f"damaged: {len(answer)} bytes, {answer[:12]!r}"
+            return (
+                response if len(response) <= PLAIN_BYTES_MAX else f"damaged: {len(response)} bytes, {response[:12]!r}"
+            )
         number = int(head[1])
         written = str(self.pad(number))
-        if answer == written:
+        if response == written:
             return number
-        right_count = sum(takewhile(bool, map(str.__eq__, answer, written)))
+        right_count = sum(takewhile(bool, map(str.__eq__, response, written)))
         return f"damaged {number}: wrong from byte {right_count} of {len(written)}"
 
     def _choose_size(self, number: int) -> int:

@@ -2,10 +2,11 @@
 
     generate node-7 → "10.0.6.0/24"
 
-Nodes come in bursts, as when a cloud adds a pool of machines. Two managers that both believe that they lead agree as
-long as they get one Node at a time: the slower one sees what the other did. In a burst they overtake each other.
+Nodes come in bursts, as when a cloud adds a pool of machines. Two managers that both believe that they are the leader
+agree as long as they get one Node at a time: the slower one sees what the other did. In a burst they overtake each
+other.
 
-Asking for a Node that exists returns its network. So the final reads learn those that clients did not wait for.
+Requesting an existing Node returns its network. So the final reads learn those that clients did not wait for.
 """
 
 from __future__ import annotations
@@ -65,7 +66,7 @@ class PodNetworksWorkload(Workload):
 
     name: str = "pod-networks"
     examples = messages.POD_NETWORKS
-    summary: str = "new Nodes of Kubernetes; checked for pod networks that were given out twice"
+    summary: str = "new Nodes of Kubernetes; checked for duplicate pod networks"
     operations: frozenset[str] = frozenset({GENERATE})
     options: tuple[Option, ...] = ()
     sets_pace: bool = True
@@ -78,7 +79,7 @@ class PodNetworksWorkload(Workload):
         return Bursts(size=plan.concurrency, gap_ns=round(plan.concurrency / plan.rate * 1e9))
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        """Ask for the Nodes that may exist but whose network is unknown. Then create a Node at every API server."""
+        """Request the Nodes that may exist but whose network is unknown. Then create a Node at every API server."""
         lookups = [Op(f=GENERATE, key=op.key) for op in events if op.f == GENERATE and op.type == "info"]
         creations = [Op(f=GENERATE, key=f"last-{node}", node=node) for node in plan.called_nodes()]
         return time_limit(READ_BACK_S, [*lookups, *creations])

@@ -16,7 +16,7 @@ from splitbrain.plan import Plan, Setting
 from splitbrain.workloads.client_examples import Example
 from splitbrain.workloads.data import VALUE_BYTES
 from splitbrain.workloads.padding import PaddedValues, Padding
-from splitbrain.workloads.read_back import Question
+from splitbrain.workloads.read_back import FinalRead
 from splitbrain.workloads.roles import Roles
 
 if TYPE_CHECKING:  # `run --help` loads a workload, and must not wait for the checkers
@@ -24,23 +24,25 @@ if TYPE_CHECKING:  # `run --help` loads a workload, and must not wait for the ch
 
 
 class Workload:
-    """A way to use the system, together with the guarantees that it tests. Each workload is a subclass.
+    """A generator of client operations, with its model, final reads and checkers. Subclass it.
 
     Attributes:
         name: The name for `--workload`.
         summary: One line for `splitbrain list workloads`.
         operations: The `f` values that it can send.
-        optional_operations: The operations that it can do without. It leaves out what a system lacks, and the run's
-            report says so. A system that lacks one of the others is rejected.
+        optional_operations: The operations that it omits if a system does not support them; the run's report notes
+            this. A system that does not support the other operations is rejected.
         option_needs: By option, an operation without which only its default has effect. If a plan sets the option,
             this is one more optional operation.
-        repeating_options: The options that make it write a value twice. Hunts spare checkers that need unique writes.
-        examples: Its messages, with the right answers. They document it, and client programs are checked with them.
+        repeating_options: The options that make it write a value twice. Hunts avoid them with checkers that need unique
+            writes.
+        examples: Its messages, with the expected responses. They document it, and client programs are checked with
+            them.
         left_out: The optional operations that its generators must not send; set by `without`.
         options: Its command-line options.
         varies: The values that `splitbrain hunt` tries for some of these options, by name; the most usual first.
         contended: The values among these under which its clients race most. Hunts on real nodes try them together.
-        sets_pace: Whether its generator keeps to the plan's rate by itself.
+        sets_pace: Whether its generator limits itself to the plan's rate.
         hops: Whether its sessions read from nodes that it chooses, in order to test replicas.
         is_audited: Whether the replicas are compared on the keys that it changes. Each change must name its key, a
             read of that key must change nothing, and a change of an unused key must be harmless.
@@ -78,10 +80,10 @@ class Workload:
         return self.optional_operations.union(wanted)
 
     def wrap_client(self, client: Client, plan: Plan, value_bytes_max: int) -> Client:
-        """Put a translation between the history's operations and the system's: by default, that of `--value-bytes`.
+        """Wrap a client to translate the history's operations for the system. By default, apply `--value-bytes`.
 
         Args:
-            value_bytes_max: The longest value that the system takes.
+            value_bytes_max: The largest value that the system accepts, in bytes.
         """
         bytes_max = min(int(plan.options.get(VALUE_BYTES.name, 0)), value_bytes_max)
         if bytes_max <= 0 or LARGE_VALUE in self.left_out:
@@ -95,7 +97,7 @@ class Workload:
         return changed
 
     def header(self, plan: Plan) -> Header:
-        """Build the first line of the history, which says what the operations mean."""
+        """Build the first line of the history, which names the model and its initial state."""
         raise NotImplementedError
 
     def generator(self, plan: Plan) -> Generator:
@@ -103,7 +105,7 @@ class Workload:
         raise NotImplementedError
 
     def roles(self, plan: Plan) -> Roles:
-        """Say which workers are impatient, or only read. By default, all are patient."""
+        """Return which workers use a short timeout or only read. By default, all use the plan's timeout."""
         return Roles()
 
     def paced(self, plan: Plan) -> Generator:
@@ -113,14 +115,18 @@ class Workload:
             work = stagger(1.0 / plan.rate, work)
         return clients(work)
 
-    def find_latest_write(self, events: Sequence[Op]) -> Question | None:
+    def find_latest_write(self, events: Sequence[Op]) -> FinalRead | None:
         """Find a read that shows whether a node has caught up, so that the quiet period can end early."""
         return None
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        """Generate the reads for when everything is healed and quiet. Without them, a lost write stays invisible."""
+        """Generate the reads that run after the final heal and the quiet period. They detect lost writes.
+
+        Args:
+            events: The history so far, including the events of the nemesis.
+        """
         raise NotImplementedError
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
-        """Create the checkers that check the history."""
+        """Create the checkers for the history."""
         raise NotImplementedError

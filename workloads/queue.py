@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from splitbrain.checkers.core.advisory import Extra
 from splitbrain.checkers.datatypes import ExactlyOnce
-from splitbrain.checkers.datatypes.total_queue import DRY_NS
+from splitbrain.checkers.datatypes.total_queue import DRAINED_AFTER_NS
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.generator import BUSY, Context, Generator, Pending, phases
 from splitbrain.history.op import Op, encode_canonical
@@ -31,26 +31,26 @@ PATIENCE: Final = 50
 REDELIVERY_NS: Final = 35 * 10**9
 """How long missing elements are waited for. SQS and NATS deliver an element again after 30 s by default."""
 PAUSE_NS: Final = 10**9
-"""The longest pause between two drains of the queues that lack elements."""
+"""The longest pause between two drains of the queues with missing elements."""
 PAUSE_MIN_NS: Final = 10**6
 PAUSE_SHARE: Final = 0.25
-"""Between these two, a pause is this share of the time since a missing element last came out."""
+"""Between these two, a pause is this fraction of the time since a missing element was last dequeued."""
 DELIVERIES_MAX: Final = 10
 """A drain of a queue that may deliver again ends after this many deliveries for each element."""
 
 
 @dataclass(frozen=True, slots=True)
 class Drain:
-    """Generator of dequeues until every queue has said that it is empty.
+    """Generator of dequeues until every queue has reported that it is empty.
 
-    A queue that returns more elements than were enqueued has duplicated or invented some. That is enough for the
-    checker, so draining stops there.
+    A queue that returns more elements than were enqueued has returned duplicate or unexpected ones. That is enough for
+    the checker, so draining stops there.
 
     Attributes:
         keys: The queues that are not empty yet. The first is being drained.
         enqueued: For each queue, the most elements that can have been put in.
-        taken: How many elements came out of the first queue.
-        failures: How many of its dequeues in a row got no answer.
+        taken: How many elements were dequeued from the first queue.
+        failures: How many of its dequeues in a row got no response.
     """
 
     keys: tuple[Any, ...]
@@ -67,7 +67,7 @@ class Drain:
         return Op(process=ctx.process(thread), time=ctx.time_ns, f="dequeue", key=self.keys[0]), self
 
     def update(self, ctx: Context, event: Op) -> Drain:
-        """Go on with the next queue when this one is empty, gives more than it got, or never answers."""
+        """Move to the next queue when this one is empty, returns more than was enqueued, or never responds."""
         if event.type == "invoke" or not self.keys or event.key != self.keys[0]:
             return self
         if event.type == "ok" and event.value is not None:
@@ -84,17 +84,17 @@ class Drain:
 
 @dataclass(frozen=True, slots=True)
 class PatientDrain:
-    """Generator of drains, until every acknowledged element has come out or `REDELIVERY_NS` have passed.
+    """Generator of drains, until every acknowledged element has been dequeued or `REDELIVERY_NS` have passed.
 
     A queue may look empty although it is not, as with the short polling of SQS. So the drains follow each other
-    quickly as long as they yield something, and go on for `DRY_NS` after that.
+    quickly as long as they yield something, and go on for `DRAINED_AFTER_NS` after that.
 
     Attributes:
         drain: The current one.
-        missing: The acknowledged elements that have not come out, each as (queue, JSON of the element).
+        missing: The acknowledged elements that have not been dequeued, each as (queue, JSON of the element).
         due_ns: When the current drain begins.
         end_ns: No drain begins after this, unless elements still come; None before the first.
-        progress_ns: When a missing element last came out, or else the first drain began.
+        progress_ns: When a missing element was last dequeued, or else the first drain began.
     """
 
     drain: Drain
@@ -114,7 +114,7 @@ class PatientDrain:
         if not ctx.all_free():
             return BUSY, self
         waited_ns = ctx.time_ns - self.progress_ns
-        if not self.missing or (ctx.time_ns >= self.end_ns and waited_ns >= DRY_NS):
+        if not self.missing or (ctx.time_ns >= self.end_ns and waited_ns >= DRAINED_AFTER_NS):
             return None
         lacking = {key for key, _ in self.missing}
         again = Drain(keys=tuple(key for key in self.drain.enqueued if key in lacking), enqueued=self.drain.enqueued)
@@ -152,7 +152,7 @@ class QueueWorkload(ObjectWorkload):
         return True
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        """Dequeue until nothing is left. Then ask every node whether it has more."""
+        """Dequeue until nothing is left. Then try every node for more."""
         enqueued = Counter(op.key for op in events if op.f == "enqueue" and op.type == "invoke")
         keys = list_keys(events, ("enqueue",))
         drain: Generator = Drain(keys=tuple(keys), enqueued=enqueued)
@@ -165,13 +165,15 @@ class QueueWorkload(ObjectWorkload):
 
 WORKLOAD = QueueWorkload(
     name="queue",
-    summary="enqueues and dequeues; checked for lost, duplicated, invented or reordered elements",
+    summary="enqueues and dequeues; checked for lost, duplicated, unexpected or reordered elements",
     model="queue",
     examples=messages.QUEUE,
     change="enqueue",
     read="dequeue",
     options=object_options(
-        "queue", ops_per_key=400, reads=Option("dequeues", 0.45, "share of dequeues; with fewer than half, queues grow")
+        "queue",
+        ops_per_key=400,
+        reads=Option("dequeues", 0.45, "fraction of dequeues; with fewer than half, queues grow"),
     ),
     # The order of a queue is checked where that needs no search, which can take longer than the run.
     create_checkers=lambda: (ExactlyOnce(), Extra(Linearizability("queue", may_search=False))),

@@ -39,25 +39,25 @@ class RangeOps:
         if thread is None:
             return BUSY, self
         step_count = 1 + ctx.random.randrange(self.steps)
-        steps = [self._draw_step(ctx.random) for _ in range(step_count)]
+        steps = [self._sample_step(ctx.random) for _ in range(step_count)]
         return Op(process=ctx.process(thread), time=ctx.time_ns, f="txn", value=steps), self
 
     def update(self, ctx: Context, event: Op) -> Generator:
         return self
 
-    def _draw_step(self, random: Random) -> list[Any]:
+    def _sample_step(self, random: Random) -> list[Any]:
         if random.random() >= self.reads:
             is_delete = random.random() < self.deletes
             value = None if is_delete else 1 + random.randrange(self.values)
-            return ["w", self._draw_key(random), value]
+            return ["w", self._sample_key(random), value]
         if random.random() < self.predicates:
             # Only two predicates: the checker tracks every key once for each predicate in the history.
             comparison = random.choice(("<=", ">"))
             return ["rp", [comparison, self.values // 2], None]
-        bounds = sorted([self._draw_key(random), self._draw_key(random)])
+        bounds = sorted([self._sample_key(random), self._sample_key(random)])
         return ["rr", bounds, None]
 
-    def _draw_key(self, random: Random) -> str:
+    def _sample_key(self, random: Random) -> str:
         return f"k{random.randrange(self.keys):02}"  # equal lengths, so that every collation sorts them alike
 
 
@@ -71,10 +71,10 @@ class RangesWorkload(TxnWorkload):
     reads_ranges: bool = True
     options: tuple[Option, ...] = (
         Option("keys", 8, "how many keys are in use at a time", least=1, most=100),
-        Option("steps", 3, "steps in a transaction, at most", least=1),
-        Option("reads", 0.5, "share of reads"),
-        Option("predicates", 0.3, "share of reads that use a predicate instead of a range"),
-        Option("deletes", 0.3, "share of writes that delete their key"),
+        Option("steps", 3, "maximum number of steps in a transaction", least=1),
+        Option("reads", 0.5, "fraction of reads"),
+        Option("predicates", 0.3, "fraction of reads that use a predicate instead of a range"),
+        Option("deletes", 0.3, "fraction of writes that delete their key"),
         Option("values", 100, "how many different values are written", least=1),
         SLOW_MS,
     )

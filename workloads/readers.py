@@ -1,20 +1,20 @@
 """Readers: clients that stay with one node and read what the others have written.
 
-Mostly a reader asks for the latest acknowledged write. A node that is cut off, replaced or just restarted misses that
-one first. Sometimes it asks for an old write-once key, which a bad snapshot or recovery may have dropped.
+Mostly a reader reads the latest acknowledged write. A node that is partitioned, deposed or just restarted misses that
+one first. Sometimes it reads an old write-once key, which a bad snapshot or recovery may have dropped.
 
-Whenever a fault is healed, every reader also reads back recent writes, as fast as its node answers. Later writes and
+Whenever a fault is healed, every reader also reads back recent writes, as fast as its node responds. Later writes and
 snapshots would repair the damage:
 
     writes   w1 w2 w3 w4 │ w5 … w90 │ w91 …
     fault                ├──────────┤
     reader of each node             └ w4 w3 w2, a sample of w1 … w90, and a few older ones
 
-A write whose answer came late is read back at once: it has probably waited through a change of leader. While clients
-rush at a fault, the generator's clock runs fast (`rush_at_faults`), so the writes of that moment count as late too.
+A write that is acknowledged late is read back immediately: it probably spanned a leader change. While clients
+rush at a fault, the generator's clock runs fast (`rush_at_faults`), so the writes in that period count as late too.
 
-A node that does not answer is asked at the usual pace. Its share of the read-back waits until it does answer: a
-follower that serves no reads shows what it has once it leads.
+A node that does not respond is read at the usual rate. Its read-back waits until it responds: a follower that serves no
+reads is checked once it becomes the leader.
 """
 
 from __future__ import annotations
@@ -27,19 +27,19 @@ import msgspec
 from msgspec.structs import replace
 
 from splitbrain.generator import BUSY, Context, Generator, Pending
-from splitbrain.generator.lift import Next, ask, tell
+from splitbrain.generator.lift import Next, apply_event, next_op
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.plan import Plan
 
 OLD_SHARE: Final = 0.2
-"""The share of a reader's paced reads that ask for any write-once key."""
+"""The fraction of a reader's paced reads that read a random write-once key."""
 LAST_WRITES: Final = 3
 """How many of the last writes before a fault are read back. If the end of a log is lost, these are."""
 RECENT_WRITES: Final = 12
 OLD_WRITES: Final = 5
 """How many of the writes since the last read-back, and how many of those before it, are read back."""
 LATE_NS: Final = 200_000_000
-"""A write that takes this long is read back at once."""
+"""A write that takes this long is read back immediately."""
 BACKLOG_MAX: Final = 60
 REMEMBERED_MAX: Final = 256
 """The most keys in each list of `WrittenKeys`."""
@@ -75,7 +75,7 @@ class WithReaders(msgspec.Struct, frozen=True):
         next_ns: When the next operation is due. The read-back does not wait for that.
         begun_ns: By worker, when its latest write to a write-once key began.
         backlogs: By reader, the keys that it still has to read back, the most urgent first.
-        reading_back: The readers that have a backlog, and whose node has answered since the last fault was healed.
+        reading_back: The readers that have a backlog, and whose node has responded since the last fault was healed.
     """
 
     work: Generator
@@ -97,7 +97,7 @@ class WithReaders(msgspec.Struct, frozen=True):
             return Pending(self.next_ns), self
         for thread in ctx.free:
             if thread in self.writers:
-                return self._ask_work(ctx)
+                return self._next_work_op(ctx)
             if isinstance(thread, int) and self.written.latest is not None:  # a reader, not the nemesis
                 read = self._build_read(ctx, thread, self._choose_key(ctx))
                 return read, self._schedule_next(ctx, self.work)
@@ -109,14 +109,14 @@ class WithReaders(msgspec.Struct, frozen=True):
         thread = ctx.thread(event.process)
         if isinstance(thread, int) and thread in self.nodes:
             return self._note_read(thread, event)
-        work = tell(self.work, ctx.restrict(self.writers), event)
+        work = apply_event(self.work, ctx.restrict(self.writers), event)
         after = self if work is self.work else replace(self, work=work)
         if event.f == "read":
             return after
         return after._note_write(thread, event, ctx.time_ns)
 
-    def _ask_work(self, ctx: Context) -> Next:
-        step = ask(self.work, ctx.restrict(self.writers))
+    def _next_work_op(self, ctx: Context) -> Next:
+        step = next_op(self.work, ctx.restrict(self.writers))
         if step is None:
             return None
         op, work = step

@@ -5,13 +5,13 @@ By default every written value is unique, which makes the check fast and its wit
 value that any client saw, so about half of them succeed.
 
 These hot keys (k0, k1, ...) show stale reads, but hide lost writes: the next write covers the loss. So some writes go
-to a key of their own (w4, w7, ...), which is never written again and is read back at the end. They replace other
-writes, so the system gets as many reads as without them.
+to a fresh key (w4, w7, ...), which is never written again and is read back at the end. They replace other writes, so
+the system gets as many reads as without them.
 
 With `--deletes`, some fresh keys (d5, d9, ...) are written once, deleted some time later, and read back as well.
 Every other hot key is deleted and written again. The history records a delete as a write of null.
 
-Some clients are impatient, and each node has a reader of its own: see `workloads.roles` and `workloads.readers`.
+Some clients are impatient, and each node has a dedicated reader: see `workloads.roles` and `workloads.readers`.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from splitbrain.workloads.data import SLOW_MS, SLOW_TIMES_MS, VALUE_BYTES, VALUE
 from splitbrain.workloads.deletes import NullDeletes
 from splitbrain.workloads.keys import RotatingKeys
 from splitbrain.workloads.protocol import Workload
-from splitbrain.workloads.read_back import WRITE_ONCE, Question, ask_for_latest, list_questions, read_back
+from splitbrain.workloads.read_back import WRITE_ONCE, FinalRead, list_final_reads, read_back, read_latest_write
 from splitbrain.workloads.readers import with_readers
 from splitbrain.workloads.roles import Roles, assign_roles
 
@@ -42,14 +42,14 @@ if TYPE_CHECKING:  # `splitbrain run --help` loads this workload, and should not
 
 DELETED_ONCE: Final = "d"
 """The prefix of keys that are written once and deleted once."""
-DOOMED_MAX: Final = 40
+TO_DELETE_MAX: Final = 40
 """The most such keys that wait for their deletion. The more wait, the likelier the next operation deletes one."""
 REPEATED_BYTES_MAX: Final = 4096
 """The size of values that repeat. If one of a few values were larger, so would be a good part of all writes."""
 READS: Final = 0.5
 READS_BESIDE_READERS: Final = 0.25
-"""The share of reads: without dedicated readers, and in the operations of the other clients if there are some."""
-REFUSED_MAX: Final = 50
+"""The fraction of reads: without dedicated readers, and in the operations of the other clients if there are some."""
+FAILED_WRITES_MAX: Final = 50
 """How many failed writes are read back."""
 _NOT_OBSERVED: Final = object()
 """None cannot stand for this, because it is the value of an empty register."""
@@ -60,12 +60,12 @@ class RegisterOps:
     """Generator of reads, writes and compare-and-sets over rotating keys.
 
     Attributes:
-        reads, writes: Their shares of all operations; the rest are compare-and-sets.
-        write_once: The share of the writes and compare-and-sets that write a write-once key instead.
-        values: If positive, written values are drawn from 0 to `values` - 1.
-        deletes: The share of the writes to fresh keys that write or delete a key for deletion instead. Also the share
-            of the writes to a deletable hot key that delete it.
-        doomed: The keys for deletion whose write was acknowledged.
+        reads, writes: Their fractions of all operations; the rest are compare-and-sets.
+        write_once: The fraction of the writes and compare-and-sets that write a write-once key instead.
+        values: If positive, written values are sampled from 0 to `values` - 1.
+        deletes: The fraction of the writes to fresh keys that write or delete a key for deletion instead. Also the
+            fraction of the writes to a deletable hot key that delete it.
+        to_delete: The keys for deletion whose write was acknowledged.
         next_value: The next unique value.
         seen: (key, value) for each live key, with the value that a client saw last.
     """
@@ -76,7 +76,7 @@ class RegisterOps:
     write_once: float = 0.0
     values: int = 0
     deletes: float = 0.0
-    doomed: tuple[str, ...] = ()
+    to_delete: tuple[str, ...] = ()
     next_value: int = 1
     seen: tuple[tuple[str, int | None], ...] = ()
 
@@ -92,8 +92,8 @@ class RegisterOps:
 
         unique = self.next_value
         new = ctx.random.randrange(self.values) if self.values else unique
-        # With a share of 0.25, this is true for every fourth value. It draws no random number, so the option changes
-        # no other choice of a seed.
+        # With a fraction of 0.25, this is true for every fourth value. It consumes no random number, so the option
+        # changes no other choice of a seed.
         is_write_once = int(unique * self.write_once) > int((unique - 1) * self.write_once)
         is_deletable = self.deletes > 0 and _is_deletable(key)
         if is_write_once and self.deletes and ctx.random.random() < self.deletes:
@@ -110,19 +110,19 @@ class RegisterOps:
         return op, replace(self, keys=keys, next_value=unique + 1)
 
     def _write_or_delete_once(self, ctx: Context, process: int | str) -> tuple[Op, Generator]:
-        """Delete any of the doomed keys, so that some are young and some are in a snapshot. Or write another."""
+        """Delete a random key of `to_delete`, so that some are young and some are in a snapshot. Or write another."""
         unique = self.next_value
         after = replace(self, next_value=unique + 1)
-        slot = ctx.random.randrange(DOOMED_MAX)
-        if slot >= len(self.doomed):
+        slot = ctx.random.randrange(TO_DELETE_MAX)
+        if slot >= len(self.to_delete):
             return Op(process=process, time=ctx.time_ns, f="write", key=f"{DELETED_ONCE}{unique}", value=unique), after
-        delete = Op(process=process, time=ctx.time_ns, f="write", key=self.doomed[slot], value=None)
-        return delete, replace(after, doomed=self.doomed[:slot] + self.doomed[slot + 1 :])
+        delete = Op(process=process, time=ctx.time_ns, f="write", key=self.to_delete[slot], value=None)
+        return delete, replace(after, to_delete=self.to_delete[:slot] + self.to_delete[slot + 1 :])
 
     def update(self, ctx: Context, event: Op) -> Generator:
         """Remember the value that was last seen of a live key, and the keys that can be deleted now."""
         if event.type == "ok" and event.f == "write" and event.key == f"{DELETED_ONCE}{event.value}":
-            return replace(self, doomed=(*self.doomed, event.key))
+            return replace(self, to_delete=(*self.to_delete, event.key))
         observed = _find_observed_value(event)
         if observed is _NOT_OBSERVED or event.key not in self.keys.live:
             return self
@@ -136,7 +136,7 @@ def _find_observed_value(event: Op) -> Any:
         return _NOT_OBSERVED
     if event.type == "ok" and event.f != "cas":
         return event.value
-    if event.type == "ok" and is_pair(event.value):  # the answer to a cas need not repeat [expected, new]
+    if event.type == "ok" and is_pair(event.value):  # the response to a cas need not repeat [expected, new]
         return event.value[1]
     if event.type == "fail" and event.error == "mismatch" and isinstance(event.value, list) and len(event.value) == 3:
         return event.value[2]  # [expected, new, current]
@@ -156,7 +156,7 @@ def _is_deletable(hot_key: str) -> bool:
     return int(hot_key[1:]) % 2 == 0
 
 
-def _list_refused(events: Sequence[Op]) -> list[Question]:
+def _list_failed_writes(events: Sequence[Op]) -> list[FinalRead]:
     """List reads of write-once keys whose write failed. The slowest failures are the likeliest to be wrong."""
     begun_ns = {}
     latencies_ns = {}
@@ -168,7 +168,7 @@ def _list_refused(events: Sequence[Op]) -> list[Question]:
         elif op.type == "fail":
             latencies_ns[op.key] = (op.time or 0) - begun_ns[op.key]
     slowest_first = sorted(latencies_ns, key=lambda key: latencies_ns[key], reverse=True)
-    return [Question(Op(f="read", key=key)) for key in slowest_first[:REFUSED_MAX]]
+    return [FinalRead(Op(f="read", key=key)) for key in slowest_first[:FAILED_WRITES_MAX]]
 
 
 @dataclass(frozen=True)
@@ -184,10 +184,10 @@ class RegisterWorkload(Workload):
     options: tuple[Option, ...] = (
         Option("keys", 4, "how many keys are in use at a time", most=1000),
         Option("ops-per-key", 400, "operations after which a key is replaced by a fresh one"),
-        Option("values", 0, "draw written values from 0..N-1; 0 writes a new value each time"),
+        Option("values", 0, "sample written values from 0..N-1; 0 writes a new value each time"),
         Option("cas", True, "include compare-and-sets"),
-        Option("write-once", 0.3, "share of writes that go to a fresh key, read back at the end", least=0, most=1),
-        Option("deletes", 0.0, "share of deletes, on the keys that get any", least=0, most=1, is_implicit=True),
+        Option("write-once", 0.3, "fraction of writes that go to a fresh key, read back at the end", least=0, most=1),
+        Option("deletes", 0.0, "fraction of deletes, on the keys that get any", least=0, most=1, is_implicit=True),
         VALUE_BYTES,
         SLOW_MS,
     )
@@ -209,7 +209,7 @@ class RegisterWorkload(Workload):
         return Header(splitbrain=1, model="cas-register", fail_cas="returned", workload=self.name, plan=plan.digest())
 
     def generator(self, plan: Plan) -> Generator:
-        """What is not a read is a write or a compare-and-set, with equal chances."""
+        """Operations other than reads are split evenly between writes and compare-and-sets."""
         options = plan.options
         reads = READS_BESIDE_READERS if self.roles(plan).readers else READS
         writes = 1 - reads
@@ -249,20 +249,20 @@ class RegisterWorkload(Workload):
             return super().paced(plan)
         return with_readers(plan, self.generator(plan), readers, _is_fresh)
 
-    def find_latest_write(self, events: Sequence[Op]) -> Question | None:
+    def find_latest_write(self, events: Sequence[Op]) -> FinalRead | None:
         """Only a write-once key will do: a compare-and-set may have replaced any other value."""
-        return ask_for_latest(op for op in events if _is_write_once(op.key))
+        return read_latest_write(op for op in events if _is_write_once(op.key))
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        """Read every hot key from every node, and every acknowledged write-once key until a node shows it.
+        """Read every hot key from every node, and every acknowledged write-once key until a node returns it.
 
-        On a real cluster, also look for writes that were reported as failed. A simulation makes up for that by its
-        many runs, in which they show on hot keys.
+        On a real cluster, also look for writes that were reported as failed. The simulation skips this: over its many
+        runs, such writes are detected on hot keys.
         """
-        questions = list(list_questions(events, len(plan.called_nodes())))
+        reads = list(list_final_reads(events, len(plan.called_nodes())))
         if not environment_traits(plan.on).is_simulated:
-            questions += _list_refused(events)
-        return read_back(plan, questions)
+            reads += _list_failed_writes(events)
+        return read_back(plan, reads)
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         """Durability follows from linearizability, but its checker names and counts the lost writes."""

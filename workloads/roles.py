@@ -2,8 +2,8 @@
 
     10 workers, 3 nodes:    0 1 2 3 patient     4 5 6 impatient     7 8 9 readers, one for each node
 
-- A patient client waits for the plan's timeout. It gets the late answers: the "done" of a replaced leader, or the
-  result of a retry.
+- A patient client waits for the plan's timeout. It receives late responses: the acknowledgement of a deposed leader, or
+  the result of a retry.
 - An impatient client gives up soon (`harness/runs/interpreter/timeouts.py`). So writes reach a new leader while the
   patient clients still wait for the old one.
 - A reader is impatient too. It only reads, and stays with its node whatever happens to it (`workloads.readers`).
@@ -18,7 +18,7 @@ from typing import Final
 from splitbrain.plan import Plan
 
 WRITERS_MIN: Final = 4
-"""Roles need two patient and two impatient clients, so that each kind uses more than one node."""
+"""Roles need two patient and two impatient clients, so that each role uses more than one node."""
 
 
 @dataclass(frozen=True)

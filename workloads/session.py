@@ -1,9 +1,9 @@
 """Sessions that write and read while hopping between nodes: the workload for read-your-writes and monotonic reads.
 
 Every process is a session. It makes short visits: it writes a new value to one of a few shared keys, or reads it, and
-then reads the key again from other nodes. A session guarantee can only break while replicas lag behind. So within a
-visit each operation begins as soon as the one before it has ended, whatever the rate. The rate says how often visits
-begin.
+then reads the key again from other nodes. A session guarantee can only be violated while replicas lag behind. So within
+a visit each operation begins as soon as the one before it has ended, whatever the rate. The rate determines how often
+visits begin.
 
     p3  write 17 |----|                    the leader takes it
     p3  read from n2  |--|                 has n2 applied it?
@@ -34,12 +34,12 @@ from splitbrain.workloads import messages
 from splitbrain.workloads.data import VALUE_BYTES, VALUE_SIZES
 from splitbrain.workloads.keys import RotatingKeys
 from splitbrain.workloads.protocol import Workload
-from splitbrain.workloads.read_back import WRITE_ONCE, Question, ask_for_latest, list_questions, read_back
+from splitbrain.workloads.read_back import WRITE_ONCE, FinalRead, list_final_reads, read_back, read_latest_write
 from splitbrain.workloads.roles import Roles, assign_roles
 
 GUARANTEES: Final = (RYW, MR)
 WRITING_VISITS: Final = 0.75
-"""Share of visits that begin with a write."""
+"""The fraction of visits that begin with a write."""
 WRITE_ONCE_EVERY: Final = 3
 READS_MAX: Final = 3
 """The largest number of reads after a visit's first operation."""
@@ -47,7 +47,7 @@ READS_MAX: Final = 3
 
 @dataclass(frozen=True, slots=True)
 class Visit:
-    """A visit in progress. `last_node` is the node that answered its latest operation."""
+    """A visit in progress. `last_node` is the node that served its latest operation."""
 
     process: int | str
     key: str
@@ -62,7 +62,7 @@ class SessionOps:
     Attributes:
         nodes: The nodes to read from.
         gap_ns: The mean time between the starts of visits.
-        has_write_once_keys: Whether one in WRITE_ONCE_EVERY writes goes to a key of its own.
+        has_write_once_keys: Whether one in WRITE_ONCE_EVERY writes goes to a fresh key.
         next_value: The next unique value.
         next_ns: The earliest start of the next visit.
         visits: The visit in progress, by thread.
@@ -91,7 +91,7 @@ class SessionOps:
         return self._begin_visit(ctx, thread)
 
     def update(self, ctx: Context, event: Op) -> Generator:
-        """Remember which node answered."""
+        """Record which node responded."""
         thread = ctx.thread(event.process)
         visit = self.visits.get(thread)
         if visit is None or event.type == "invoke" or visit.process != event.process:
@@ -162,15 +162,15 @@ class SessionWorkload(Workload):
         )
 
     def roles(self, plan: Plan) -> Roles:
-        """Patient sessions outlive a fault and remember what they saw. Impatient ones go on writing during it."""
+        """Patient sessions outlive a fault and remember what they saw. Impatient ones keep writing during it."""
         return assign_roles(plan, with_readers=False)
 
-    def find_latest_write(self, events: Sequence[Op]) -> Question | None:
-        return ask_for_latest(events)
+    def find_latest_write(self, events: Sequence[Op]) -> FinalRead | None:
+        return read_latest_write(events)
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Read every shared key from every node, and every acknowledged write-once key until a node returns it."""
-        return read_back(plan, list(list_questions(events, len(plan.called_nodes()))))
+        return read_back(plan, list(list_final_reads(events, len(plan.called_nodes()))))
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         return (Sessions(GUARANTEES), Durability(), Extra(Token()), Extra(Staleness()))

@@ -1,6 +1,6 @@
 """Adds, removes and looks up the same few elements of sets: the workload that finds removed elements that come back.
 
-Each element of each set is checked for linearizability by itself.
+Each element of each set is checked for linearizability independently.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from splitbrain.plan import Plan
 from splitbrain.workloads import messages
 from splitbrain.workloads.keys import RotatingKeys
 from splitbrain.workloads.objects import ObjectWorkload, object_options
-from splitbrain.workloads.read_back import ask_every_node
+from splitbrain.workloads.read_back import read_from_every_node
 
 ELEMENTS: Final = 8
 CHANGES: Final = ("add", "remove")
@@ -25,7 +25,7 @@ CHANGES: Final = ("add", "remove")
 
 @dataclass(frozen=True, slots=True)
 class ElementOps:
-    """Generator of operations on random elements; `reads` is the share of lookups."""
+    """Generator of operations on random elements; `reads` is the fraction of lookups."""
 
     keys: RotatingKeys
     reads: float
@@ -58,7 +58,7 @@ class SetRemoveWorkload(ObjectWorkload):
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         changed = sorted({(op.key, op.value) for op in events if op.f in CHANGES and op.type == "invoke"})
-        return ask_every_node(plan, [Op(f="contains", key=key, value=element) for key, element in changed])
+        return read_from_every_node(plan, [Op(f="contains", key=key, value=element) for key, element in changed])
 
 
 WORKLOAD = SetRemoveWorkload(
@@ -67,6 +67,6 @@ WORKLOAD = SetRemoveWorkload(
     model="set",
     examples=messages.SET_REMOVE,
     change="add",
-    options=object_options("key", ops_per_key=200, reads=Option("reads", 0.5, "share of lookups")),
+    options=object_options("key", ops_per_key=200, reads=Option("reads", 0.5, "fraction of lookups")),
     create_checkers=lambda: (Linearizability("set"),),
 )

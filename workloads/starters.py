@@ -1,8 +1,8 @@
-"""Writes the starter of a client program: the loop, the handling of errors, and one function for each operation.
+"""Writes a starter template for a client program: the loop, error handling, and one function for each operation.
 
     format_starter("queue", ".py")
 
-The comment of each function comes from `Workload.examples`, so every workload has a starter.
+The comment of each function comes from `Workload.examples`, so every workload has one.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from splitbrain.workloads.protocol import Workload
 INTRODUCTION: Final = """A client program for the workload $workload (docs/reference/client-protocol.md).
 
 Write `connect` and the function of each operation. Errors are classified for you: one in `connect` is "fail", since
-nothing was sent, and any later one is "info", since the operation may have happened. Answer "fail" yourself only if
-your system says that it did nothing. Never retry. Before each run, splitbrain checks the answers shown below."""
+nothing was sent, and any later one is "info", since the operation may have happened. Return "fail" yourself only if
+your system reports that it had no effect. Never retry. Before each run, splitbrain checks the responses shown below."""
 WIDTH: Final = 116
 
 
@@ -281,11 +281,11 @@ def _describe_operation(workload: Workload, f: str) -> Iterator[str]:
     own = [_format_exchange(exchange) for example in examples for exchange in example.exchanges if exchange.f == f]
     yield from lines or own[:1] or [f"The operation {f} of the workload {workload.name}."]
     if f in workload.optional_operations:
-        yield "If your system lacks this operation, remove it from the table below."
+        yield "If your system does not support this operation, remove it from the table below."
 
 
 def _format_exchange(exchange: Exchange) -> str:
-    return f"{exchange.format_request()} -> {exchange.format_answer()}"
+    return f"{exchange.format_request()} -> {exchange.format_response()}"
 
 
 def _format_comment(language: Language, lines: list[str]) -> str:

@@ -30,11 +30,11 @@ from splitbrain.workloads import messages
 from splitbrain.workloads.data import SLOW_MS, SLOW_TIMES_MS
 from splitbrain.workloads.keys import RotatingKeys, sort_naturally
 from splitbrain.workloads.protocol import Workload
-from splitbrain.workloads.read_back import Question, read_back
+from splitbrain.workloads.read_back import FinalRead, read_back
 from splitbrain.workloads.roles import Roles, assign_roles
 
 KEYS_ON_EVERY_NODE: Final = 200
-"""How many keys the final reads ask each node for. With short-lived keys, all would take as long as the main phase."""
+"""How many keys are read back from every node. With short-lived keys, all would take as long as the main phase."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,9 +43,9 @@ class TxnOps:
 
     Attributes:
         steps: The maximum number of steps in a transaction.
-        reads: The share of steps that read.
-        writes: The share of steps that use a register instead of a list.
-        updates: The share of register writes that read the key first. These reads don't count towards `steps`.
+        reads: The fraction of steps that read.
+        writes: The fraction of steps that use a register instead of a list.
+        updates: The fraction of register writes that read the key first. These reads don't count towards `steps`.
         values: How many different values are written; 0 makes every value unique.
         next_value: The next unique value.
     """
@@ -66,12 +66,12 @@ class TxnOps:
         steps: list[list[Any]] = []
         step_count = 1 + ctx.random.randrange(self.steps)
         for _ in range(step_count):
-            new_steps, after = after._draw_steps(ctx)
+            new_steps, after = after._sample_steps(ctx)
             steps += new_steps
         return Op(process=ctx.process(thread), time=ctx.time_ns, f="txn", value=steps), after
 
-    def _draw_steps(self, ctx: Context) -> tuple[list[list[Any]], TxnOps]:
-        """Draw one step, or the two of an update. Returns them and the generator after them."""
+    def _sample_steps(self, ctx: Context) -> tuple[list[list[Any]], TxnOps]:
+        """Sample one step, or the two of an update. Returns them and the generator after them."""
         key, keys = self.keys.take(ctx.random)
         is_register = ctx.random.random() < self.writes
         if is_register:
@@ -101,23 +101,23 @@ def _has_registers(run: RunTraits) -> bool:
 
 @dataclass(frozen=True)
 class TxnWorkload(Workload):
-    """Transactions on rotating keys, checked by the plan's isolation level."""
+    """Transactions on rotating keys, checked against the plan's isolation level."""
 
     name: str = "txn"
     examples = messages.APPENDS_IN_TRANSACTIONS
     is_audited = True
-    summary: str = "transactions of reads and appends on several lists; checked by an isolation level"
+    summary: str = "transactions of reads and appends on several lists; checked against an isolation level"
     operations: frozenset[str] = frozenset({"txn"})
     options: tuple[Option, ...] = (
         Option("keys", 3, "how many keys are in use at a time", least=1, most=1000),
         Option("ops-per-key", 100, "steps after which a key is replaced by a fresh one"),
-        Option("steps", 4, "steps in a transaction, at most", least=1),
-        Option("reads", 0.5, "share of reads"),
-        Option("writes", 0.0, "share of steps on registers instead of lists", applies=when_option("values", 0)),
+        Option("steps", 4, "maximum number of steps in a transaction", least=1),
+        Option("reads", 0.5, "fraction of reads"),
+        Option("writes", 0.0, "fraction of steps on registers instead of lists", applies=when_option("values", 0)),
         Option(
             "updates",
             0.0,
-            "share of writes to registers that read them before",
+            "fraction of writes to registers that read them before",
             applies=Condition("--writes or --values", _has_registers, option="writes"),
         ),
         Option("values", 0, "how many different values are written, all to registers (0: every value is new)", least=0),
@@ -165,8 +165,8 @@ class TxnWorkload(Workload):
                 written_keys.update(step[1] for step in op.value if step[0] in WRITES)  # a step is [f, key, value]
         reads = [Op(f="txn", value=[["r", key, None]]) for key in sort_naturally(written_keys)]
         older_count = len(reads) - KEYS_ON_EVERY_NODE
-        questions = [Question(read, takes_any_answer=number < older_count) for number, read in enumerate(reads)]
-        return read_back(plan, questions)
+        final_reads = [FinalRead(read, accepts_any_value=number < older_count) for number, read in enumerate(reads)]
+        return read_back(plan, final_reads)
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         return (Transactions(),)

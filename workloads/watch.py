@@ -1,10 +1,10 @@
 """Half of the clients change keys and compact the store; the others watch, and resume their streams when they end.
 
 Now and then a watcher opens a new stream, on one key or on all, from the present or from the past. At the end, every
-watcher reads on until it has caught up.
+watcher keeps reading until it has caught up.
 
 A client fails `events` with "timeout" if its stream is merely silent. Any other error ends the stream, and
-"compacted: 9" says that revisions before 9 are gone.
+"compacted: 9" means that revisions before 9 are gone.
 """
 
 from __future__ import annotations
@@ -37,9 +37,9 @@ KEYS: Final = tuple(f"k{number}" for number in range(10))
 CATCH_UP_S: Final = 30.0
 CATCH_UP_PAUSE_S: Final = 0.01
 NEW_STREAM_SHARE: Final = 0.02
-"""The chance that a watcher opens a new stream instead of reading on."""
+"""The chance that a watcher opens a new stream instead of continuing the current one."""
 ONE_KEY_SHARE: Final = 0.2
-"""The share of new streams that watch one key instead of all."""
+"""The fraction of new streams that watch one key instead of all."""
 PAST_REVISIONS: Final = 50
 FUTURE_REVISIONS: Final = 100
 """How far a new stream may start before, or after, the position of the old one."""
@@ -54,7 +54,7 @@ STARTS: Final = Option(
     ("usual", "compactions", "edges"),
 )
 OLD_READS: Final = Option(
-    "old-reads", 0.0, "share of the writers' operations that read an old revision", least=0, most=1, is_implicit=True
+    "old-reads", 0.0, "fraction of the writers' operations that read an old revision", least=0, most=1, is_implicit=True
 )
 
 
@@ -67,7 +67,7 @@ class WatcherStream:
     is_open: bool = False
 
     def next_op(self) -> Op:
-        """Build the operation that reads on, or that resumes the stream if it has ended."""
+        """Build the operation that continues the stream, or that resumes it if it has ended."""
         if self.is_open:
             return Op(f="events")
         return _build_watch(self.key, self.position)
@@ -90,12 +90,12 @@ class WatchOps:
         starts: The value of `STARTS`.
         streams: The stream of each worker that watches.
         slow: The watchers that pause.
-        old_reads: The share of the writers' operations that read an old revision.
-        left_out: The operations that the system lacks.
+        old_reads: The fraction of the writers' operations that read an old revision.
+        left_out: The operations that the system does not support.
         latest: By key, the highest revision that any client has seen.
         compactable, compacted: The revision of the next compaction, and of the last.
         writes: How many writes were sent. It is also the next value, so that all differ.
-        is_final: Whether only the watchers go on, until they have caught up.
+        is_final: Whether only the watchers continue, until they have caught up.
     """
 
     workers: int
@@ -249,7 +249,7 @@ class WatchWorkload(Workload):
 
     name: str = "watch"
     examples = messages.WATCH
-    summary: str = "writes, and streams that watch them; checked for events that are lost, repeated or reordered"
+    summary: str = "writes, and streams that watch them; checked for lost, duplicated or reordered events"
     operations: frozenset[str] = frozenset({"put", "delete", "txn", "compact", "watch", "events"})
     optional_operations: frozenset[str] = frozenset({"delete", "txn", "compact"})
     options: tuple[Option, ...] = (STARTS, OLD_READS, VALUE_BYTES, SLOW_CONSUMERS)

@@ -1,4 +1,4 @@
-# The gate, as .ci/run has it; the tests without Docker on every supported Python; the fast tier on macOS and ARM.
+# The full checks of .ci/run; the tests without Docker on every supported Python; the fast tier on macOS and ARM.
 name: ci
 
 on:
@@ -34,7 +34,7 @@ jobs:
       # Root, because the base image is made by mmdebstrap and packages may be missing.
       - run: sudo env "PATH=$PATH" PYTHON=python3 "SPLITBRAIN_PRODUCTS=$PRODUCTS" bash .ci/run
         env:
-          PRODUCTS: ${{ inputs.products }} # empty for a push or a pull request: the few that the gate always tests
+          PRODUCTS: ${{ inputs.products }} # empty for a push or a pull request: the few that .ci/run always tests
       - name: What a failed test left behind
         if: failure()
         run: sudo chown -R "$(id -u)" . && .venv/bin/splitbrain cleanup

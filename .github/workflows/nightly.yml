@@ -1,10 +1,10 @@
-# Every nightly run: each configuration under each fault type, on the simulated environment and on containers.
-# `accept` holds the exit codes that keep the guarantee: 0 where the configuration guarantees the guarantee under that fault,
-# 1 where it must be seen broken (a run that does not see it has lost its eyes), both where it merely may break.
-# And examples/all-faults.toml, several faults at once, which fails also if the store comes back too slowly.
-# And the tests that are too long for every commit: every product, and `make torture`.
-# And each product's official image, which must stay valid while a follower is stopped and started.
-# And the benchmark of bugs that the search is told nothing about, which fails on a false alarm.
+# Runs each configuration under each fault type, on the simulated environment and on containers.
+# `accept` holds the exit codes to accept: 0 if the guarantee must hold under that fault,
+# 1 if a violation must be detected, and both if one is merely possible.
+# Also runs examples/all-faults.toml (concurrent faults, with a recovery time limit),
+# the tests that are too long for every commit (every product, and `make torture`),
+# each product's official image, which must stay valid while a follower restarts,
+# and the bug-finding benchmark, which fails on a false positive.
 name: nightly
 
 on:
@@ -288,7 +288,7 @@ jobs:
         with:
           python-version: "3.11"
       - run: make setup
-      # Power failures and clock faults need root.
+      # Power loss and clock faults need root.
       - run: |
           set -o pipefail
           sudo env "PATH=$PATH" .venv/bin/python benchmarks/bugs/measure.py "$MODE" --seed "$GITHUB_RUN_NUMBER" |

@@ -1,4 +1,4 @@
-# Builds the wheel and the image of a release, tries both, and keeps them as artifacts. It publishes nothing.
+# Builds the wheel and the image of a release, smoke-tests both, and keeps them as artifacts. It publishes nothing.
 name: release
 
 on:

@@ -18,7 +18,7 @@ class Finding:
     """An anomaly that splitbrain called a bug.
 
     Attributes:
-        run: The directory of the run or round that shows it.
+        run: The directory of the run that shows it.
         found_s: Seconds from the start of the hunt; None for a single run.
     """
 

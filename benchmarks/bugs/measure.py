@@ -2,14 +2,14 @@
 
     python benchmarks/bugs/measure.py hunt       for each bug: the time to the first finding
     python benchmarks/bugs/measure.py run        for each bug: one default run
-    python benchmarks/bugs/measure.py plans      for each mistake of the store: its hand-made plan
-    python benchmarks/bugs/measure.py correct    hunt the correct store, in each of its modes, for false alarms
+    python benchmarks/bugs/measure.py plans      for each bug of the store: its hand-made plan
+    python benchmarks/bugs/measure.py correct    hunt the correct store, in each of its modes, for false positives
 
     python benchmarks/bugs/measure.py released-plans    for each bug of released/: its plan, on both releases
     python benchmarks/bugs/measure.py released-hunt     hunt each of those releases, without a hint
 
 Without a mode it only lists the bugs, because a hunt for all of them can take an hour.
-The exit code is 1 if splitbrain gave no result, or if it accused the correct store or a fixed release.
+The exit code is 1 if splitbrain gave no result, or on a false positive for the correct store or a fixed release.
 """
 
 from __future__ import annotations
@@ -40,8 +40,8 @@ RAFTSTORE = shlex.quote(str(BUILD / "raftstore"))
 VIOLATION = 1
 VERDICTS = (0, 1, 2)
 """The exit codes of splitbrain that come with a result."""
-KEPT = "It is kept in "
-"""A hunt begins a line so when a round has a new finding."""
+KEPT = "Saved in "
+"""A hunt begins a line so when a run has a new finding."""
 RELEASED_MODES = ("released-plans", "released-hunt")
 Named = TypeVar("Named", "Subject", ReleasedBug)
 INTERRUPTED = threading.Event()
@@ -149,7 +149,7 @@ def format_system(subject: Subject, *, may_choose: bool) -> list[str]:
         settings = "{choose:30,5000} {choose:0.3,5}" if may_choose else "5000 5"
         server = f"{program} {{node}} {{peers}} {{data}} {settings}"
         options = ["--server", server, "--client", f"{RAFTSTORE} client --operations read,write"]
-        # The library does not sync. Any power failure loses writes, which would hide the bugs that we look for.
+        # The library does not sync. Any power loss loses writes, which would hide the bugs that we look for.
         if may_choose:
             options += ["--nemesis", "partition,kill,pause,clock-skew"]
         return options
@@ -218,10 +218,10 @@ def measure(subject: Subject, options: argparse.Namespace) -> Row:
 def format_heading(mode: str) -> str:
     """Format the head of the table. It is Markdown, so that it can be pasted."""
     columns = {
-        "hunt": ["bug", "hunt", "rounds", "what the hunt found", "by which means"],
+        "hunt": ["bug", "hunt", "runs", "what the hunt found", "by which means"],
         "run": ["bug", "default run", "what it found"],
         "plans": ["bug", "plan", "what it found"],
-        "correct": ["store", "hunt", "rounds", "default run", "what the hunt found", "by which means"],
+        "correct": ["store", "hunt", "runs", "default run", "what the hunt found", "by which means"],
     }[mode]
     return format_cells(columns) + "\n" + "|---" * len(columns) + "|"
 
@@ -247,7 +247,7 @@ def format_row(row: Row) -> str:
         outcome = f"{hunt['first_finding_s']:.0f} s"
         anomaly = hunt["findings"][0]["anomaly"]
         means = hunt["findings"][0]["means"]
-    cells = [row.subject.name, outcome, str(hunt.get("rounds", ""))]
+    cells = [row.subject.name, outcome, str(hunt.get("runs", ""))]
     if row.run:
         cells.append(row.run.describe())
     return format_cells([*cells, anomaly, means])
@@ -325,8 +325,8 @@ def describe_trial(bug: ReleasedBug, trial: Trial, *, is_fixed: bool) -> str:
     others = sorted({other.anomaly for other in trial.findings if not bug.is_shown_by(other)})
     if others:
         text += f"; other findings: {', '.join(others)}"
-    if "rounds" in document:
-        text += f"; {document['rounds']} rounds, {document['faults']} faults"
+    if "runs" in document:
+        text += f"; {document['runs']} runs, {document['faults']} faults"
     return text
 
 
@@ -455,7 +455,7 @@ def main() -> int:
     has_failed = any(row.has_failed for row in rows)
     is_accused = any(row.is_false_alarm for row in rows)
     if is_accused:
-        print("FALSE ALARM: the correct store was accused.")
+        print("FALSE POSITIVE: a violation was reported for the correct store.")
     return int(has_failed or is_accused)
 
 

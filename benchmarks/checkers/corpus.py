@@ -5,7 +5,7 @@
     python benchmarks/checkers/corpus.py --verify all          include the re-check of certificates
 
 If the directory has a `manifest.csv`, the last line lists the verdicts that differ from it.
-docs/explanation/corpus-differences.md explains the differences for histories from other projects.
+docs/contributing/corpus-differences.md explains the differences for histories from other projects.
 """
 
 from __future__ import annotations

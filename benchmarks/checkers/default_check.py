@@ -4,7 +4,7 @@
     python benchmarks/checkers/default_check.py 50000 200000    these lengths
 
 The default may cost more only if it re-checks the verdict. The program exits with 1 if it costs more than WASTE_MAX
-times the CPU time or the peak memory, and still says "Not re-checked". The histories are those of
+times the CPU time or the peak memory, and still says "Not verified". The histories are those of
 `transactions.py`.
 """
 

@@ -117,7 +117,7 @@ def compare(row: Row, porcupine: Path, history: Path, rounds: int) -> list[str]:
                 sys.exit(f"Expected {answer} for {row}, but got: {measurement.output[:200]!r}")
 
     our_cell = summarize(ours)
-    if any("Not re-checked" in measurement.output for measurement in ours):
+    if any("Not verified" in measurement.output for measurement in ours):
         our_cell += ", not re-checked"
     return [
         f"{row.operations:,}",

@@ -72,7 +72,7 @@ def make_record(number: int, nightly: int) -> Record:
         configuration=configuration,
         faults=(fault,),
         outcome="valid",
-        headline="Nothing found",
+        headline="No anomalies found",
         findings=(),
         seed=number,
         versions={"splitbrain": "0.1.0, commit 0123456789ab", "Python": "3.11.2"},
@@ -80,7 +80,7 @@ def make_record(number: int, nightly: int) -> Record:
     )
     if not is_failing(number, nightly):
         return record
-    headline = "Acknowledged writes were lost"
+    headline = "Lost writes"
     anomaly = RecordedAnomaly("lost-write", headline, guaranteed=replication != "async")
     return replace(record, outcome="violation", headline=headline, findings=(anomaly,))
 

@@ -23,7 +23,7 @@ from typing import Any
 import msgspec
 import numpy as np
 
-from splitbrain.harness.publishing.pages import write_history_page
+from splitbrain.harness.publishing.html_reports import write_history_report
 from splitbrain.history import History
 from splitbrain.history.reader import read_history
 from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
@@ -154,12 +154,12 @@ def write_page(directory: Path, count: int) -> tuple[Path, float]:
     page = directory / f"{count}.html"
     began_s = time.process_time()
     counterexample = build_counterexample(result, CounterexampleSources(history))
-    write_history_page(page, [str(directory / "history.jsonl")], result, counterexample, history)
+    write_history_report(page, [str(directory / "history.jsonl")], result, counterexample, history)
     return page, time.process_time() - began_s
 
 
 # Zooms in for 36 frames, scrolls for 8 and zooms out for 36, repeatedly. Returns the milliseconds of each frame.
-ANIMATION = """([frames]) => new Guarantee((done) => {
+ANIMATION = """([frames]) => new Promise((done) => {
   const canvas = document.getElementById("canvas"), box = canvas.getBoundingClientRect(), times = [];
   const wheel = (init) => canvas.dispatchEvent(new WheelEvent("wheel", { bubbles: true, cancelable: true, ...init }));
   const zoom = (at, y) => wheel({ ctrlKey: true, deltaY: y, clientX: box.left + at, clientY: box.top + 200 });

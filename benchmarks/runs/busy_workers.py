@@ -23,10 +23,10 @@ from pathlib import Path
 import dask
 from distributed import LocalCluster
 
-from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.hunt.campaign import Hunt, HuntOptions
-from splitbrain.harness.campaigns.nightly.campaign import Nightly, NightlyCase, NightlyConfiguration
+from splitbrain.harness.campaigns.nightly.campaign import ConfigurationRun, Nightly, NightlyConfiguration
+from splitbrain.harness.campaigns.planned_runs import WorkerResult
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.runs.resolve import resolve
 
@@ -51,7 +51,7 @@ def sleep(median_s, case, _store):
     """Sleep in place of a run."""
     seed = case.plan.seed
     time.sleep(draw_duration_s(median_s, seed))
-    return CaseResult(outcome="valid", is_decided=True)
+    return WorkerResult(outcome="valid", is_decided=True)
 
 
 def measure(campaign, address, median_s, store):
@@ -92,8 +92,8 @@ def main():
         store = Path(directory)
         address = cluster.scheduler_address.replace("tcp://", "dask://")
         campaigns = {
-            "nightly": Nightly([NightlyConfiguration(NightlyCase(name="sleep", plan=plan), options.cases)]),
-            "hunt": Hunt({"seed": 0}, HuntOptions(rounds=options.cases)),
+            "nightly": Nightly([NightlyConfiguration(ConfigurationRun(name="sleep", plan=plan), options.cases)]),
+            "hunt": Hunt({"seed": 0}, HuntOptions(runs=options.cases)),
         }
         for name, campaign in campaigns.items():
             seconds, busy = measure(campaign, address, options.seconds, store)

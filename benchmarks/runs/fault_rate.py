@@ -7,7 +7,7 @@ The hunts run one after another, with the same seed, and go on after a finding. 
 Only faults that took effect count. Operations are shown too, because faults on starved clusters would test less.
 
 The exit code is 1 unless every hunt of this splitbrain makes twice the faults of the other, and four of five of its
-rounds reach a verdict. The rates are only meaningful on an idle machine.
+runs reach a verdict. The rates are only meaningful on an idle machine.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ PRODUCTS = ("etcd", "zookeeper", "nats")
 THIS = (sys.executable, "-m", "splitbrain")
 FACTOR_MIN = 2.0
 DECIDED_SHARE_MIN = 0.8
-HEADER = "| product | splitbrain | seconds | faults | a minute | operations | rounds with a verdict | load before |"
+HEADER = "| product | splitbrain | seconds | faults | a minute | operations | runs with a verdict | load before |"
 
 
 def hunt(command: Sequence[str], product: str, options: Sequence[str]) -> dict[str, Any]:
@@ -57,7 +57,7 @@ def measure(label: str, command: Sequence[str], product: str, arguments: argpars
         str(report["faults"]),
         f"{report['faults_a_minute']:.1f}",
         f"{report['operations']:,}",
-        f"{report['decided']} of {report['rounds']}",
+        f"{report['decided']} of {report['runs']}",
         f"{load:.1f}",
     ]
     print(f"| {' | '.join(cells)} |", flush=True)
@@ -83,11 +83,11 @@ def main() -> int:
         other = measure("other", [str(arguments.against.absolute())], product, arguments)
         this = measure("this", THIS, product, arguments)
         factor = this["faults_a_minute"] / other["faults_a_minute"] if other["faults"] else float("nan")
-        has_enough_verdicts = this["decided"] >= DECIDED_SHARE_MIN * this["rounds"]
+        has_enough_verdicts = this["decided"] >= DECIDED_SHARE_MIN * this["runs"]
         is_met = is_met and factor >= FACTOR_MIN and has_enough_verdicts
         parts = sorted(this["time_use"].items(), key=lambda item: item[1], reverse=True)
         time_use = ", ".join(f"{part} {part_s:.0f} s" for part, part_s in parts)
-        summaries.append(f"{product}: {factor:.1f} times the faults. Its rounds took: {time_use}.")
+        summaries.append(f"{product}: {factor:.1f} times the faults. Its runs took: {time_use}.")
         summaries += [f"  finding: {finding['sentence']}" for finding in this["findings"]]
         summaries += [f"  no verdict: {problem['reason']}" for problem in this["problems"]]
     print("", *summaries, sep="\n")

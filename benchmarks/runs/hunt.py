@@ -1,7 +1,7 @@
-"""Measure how many simulated rounds a hunt makes in a second, and how long it takes to shrink a failure.
+"""Measure how many simulated runs a hunt makes in a second, and how long it takes to shrink a failure.
 
     python benchmarks/runs/hunt.py
-    python benchmarks/runs/hunt.py --bugs [NAME...]     how many rounds it takes to find each planted bug
+    python benchmarks/runs/hunt.py --bugs [NAME...]     how many runs it takes to find each seeded bug
 
 The rates are only meaningful on an idle machine.
 """
@@ -19,7 +19,7 @@ from splitbrain.harness.shrink.candidates import choose_anomalies
 from splitbrain.harness.shrink.shrinker import shrink_run
 from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS
 
-ROUNDS = 300
+RUNS = 300
 PLAN = {
     "nodes": 3,
     "concurrency": 4,
@@ -29,32 +29,32 @@ PLAN = {
     "options": {"heartbeat_ms": 20, "election_timeout_ms": 100, "wait_ms": 300},
 }
 AIMING_FIELDS = ("target", "partition", "combine", "interval_s", "duration_s", "time_limit_s")
-"""The fields of a bug's setting that say where and when faults hit. The hunt must do without them."""
+"""The fields of a bug's setting that say where and when faults are injected. The hunt must do without them."""
 
 
-def run_hunt(fields, rounds, jobs):
+def run_hunt(fields, runs, jobs):
     """Hunt from seed 1 on, and return the report."""
-    hunt = Hunt({**fields, "seed": 1}, HuntOptions(rounds=rounds))
+    hunt = Hunt({**fields, "seed": 1}, HuntOptions(runs=runs))
     with open_workers(jobs, None, [hunt.swarm.plan]) as workers, tempfile.TemporaryDirectory() as store:
         run_campaign(hunt, workers, Path(store))
     return hunt.report
 
 
-def hunt_planted_bugs(names, rounds, jobs):
+def hunt_planted_bugs(names, runs, jobs):
     """Print a line for each bug. The hunt gets the workload, the options and the fault types of its setting."""
     for name in names or BUGS:
         setting = SETTINGS[BUGS[name].setting].as_fields(name, seed=1)
         fields = {field: value for field, value in setting.items() if field not in AIMING_FIELDS}
-        report = run_hunt(fields, rounds, jobs)
-        outcome = f"not in {report.rounds} rounds"
+        report = run_hunt(fields, runs, jobs)
+        outcome = f"not in {report.runs} runs"
         if report.findings:
             finding = report.findings[0]
-            outcome = f"round {finding.round}: {finding.anomaly}, by {finding.means}"
+            outcome = f"run {finding.run_number}: {finding.anomaly}, by {finding.means}"
         print(f"{name:<26} {report.seconds:5.1f} s  {outcome}", flush=True)
 
 
 def time_shrinking():
-    """Shrink the first failure of a planted bug. Return the result and the CPU seconds."""
+    """Shrink the first failure of a seeded bug. Return the result and the CPU seconds."""
     options = {**PLAN["options"], "bug": "no-fencing"}
     fields = {**PLAN, "options": options, "nemesis": ("partition",), "target": "leader", "time_limit_s": 6.0}
     fields |= {"interval_s": 0.2, "duration_s": 0.35}
@@ -71,15 +71,15 @@ def main():
     """Print the measurements."""
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument("--bugs", nargs="*", choices=BUGS, metavar="NAME")
-    parser.add_argument("--runs", type=int, default=ROUNDS)
+    parser.add_argument("--runs", type=int, default=RUNS)
     parser.add_argument("--jobs", type=int, help="with --bugs (default: one per core)")
     arguments = parser.parse_args()
     if arguments.bugs is not None:
-        hunt_planted_bugs(arguments.bugs, arguments.rounds, arguments.jobs)
+        hunt_planted_bugs(arguments.bugs, arguments.runs, arguments.jobs)
         return
     for jobs in (1, 2):
-        report = run_hunt(PLAN, arguments.rounds, jobs)
-        print(f"{jobs} jobs  {report.rounds / report.seconds:6.1f} rounds/s")
+        report = run_hunt(PLAN, arguments.runs, jobs)
+        print(f"{jobs} jobs  {report.runs / report.seconds:6.1f} runs/s")
     shrunk, seconds = time_shrinking()
     before = shrunk.before
     after = shrunk.after

@@ -1,11 +1,11 @@
-"""Measure how soon splitbrain finds each planted bug of the practice store, and whether it accuses the correct store.
+"""Measure how soon splitbrain finds each seeded bug of `leader-follower`, and the false positive rate.
 
     python benchmarks/runs/planted_bugs.py                                 one search for each bug
-    python benchmarks/runs/planted_bugs.py --searches 30 --correct 2000    as in docs/explanation/planted-bugs.md
+    python benchmarks/runs/planted_bugs.py --searches 30 --correct 2000    as in docs/contributing/seeded-bugs.md
     python benchmarks/runs/planted_bugs.py no-fencing --shrink             how small its first failure becomes
 
 A search makes short simulated runs with one seed after another, until one shows a violation. The tables are Markdown.
-The exit code is 1 if a bug was missed, or if the correct store was accused or a run of it failed.
+The exit code is 1 if a bug was missed, or if a run of the correct store showed a violation or failed.
 """
 
 import argparse
@@ -16,7 +16,7 @@ from math import inf
 
 from splitbrain.base.workers import open_pool
 from splitbrain.harness.campaigns.executors import count_cores
-from splitbrain.harness.campaigns.reduction import SIMULATED_LIMIT_S
+from splitbrain.harness.campaigns.shrinking import SIMULATED_LIMIT_S
 from splitbrain.harness.campaigns.statistics import describe_rate
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.resolve import resolve
@@ -113,12 +113,12 @@ def measure_searches(names, searches_each, pool):
         witness = min(search.witness_operations for search in searches)
         workload = SETTINGS[bug.setting].workload
         print_row(f"`{name}`", bug.safeguard, bug.made_by, workload, found_by, describe_seeds(searches), witness)
-    print(f"\n{len(names) - len(missed)} of {len(names)} planted bugs found.\n")
+    print(f"\n{len(names) - len(missed)} of {len(names)} seeded bugs found.\n")
     return not missed
 
 
 def measure_false_alarms(names, runs, pool):
-    """Run the correct store in the settings of these bugs, in turn. Return False if a run is accused or fails."""
+    """Run the correct store in the settings of these bugs, in turn. Return False on a violation or a failed run."""
     settings = list(dict.fromkeys(BUGS[name].setting for name in names))
     futures = []
     for number in range(runs):
@@ -169,7 +169,7 @@ def main():
     names = arguments.names or list(BUGS)
     for name in names:
         if name not in BUGS:
-            parser.error(f"there is no planted bug {name!r}, only {', '.join(BUGS)}")
+            parser.error(f"there is no seeded bug {name!r}, only {', '.join(BUGS)}")
     if arguments.shrink:
         return 0 if measure_shrinking(names, arguments.jobs) else 1
     with open_pool(arguments.jobs) as pool:

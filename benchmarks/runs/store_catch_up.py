@@ -22,7 +22,7 @@ from typing import Any
 from splitbrain.base.clock import monotonic_ns, wall_ns
 from splitbrain.harness.environments.disk import RealDisk
 from splitbrain.randomness.streams import Random, Streams
-from splitbrain.system_under_test.leader_follower.connection import ask_once
+from splitbrain.system_under_test.leader_follower.connection import request_once
 from splitbrain.system_under_test.leader_follower.server.wire import Decoder, encode
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 
@@ -64,7 +64,7 @@ def start(name: str, directory: Path, snapshot_entries: int) -> asyncio.Future[N
 
 async def fetch_status(node: str) -> dict[str, Any]:
     """Return a node's status, or an empty dictionary if it does not answer."""
-    answer = await ask_once(ADDRESSES[node], {"f": "status"}, 5.0)
+    answer = await request_once(ADDRESSES[node], {"f": "status"}, 5.0)
     if answer is None or answer.get("status") != "ok":
         return {}
     return answer["value"]

@@ -1,7 +1,7 @@
-"""Verifiers: a second opinion on every verdict, from the raw events and the verdict's certificate.
+"""Verifiers: an independent check of every verdict, from the raw events and the verdict's certificate.
 
 Each verifier opens with the definition that it checks. Verifiers share no code with checkers, on purpose. They use
-only the declaration of a model, since it says what an object is.
+only the declaration of a model, which specifies the object.
 
     registers, objects, counters    linearizability
     sequential                      sequential consistency
@@ -13,14 +13,14 @@ only the declaration of a model, since it says what an object is.
     logs, offsets                   Kafka-like logs and their committed offsets, with `log_*`
     watches                         watch streams
 
-Three modules serve them all: `events` pairs requests with answers, `accesses` finds the write that each read returned,
-and `orders` checks an order of operations or searches for one.
+Three modules are shared: `events` pairs invocations with completions, `accesses` finds the write that each read
+returned, and `orders` checks an order of operations or searches for one.
 
-A verifier confirms that an anomaly breaks its rule, and that the guarantee forbids this. Where several names share one
-rule, it does not confirm the choice of the name. Messages name an operation by the index of its invocation.
+A verifier confirms that an anomaly violates its rule, and that the guarantee forbids this. Where several names share
+one rule, it does not confirm the choice of the name. Messages name an operation by the index of its invocation.
 
 A checker registers its verifier as its method `verify(history, verdict)`, which returns `Checks`.
-`checkers.core.recheck` runs them for as long as there is time.
+`checkers.core.recheck` runs them within a time limit.
 """
 
 from collections.abc import Callable
@@ -36,5 +36,5 @@ def refute(problem: str) -> Callable[[], str]:
 
 
 def describe_unbroken_rule(invoke: int | None, rule: str) -> str:
-    """The problem with an anomaly whose rule does not apply to the operation that it blames."""
+    """Return the error for an anomaly whose rule does not apply to its culprit."""
     return f"operation {invoke} does not break the rule {rule}."

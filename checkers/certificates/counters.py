@@ -1,17 +1,17 @@
-"""Re-checks anomalies of linearizable counters, for `objects`.
+"""Verifies anomalies of linearizable counters, for `objects`.
 
 Definition (linearizability: Herlihy and Wing, 1990). In some order that respects real time, a read returns the initial
 value plus all additions before it. An `increment` adds and returns the new count; an `add` returns nothing.
 
-Each rule names a consequence of this that the history breaks:
+Each rule names a consequence of this that the history violates:
 
     counter-few     two reads differ by less than the additions that certainly lie between them
     counter-excess  two reads differ by more than the additions that may lie between them
     counter-range, counter-bounds
                     a count is below the least or above the greatest possible sum
-    counter-step    all additions have one amount, and a count is not a whole number of them
+    counter-step    all additions have one amount, and a count is not an integer multiple of them
     counter-same    two increments by one returned the same count
-    counter-order   a counter that only grows by one went back
+    counter-order   a counter that is only incremented by one decreased
     counter-many    a count is higher than the increments before it can explain
 """
 
@@ -26,8 +26,8 @@ from splitbrain.checkers.certificates.events import Operation, select, timeline
 def find_out_of_bounds(adds: Iterable[Operation], observers: Iterable[Operation], initial: Any) -> int | None:
     """The invocation of the first observer that returned an impossible count, or None.
 
-    The least possible count has the gains that ended before the observer began, and the losses that began before it
-    ended. The greatest has the reverse.
+    The lower bound includes the increases that completed before the observer began, and the decreases that began before
+    it completed. The upper bound is the reverse.
 
     Args:
         adds: Additions that may have happened; amounts may be negative.
@@ -35,7 +35,7 @@ def find_out_of_bounds(adds: Iterable[Operation], observers: Iterable[Operation]
         initial: The count before the first operation.
     """
     counts = {op.invoke: initial if op.result is None else op.result for op in observers}
-    # Sums over the additions so far. Losses are negative.
+    # Sums over the additions so far. Decreases are negative.
     begun_gains = 0
     begun_losses = 0
     ended_gains = 0

@@ -1,4 +1,4 @@
-"""Re-checks verdicts on durability.
+"""Verifies verdicts on durability.
 
 Definition (the D of ACID: Härder and Reuter, "Principles of transaction-oriented database recovery", 1983). A write
 that was acknowledged survives every later fault: a final read of its key returns it, or a write that may be later. A
@@ -15,12 +15,13 @@ An anomaly has the rule `lost-write`: `write` was acknowledged, and no final rea
 A verdict is valid if
 
 1. for each key, the read `final` may have returned each acknowledged write or a later one. A key needs no final read
-   if the history says that the time for final reads ran out before the key was asked for;
+   if the history records that the final reads timed out before they reached the key;
 2. it counts no more writes as verified than final reads returned;
-3. no write was lost and then overwritten. The trace of such a write is an earlier read that missed it: the read began
+3. no write was lost and then overwritten. The evidence for such a write is an earlier read that missed it: the read
+began
    after its acknowledgement, and returned something older. Lag explains the miss if a missed write was seen later.
    Otherwise the verdict is refuted if
-   a. the leader answered the read, since a leader does not lag behind itself; or
+   a. the leader served the read, since a leader does not lag behind itself; or
    b. a missed write was never seen at all, and nothing in the history suggests that reads lag.
 
 The leader is the node that has acknowledged the latest writes, with no fault since they began.
@@ -104,7 +105,7 @@ class _DurableKey:
                 self.final_reads[access.invoke] = access
 
     def is_saved_by(self, read: TracedAccess, write: TracedAccess, by: str) -> bool:
-        """Whether a final read may show that this write has survived."""
+        """Whether a final read is consistent with this write having survived."""
         is_garbage = read.value != self.initial and (read.key, read.value) not in self._tried
         return not is_garbage and self.may_reflect(read, write, by)
 
@@ -114,7 +115,7 @@ class _DurableKey:
             return (read.operation.version or ()) >= (write.operation.version or ())
         if read.value in self.written_by:
             return self.written_by[read.value] >= write.invoke
-        # Nobody wrote the value. The initial one precedes every write; any other may have appeared at any time.
+        # The value was never written. The initial one precedes every write; any other may have appeared at any time.
         return read.value != self.initial
 
     @cached_property
@@ -203,7 +204,7 @@ def _check_final_read(key: _DurableKey, entry: Mapping[str, Any] | None) -> str:
     if not key.acknowledged:
         return ""
     if entry is None or entry["final"] not in key.final_reads:
-        return "no final read of a key is named."
+        return "the certificate lists no final read for a key."
     read = key.final_reads[entry["final"]]
     for write in key.acknowledged.values():
         if entry["by"] == "versions" and write.operation.version is None:
@@ -221,15 +222,15 @@ def _check_verified_count(keys: Mapping[bytes, _DurableKey], verdict: Verdict) -
         returned += sum(write.value in final_values for write in key.acknowledged.values())
     verified = verdict.counts.get("verified_writes", 0)
     if verified > returned:
-        return f"{verified} writes are called verified, but final reads return {returned}."
+        return f"{verified} writes are counted as verified, but final reads return {returned}."
     return ""
 
 
 def _check_missed_writes(
     history: History, keys: Mapping[bytes, _DurableKey], entries: Mapping[bytes, Mapping[str, Any]]
 ) -> str:
-    """Clause 3: lag explains every read that missed a write. What compare-and-sets replaced is not re-checked."""
-    suspects = []  # (a read whose missed writes nobody saw later, whether one of them was never seen at all)
+    """Clause 3: lag explains every read that missed a write. What compare-and-sets replaced is not verified."""
+    suspects = []  # (a read whose missed writes were not seen later, whether one of them was never seen at all)
     is_lag_seen = False
     for name, key in keys.items():
         if name not in entries:
@@ -243,7 +244,8 @@ def _check_missed_writes(
     if not suspects:
         return ""
 
-    # Lag may also show at a key that was not read back, in a compare-and-set, or in what a node says it has applied.
+    # Lag may also show at a key that was not read back, in a compare-and-set, or in the applied version that a node
+    # reports.
     may_lag = (
         is_lag_seen
         or len(entries) < len(keys)
@@ -255,12 +257,12 @@ def _check_missed_writes(
     acknowledged.sort(key=lambda write: write.response)
     are_writes_forwarded = _do_nodes_take_turns(history, acknowledged)
     for read, is_never_seen in suspects:
-        is_only_node = history.events[read.response].node is None  # the history does not tell nodes apart
+        is_only_node = history.events[read.response].node is None  # the history does not record nodes
         is_by_leader = is_only_node or (not are_writes_forwarded and _is_by_leader(history, read, acknowledged))
         if is_by_leader:  # 3a
-            return f"the leader's read {read.invoke} missed a write that nobody saw later."
+            return f"the leader's read {read.invoke} missed a write that was never observed later."
         if is_never_seen and not may_lag:  # 3b
-            return f"the read {read.invoke} missed a write that nobody saw later."
+            return f"the read {read.invoke} missed a write that was never observed later."
     return ""
 
 

@@ -1,11 +1,11 @@
-"""Re-checks verdicts on the durability of transactions.
+"""Verifies verdicts on the durability of transactions.
 
 Definition (the D of ACID: Härder and Reuter, "Principles of transaction-oriented database recovery", 1983). What a
 committed transaction appended to a list survives every later fault: a final read of the list shows it.
 
     valid        for each list, the certificate names final `reads` that together show every committed append
     lost-commit  the anomaly's first operation committed the append of `element`, no final read shows it, and every
-                 node that serves final reads answered for this list
+                 node that serves final reads responded for this list
 
 Final reads are those that began after the mark, the event "final-reads". Only appends committed before it count.
 """
@@ -90,5 +90,5 @@ def _check_loss(
         return "a final read shows the append."
     serving = {read.node for of_key in reads.values() for read in of_key}
     if not finals or {read.node for read in finals} != serving:
-        return "a node that serves final reads did not answer for that list."
+        return "a node that serves final reads did not respond for that list."
     return ""

@@ -40,16 +40,16 @@ def json_of_each(values: Sequence[Any]) -> list[bytes]:
 
 
 class Operation(msgspec.Struct, eq=False, gc=False):
-    """A client's request and its answer.
+    """A client's invocation and its completion.
 
     Attributes:
-        begin, end: The two events; `end` is None if there was no answer.
+        begin, end: The two events; `end` is None if there was no response.
         invoke: Index of the first event.
         response: Index of the second event; NEVER if the operation is indeterminate.
-        kind: ok, fail or info. An operation without an answer is info.
+        kind: ok, fail or info. An operation without a response is info.
         session: The process, unless the history names a session.
-        argument, result: The values in the request and in the answer.
-        version: The version in the answer, unless the operation is indeterminate.
+        argument, result: The values in the request and in the response.
+        version: The version in the response, unless the operation is indeterminate.
         error: For a failed operation, its error up to the first colon.
     """
 
@@ -73,7 +73,7 @@ class Operation(msgspec.Struct, eq=False, gc=False):
 
     @property
     def is_marked_final(self) -> bool:
-        """Whether its request or its answer says that it is a final read."""
+        """Whether its invocation or its completion marks it as a final read."""
         return bool(self.begin.final or (self.end is not None and self.end.final))
 
 

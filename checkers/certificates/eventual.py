@@ -1,7 +1,7 @@
-"""Re-checks verdicts on eventual consistency of sets and counters.
+"""Verifies verdicts on eventual consistency of sets and counters.
 
 Definition (Vogels, "Eventually consistent", 2009). Once updates stop and faults heal, every read reflects all updates.
-The final reads stand for that moment. An anomaly has one of these rules:
+The final reads represent that point in time. An anomaly has one of these rules:
 
     eventual:missing   a final read of a set lacks an element that had been acknowledged, or that an earlier read showed
     eventual:sum       a final read of a counter is not the sum of the acknowledged additions and some of the others
@@ -10,9 +10,9 @@ The final reads stand for that moment. An anomaly has one of these rules:
 Final reads are those that are marked so, or that began after the event "final-reads", unless a later read was
 addressed to the same node. The culprit of an anomaly is the read, and for a set the certificate names the `element`.
 
-A verdict is valid if no read breaks a rule, and some final read ended after each acknowledged addition began. Each
-node that answered a read after that event must also have answered a final one. The certificate lists the
-`final_reads`, and `counters` says whether the objects are counters or sets.
+A verdict is valid if no read violates a rule, and some final read ended after each acknowledged addition began. Each
+node that served a read after that event must also have served a final one. The certificate lists the `final_reads`, and
+`counters` says whether the objects are counters or sets.
 """
 
 from collections.abc import Sequence
@@ -63,8 +63,8 @@ class _ReplicatedObject:
             if node and op.kind == "ok" and any(late[other] == node and other.invoke > op.response for other in late):
                 repeated.add(op)
         self.final_reads = [op for op in self.reads if op.is_marked_final or (op in late and op not in repeated)]
-        answering = {op.begin.node for op in self.final_reads}
-        self.has_silent_node = any(late[op] not in answering for op in repeated)
+        responding = {op.begin.node for op in self.final_reads}
+        self.has_silent_node = any(late[op] not in responding for op in repeated)
         # By element: the event after which it may be in the set, and the event after which it must be.
         self.possible_after = dict.fromkeys(_elements(initial), -1)
         self.certain_after = dict(self.possible_after)
@@ -80,7 +80,7 @@ class _ReplicatedObject:
 
     def check_valid(self, is_counter: bool) -> str:
         if self.has_silent_node:
-            return "a node did not answer when its final read was repeated."
+            return "a node did not respond when its final read was retried."
         for add in self.adds:
             if add.kind == "ok" and not any(read.response > add.invoke for read in self.final_reads):
                 return f"no final read follows the addition {add.invoke}."
@@ -90,7 +90,7 @@ class _ReplicatedObject:
         for read in self.final_reads:
             checkpoint()
             if not self._is_sum(read):
-                return f"the final read {read.invoke} is no possible sum."
+                return f"the final read {read.invoke} is not a possible sum."
         return ""
 
     def _check_set(self) -> str:

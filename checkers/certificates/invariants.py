@@ -1,9 +1,9 @@
-"""Re-checks the simple invariants. They come from the tests of the same names in Jepsen (jepsen.io).
+"""Verifies the simple invariants. They come from the tests of the same names in Jepsen (jepsen.io).
 
     final set       a final read shows each element that was added, once, and no other
-    unique ids      no id is given out twice
+    unique ids      no ID is issued twice
     counter bounds  a read lies between the least and the greatest possible sum of the additions
-    bank            all reads show the same accounts and the same total, and no debts
+    bank            all reads show the same accounts and the same total, and no negative balances
     long fork       no two reads see two writes in opposite orders
     comments        a read that sees a write also sees every write that ended before that one began
 
@@ -14,9 +14,9 @@ must violate the invariant. Which part of the invariant they violate is not comp
 A certificate has the parameters of its invariant:
 
     element     final set: the only element that an anomaly is about
-    f           unique ids: the function that gives out ids
+    f           unique ids: the function that issues IDs
     total       bank: the expected total, if it is known
-    overdraft   bank: whether debts are allowed
+    overdraft   bank: whether negative balances are allowed
 """
 
 from collections import Counter
@@ -85,7 +85,7 @@ def _check_final_set(ops: Sequence[Operation], certificate: Certificate, _initia
 def _check_unique_ids(ops: Sequence[Operation], certificate: Certificate, _initial: Any) -> str:
     counts = Counter(json_of(op.result) for op in select(ops, certificate["f"], kinds=["ok"]))
     if any(count > 1 for count in counts.values()):
-        return "an id was given out twice."
+        return "an ID was issued twice."
     return ""
 
 

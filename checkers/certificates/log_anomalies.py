@@ -1,7 +1,7 @@
-"""Re-checks anomalies of Kafka-like logs. `logs` has the definition (docs/reference/logs-and-watches.md).
+"""Verifies anomalies of Kafka-like logs. `logs` has the definition (docs/reference/logs-and-watches.md).
 
-An anomaly is about one log, and blames one operation, the culprit. Its certificate names a message, and for some rules
-another: `values` is [message] or [message, other]. The anomaly's name is its rule:
+An anomaly is about one log, and is attributed to one operation, the culprit. Its certificate names a message, and for
+some rules another: `values` is [message] or [message, other]. The anomaly's name is its rule:
 
     inconsistent-offsets  the two messages have the same offset
     duplicate             the message has two offsets
@@ -10,10 +10,10 @@ another: `values` is [message] or [message, other]. The anomaly's name is its ru
     precommitted-read  *  the culprit read its own message
     circular-read      *  each operation of `chain` read a message of the one before it; the last is the culprit, and
                           the first is also the culprit, or began after its end
-    lost-write            the message was acknowledged or read. Yet the culprit passed over it, or is a drain that began
+    lost-write            the message was acknowledged or read. Yet the culprit skipped it, or is a drain that began
                           after its commit and lacks it
     torn-transaction   *  the same, for a message of a transaction, whatever proves its commit
-    poll-skip          +  the culprit passed over the message
+    poll-skip          +  the culprit skipped the message
     nonmonotonic-poll  +  the culprit read an offset at or below its position
     nonmonotonic-send  +  the culprit's process sent the other message first, but the message has the lower offset
     offset-goes-back      the other message was committed before the culprit began to send the message, but the message
@@ -23,10 +23,10 @@ another: `values` is [message] or [message, other]. The anomaly's name is its ru
     processed-twice       two committed transactions of one group processed `offset`, and the group did not go back
 
     *  only with isolation: the level read-uncommitted allows it
-    +  also with the prefix "int-", for a case within one operation; that part of the claim is not re-checked
+    +  also with the prefix "int-", for a case within one operation; that part of the claim is not verified
 
-A reader's position is the offset that it read last, or the one before the offset that it sought. It passes over the
-offsets between its position and the next offset that it reads.
+A reader's position is the offset that it read last, or the one before the offset that it sought. It skips the offsets
+between its position and the next offset that it reads.
 """
 
 from collections.abc import Callable, Mapping
@@ -43,7 +43,7 @@ from splitbrain.checkers.certificates.log_events import (
     ReaderMove,
     collect_group_acts,
     end_of,
-    find_guaranteed_offsets,
+    find_acknowledged_offsets,
     list_moves,
     list_reads,
     list_sends,
@@ -162,7 +162,7 @@ class _LogClaim:
         return [move for move in list_moves(self.same_process) if move.op is self.culprit and move.key == self.key]
 
     def _is_committed_but_missed(self) -> bool:
-        """Whether the culprit passed over the committed message, or is a later drain that lacks it."""
+        """Whether the culprit skipped the committed message, or is a later drain that lacks it."""
         if self._writer is None:
             return False
         committed_by = self._find_proof_of_commit(self._message)
@@ -191,7 +191,7 @@ class _LogClaim:
         for op in with_checkpoints(self.ops):
             offsets |= {offset for read, offset in list_reads(op) if read == message}
         for op in with_checkpoints(self.ops):
-            guaranteed = find_guaranteed_offsets(op).get(message)
+            guaranteed = find_acknowledged_offsets(op).get(message)
             if guaranteed is None:
                 continue
             if offsets or op.kind == "ok" or self._find_proof_of_commit(message) != NEVER:

@@ -18,7 +18,7 @@ def message_of(key: str, value: Any) -> bytes:
 
 
 def end_of(op: Operation) -> int:
-    """The index of an operation's answer, even of an indeterminate one; NEVER if it has none."""
+    """The index of an operation's response, even of an indeterminate one; NEVER if it has none."""
     return op.end.index if op.end else NEVER
 
 
@@ -34,12 +34,12 @@ def list_sends(op: Operation) -> list[bytes]:
     return [message_of(key, value) for _, key, value in _select_steps(op.argument, "send")]
 
 
-def find_guaranteed_offsets(op: Operation) -> dict[bytes, int]:
-    """Message → offset, from the answers to an operation's sends, which are ["send", key, [offset, value]]."""
+def find_acknowledged_offsets(op: Operation) -> dict[bytes, int]:
+    """Message → offset, from the responses to an operation's sends, which are ["send", key, [offset, value]]."""
     if op.kind != "ok" and op.result == op.argument:
-        return {}  # the answer only repeats the request
+        return {}  # the response only echoes the request
     guaranteed = {}
-    for _, key, record in _select_steps(_list_answer_steps(op), "send"):
+    for _, key, record in _select_steps(_list_response_steps(op), "send"):
         if isinstance(record, list):
             offset, value = record
             if offset is not None:
@@ -53,7 +53,7 @@ def find_commits(op: Operation) -> dict[str, int]:
         return dict(op.argument)
     commits: dict[str, int] = {}
     if op.f == "txn":
-        for _, offsets in _select_steps([*op.argument, *_list_answer_steps(op)], "commit"):
+        for _, offsets in _select_steps([*op.argument, *_list_response_steps(op)], "commit"):
             commits.update(offsets)
     return commits
 
@@ -67,8 +67,8 @@ def _select_steps(steps: Any, *words: str) -> list[Any]:
     return selected
 
 
-def _list_answer_steps(op: Operation) -> Any:
-    """The steps of an operation's answer. A drain counts as one poll."""
+def _list_response_steps(op: Operation) -> Any:
+    """The steps of an operation's response. A drain counts as one poll."""
     if op.f == "drain" and isinstance(op.result, dict):
         return [["poll", op.result]]
     if op.f in ("send", "poll", "txn") and isinstance(op.result, list):
@@ -79,7 +79,7 @@ def _list_answer_steps(op: Operation) -> Any:
 def _list_records(op: Operation) -> list[tuple[str, int, Any]]:
     """(key, offset, value) of all that an operation read."""
     records = []
-    for _, logs in _select_steps(_list_answer_steps(op), "poll"):
+    for _, logs in _select_steps(_list_response_steps(op), "poll"):
         for key in logs:
             for offset, value in logs[key]:
                 records.append((key, offset, value))
@@ -131,7 +131,7 @@ def _follow_polls(op: Operation, positions: dict[str, int]) -> Iterator[ReaderMo
         current = dict(positions)  # the reader goes back afterwards
     else:
         current = positions
-    for word, logs in _select_steps(_list_answer_steps(op), "poll", "rebalance"):
+    for word, logs in _select_steps(_list_response_steps(op), "poll", "rebalance"):
         for key in logs:
             if word == "rebalance":
                 positions.pop(key, None)
@@ -159,7 +159,7 @@ def with_subscriptions(ops: Ops) -> Iterator[tuple[Operation, Operation | None]]
 
 
 def find_group_name(op: Operation, subscription: Operation | None) -> Any:
-    """The group for which an operation commits, or whose offsets it asks for."""
+    """The group for which an operation commits, or whose offsets it fetches."""
     if op.begin.key is None and subscription:
         return subscription.begin.key
     return op.begin.key
@@ -172,7 +172,7 @@ class GroupAct(NamedTuple):
         kind: One of
             read     a member read the message at `offset`
             process  a transaction read that message, and would commit the group past it
-            commit   it committed `offset`, which may move the group past messages that nobody read
+            commit   it committed `offset`, which may move the group past messages that no client read
             rewind   it committed `offset` without reading this log, which may move the group back
             roam     it subscribed without a start offset, so this member may seek anywhere from then on
     """

@@ -1,11 +1,12 @@
-"""Re-checks verdicts about Kafka-like logs.
+"""Verifies verdicts about Kafka-like logs.
 
 Definition (docs/reference/logs-and-watches.md, after Jepsen's analysis of Redpanda 21.10.1, 2022). The history is valid
 if some execution of a correct broker explains it. In such an execution:
 
 1. each key is a log, to which a message is appended once, after its send began, at a higher offset than all before;
-2. a send is acknowledged only after its messages are committed, in the order and at the offsets of its answer;
-3. with isolation, a failed send commits nothing, and a transaction commits all its messages at once, after those that
+2. a send is acknowledged only after its messages are committed, in the order and at the offsets of its response;
+3. with isolation, a failed send commits nothing, and a transaction commits all its messages atomically, after those
+that
    it read. Every level but read-uncommitted has isolation;
 4. a read returns only committed messages, at their offsets, and a drain returns all that were committed before it;
 5. a reader gets the next message after its position: the offset that it read last, or just before the one it sought;
@@ -14,7 +15,7 @@ if some execution of a correct broker explains it. In such an execution:
 
 `log_events.GroupAct` says which operations count as a group's commits, seeks and moves back.
 
-The certificate of a valid verdict is such an execution, and the verifier compares every answer with it:
+The certificate of a valid verdict is such an execution, and the verifier compares every response with it:
 
     logs      for each key, [[offset, value, moment], …]: the message was committed just before the event `moment`
     order     the invocations of the operations that both read and send, each after those whose messages it read
@@ -37,7 +38,7 @@ from splitbrain.checkers.certificates.log_events import (
     Ops,
     collect_group_acts,
     end_of,
-    find_guaranteed_offsets,
+    find_acknowledged_offsets,
     list_moves,
     list_reads,
     list_sends,
@@ -136,7 +137,7 @@ class _BrokerExecution:
             yield f"operation {op.invoke} was acknowledged before its messages were committed."
         if not stored:
             return
-        for message, offset in find_guaranteed_offsets(op).items():
+        for message, offset in find_acknowledged_offsets(op).items():
             if message in self.stored and self.stored[message].offset != offset:
                 claimed = self.stored[message].offset
                 yield f"operation {op.invoke} was acknowledged with offset {offset}, but the certificate has {claimed}."
@@ -155,7 +156,7 @@ class _BrokerExecution:
             return
         moments = {message.moment for message in stored}
         if len(stored) != len(self.sent[op]) or len(moments) > 1:
-            yield f"transaction {op.invoke} is not committed at once."
+            yield f"transaction {op.invoke} is not committed atomically."
         for message, _ in with_checkpoints(list_reads(op)):
             # `ranks` orders commits at the same moment. A writer without a rank read nothing, or fails this check.
             writer_rank = self.ranks.get(self.writers[message].invoke, -1)

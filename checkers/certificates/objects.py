@@ -1,14 +1,14 @@
-"""Re-checks verdicts on linearizability of queues, stacks, sets, locks, counters, lists, and any other declared model.
+"""Verifies verdicts on linearizability of queues, stacks, sets, locks, counters, lists, and any other declared model.
 
 Definition (Herlihy and Wing, 1990; see `orders`). The operations on each object have an order that respects real time,
-in which the model gives the recorded answers.
+in which the model returns the recorded results.
 
 A valid verdict has such an order for each object, which is replayed. An anomaly has one of these rules:
 
-    no-order       between the events `since` and `until` the operations `ops` have no order, whatever else happened
+    no-order       between the events `since` and `until` the operations `ops` have no order, whatever the others did
     …-values       the operations on a few values have no order. A linearizable history stays linearizable when all
                    other values are removed; grown-… and lock-… say the same about lists, sets and tokens
-    …-covered      a dequeue or pop found nothing, although some value was certainly inside at every moment of it
+    …-covered      a dequeue or pop found nothing, although some value was certainly present throughout it
     mutex-stretch  between two events, a lock was acquired more often than it can have been released, or vice versa
     mutex-run      up to an event, the operations on a lock have no order
     counter-…      an operation returned a number that the additions cannot produce; see `counters`
@@ -216,8 +216,8 @@ def _check_anomaly(
         return _check_no_order(spec, header, object_ops, anomaly)
 
     certificate = anomaly.certificate
-    if "before" in certificate:  # from this event on, a counter's answers are not numbers
-        key_ops = _cut_history_at(certificate["before"], key_ops)
+    if "before" in certificate:  # from this event on, a counter's responses are not numbers
+        key_ops = _truncate_history_at(certificate["before"], key_ops)
     by_index = {op.invoke: op for op in key_ops}
     claim = _ObjectClaim(
         spec=spec,
@@ -259,7 +259,7 @@ def _find_ops_on_same_key(keys: Mapping[bytes, list[Operation]], index: int | No
     return []
 
 
-def _cut_history_at(event: int, ops: Sequence[Operation]) -> list[Operation]:
+def _truncate_history_at(event: int, ops: Sequence[Operation]) -> list[Operation]:
     """The operations as they were known before an event: those that were open are indeterminate."""
     known = []
     for op in ops:
@@ -380,7 +380,7 @@ def _value_of(op: Operation) -> bytes:
 
 
 def _is_covered(claim: _ObjectClaim) -> bool:
-    """Whether an observer found nothing, although each listed value was inside before the previous can have left."""
+    """Whether an observer found nothing, although each listed value was inserted before the previous can have left."""
     put, take = claim.spec.fs[:2]
     ops = claim.ops.values()
     observer = claim.ops[claim.certificate["observer"]]

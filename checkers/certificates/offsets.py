@@ -1,4 +1,4 @@
-"""Re-checks verdicts on the committed offsets of consumer groups.
+"""Verifies verdicts on the committed offsets of consumer groups.
 
 Definition (docs/reference/logs-and-watches.md). For each group and log, the committed offset is a linearizable
 register: a commit writes it, and `committed` reads it. So the history is translated to one of registers, and

@@ -3,7 +3,7 @@
 Definition (Herlihy and Wing, "Linearizability: a correctness condition for concurrent objects", 1990). An order of the
 operations on an object is a linearization if
 
-1. the object, running them one at a time in this order, gives the answers that were recorded;
+1. the object, running them one at a time in this order, returns the recorded results;
 2. it has every completed operation once, and each indeterminate operation at most once;
 3. an operation that ended before another began comes first.
 
@@ -71,7 +71,7 @@ def check_linearization(order: Sequence[int], ops: Mapping[int, TimedAction], st
         state: The initial state.
         step: What an action does to a state.
     """
-    # 1. The object gives the recorded answers.
+    # 1. The object returns the recorded results.
     unplaced = dict(ops)
     for index in with_checkpoints(order):
         op = unplaced.pop(index, None)

@@ -1,4 +1,4 @@
-"""Re-checks verdicts on linearizability of registers.
+"""Verifies verdicts on linearizability of registers.
 
 Definition (Herlihy and Wing, 1990; see `orders`). The operations on each key have an order that respects real time, in
 which a read returns the value written last, and a compare-and-set succeeds exactly if it finds the expected value.
@@ -13,7 +13,7 @@ A valid verdict has such an order for each key, which is replayed. An anomaly li
     cas-cycle        compare-and-sets that happened, each of which needs another of them first
     chain-order      [first, then]: `first` must precede `then`, yet began after its end
     blocks           [a, b, c, d]: a ended before b began, c before d; a and d belong to one chain, b and c to another
-    search           between the events `since` and `until` the listed operations have no order, whatever else happened
+    search           between the events `since` and `until` the listed operations have no order, whatever the others did
 
 An indeterminate operation happened if only it can have written what another saw. A chain is a write, the
 compare-and-sets that go back to it, and the reads of their values. If each of these values is written once, a
@@ -62,7 +62,7 @@ class RegisterEffect(msgspec.Struct, frozen=True, gc=False):
         sees: The value that the register must hold.
         rejects: A value that the register must not hold.
         writes: The value that it holds afterwards.
-        impossible: The answer contradicts itself: a compare-and-set failed and returned the expected value.
+        impossible: The response contradicts itself: a compare-and-set failed and returned the expected value.
     """
 
     sees: bytes | None = None
@@ -105,7 +105,7 @@ def _effect_of_failed_cas(op: Operation, header: Header) -> RegisterEffect | Non
         return None
     expected = json_of(op.argument[0])
     if header.fail_cas == "returned" and isinstance(op.result, list | tuple) and len(op.result) == 3:
-        actual = json_of(op.result[2])  # the answer is [expected, new, actual]
+        actual = json_of(op.result[2])  # the response is [expected, new, actual]
         return RegisterEffect(sees=actual, impossible=actual == expected)
     return RegisterEffect(rejects=expected)
 
@@ -253,7 +253,7 @@ def _check_anomaly(registers: Mapping[bytes, _RegisterHistory], anomaly: Anomaly
 
 
 def _check_search(register: _RegisterHistory, listed: set[int], since: int, until: int) -> str:
-    """Search again, from every possible value, with the help of every write that may fall into the window."""
+    """Search again, from every possible value, allowing every write that may fall into the window."""
     required = [register.ops[index] for index in listed]
     if any(op.invoke < since or op.response > until for op in required):
         return "an operation that it lists does not lie in the window."

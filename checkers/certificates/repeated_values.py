@@ -1,4 +1,4 @@
-"""Re-checks anomalies of transactions where several of them may have written the value that was read.
+"""Verifies anomalies of transactions where several of them may have written the value that was read.
 
 Definition (Biswas and Enea 2019; see `transaction_levels`). A history has a level if there is an order of commits, and
 a source for each read, such that each read returns the newest write that is visible to it.
@@ -66,7 +66,7 @@ class WitnessOrders:
             self.predecessors[txn] = {other for other in self.txns if self._must_precede(other, txn)}
 
     def is_confirmed(self) -> bool:
-        """Whether no order of the transactions explains the reads, whatever all other transactions did."""
+        """Whether no order of the transactions explains the reads, regardless of all other transactions."""
         for txn, reads in self.reads.items():
             for read in reads:
                 if txn not in self.txns or read not in txn.reads or self.has_other_writer(txn, read):

@@ -1,4 +1,4 @@
-"""Re-checks verdicts on sequential consistency.
+"""Verifies verdicts on sequential consistency.
 
 Definition (Lamport, "How to make a multiprocessor computer that correctly executes multiprocess programs", 1979). The
 operations on all keys have one order, in which

@@ -1,4 +1,4 @@
-"""Re-checks the cycles that refute session guarantees. `session_guarantees` has the definition (Terry et al., 1994).
+"""Verifies the cycles that refute session guarantees. `session_guarantees` has the definition (Terry et al., 1994).
 
 No order of writes exists if the writes form a cycle of steps. A step says that the write `before` must precede the
 write `after`, by one of these rules. None stands for the write of the initial value.
@@ -23,7 +23,7 @@ A path is a list of hops, [rule, write] or [rule, write, via]. Each hop leads fr
 
 Some variants allow fewer cycles:
 
-1. If each session has an order of its own, the `sees` steps must all be about the reads of one session.
+1. If each session has its own order, the `sees` steps must all be about the reads of one session.
 2. The level `causal` has no order of writes, so its cycle must show one overwritten value: a single `sees` step, and
    otherwise only `initial` and `causal` steps. Or it shows that a write is its own cause, by `session` and
    `read-before` steps alone.
@@ -83,9 +83,9 @@ def check_write_cycle(
     # 1. An order of one session has to explain only that session's reads.
     reads = [accesses.by_index[step.read] for step in steps if step.rule == "sees" and step.read is not None]
     if variant.order == "weak" and len({read.operation.session for read in reads}) > 1:
-        return "it uses the reads of several sessions, each of which has an order of its own."
+        return "it uses the reads of several sessions, each of which has its own order."
 
-    # 2. Causal consistency is broken only by an overwritten value, or by a cycle of causes.
+    # 2. Causal consistency is violated only by a read of an overwritten value, or by a causal cycle.
     is_overwritten_value = len(reads) == 1 and all(step.rule in ("sees", "initial", "causal") for step in steps)
     is_own_cause = all(step.rule in ("session", "read-before") for step in steps)
     if is_causal and not is_overwritten_value and not is_own_cause:
@@ -173,7 +173,7 @@ class _StepRules:
         return is_same_session and first.response < then.invoke and self._are_related(first, then)
 
     def _are_related(self, first: TracedAccess, second: TracedAccess) -> bool:
-        # 3. With `per_key`, operations on different keys have nothing to do with each other.
+        # 3. With `per_key`, operations on different keys are unrelated.
         return not self.variant.per_key or first.key == second.key
 
 

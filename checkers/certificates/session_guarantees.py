@@ -43,7 +43,7 @@ class SessionVariant:
     Attributes:
         guarantees: Some of the four.
         order: "convergent": all sessions share one order of writes. "real-time": that order also respects real time.
-            "weak": each session has an order of its own.
+            "weak": each session has its own order.
         per_key: Whether the guarantees relate only operations on the same key.
     """
 
@@ -62,7 +62,7 @@ def parse_variant(certificate: Mapping[str, Any]) -> SessionVariant:
     guarantees = frozenset(asked["guarantees"])
     is_known = guarantees <= ALL_GUARANTEES and asked["order"] in ("real-time", "convergent", "weak")
     if not is_known or not isinstance(asked["per_key"], bool):
-        raise ValueError("it asks for unknown guarantees")
+        raise ValueError("it refers to unknown guarantees")
     return SessionVariant(guarantees=guarantees, order=asked["order"], per_key=asked["per_key"])
 
 

@@ -1,4 +1,4 @@
-"""Re-checks valid verdicts on session guarantees. `session_guarantees` has the definition (Terry et al., 1994).
+"""Verifies valid verdicts on session guarantees. `session_guarantees` has the definition (Terry et al., 1994).
 
 The source of every read must be known: one write, or the initial value. An order of writes explains the reads if
 
@@ -218,7 +218,7 @@ def _list_requirements(
 
 @dataclass(slots=True)
 class _SessionPast:
-    """What the finished operations of a session did. With `per_key`, there is one for each session and key.
+    """What the completed operations of a session did. With `per_key`, there is one for each session and key.
 
     Attributes:
         written, read: The writes that it made and that it read, each with the writes that they imply.
@@ -256,7 +256,7 @@ class _SessionReplay:
                 yield op, self._end_read(op, past)
 
     def _begin_write(self, write: TracedAccess, past: _SessionPast) -> _WriteSet:
-        """Note what the write implies, and return the writes that it must directly follow."""
+        """Record what the write implies, and return the writes that it must directly follow."""
         implied = self.sets.implied.get(write.invoke, 0)
         if MONOTONIC_WRITES in self.variant.guarantees:
             implied |= past.written

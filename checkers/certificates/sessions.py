@@ -1,4 +1,4 @@
-"""Re-checks verdicts on session guarantees, PRAM and causal consistency.
+"""Verifies verdicts on session guarantees, PRAM and causal consistency.
 
 Definition (Terry et al., 1994; `session_guarantees` has it in full). The writes have an order. Each read sees the
 writes that the guarantees require, and returns the last one that it sees on its key.
@@ -11,8 +11,8 @@ writes that the guarantees require, and returns the last one that it sees on its
     stale-read, write-cycle
                   `steps` form a cycle of writes, each of which must precede the next; see `session_cycles`
 
-The first three break "read-integrity", which every guarantee presupposes. A cycle may use only the guarantees that its
-anomaly names: one, several joined by "+", "causal", or "write-order", which stands for none.
+The first three violate "read-integrity", which every guarantee presupposes. A cycle may use only the guarantees that
+its anomaly names: one, several joined by "+", "causal", or "write-order", which stands for none.
 """
 
 from functools import partial
@@ -54,7 +54,7 @@ def _check_cycle(accesses: Accesses, anomaly: Anomaly) -> str:
 
 
 def _find_broken_rule(history: History, accesses: Accesses, read: TracedAccess) -> str | None:
-    """The rule that a read breaks if no write can explain its value; otherwise None."""
+    """The rule that a read violates if no write can explain its value; otherwise None."""
     if read.wrote or read.traced or read.writers:
         return None
     if (read.key, read.value) in accesses.writes_of:

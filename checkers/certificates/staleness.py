@@ -1,22 +1,22 @@
-"""Re-checks verdicts on bounded staleness.
+"""Verifies verdicts on bounded staleness.
 
-Definition. A read missed a write if the write had finished before the read began, and is newer than what the read
-returned. Two figures say how stale the read is:
+Definition. A read missed a write if the write had completed before the read began, and is newer than what the read
+returned. Two metrics quantify how stale the read is:
 
     k       one more than the number of writes that it missed (Aiyer, Alvisi and Bazzi, "On the availability of
             non-strict quorum systems", 2005)
     delta   the time from the end of the first of them to the start of the read (Golab, Li and Shah, "Analyzing
             consistency properties for fun and profit", 2011)
 
-A certificate has `bounds` for both figures:
+A certificate has `bounds` for both metrics:
 
     valid       `worst` has the highest k, the highest delta and the number of reads, and is within the bounds
-    too-stale   `read` has the figures `k` and `delta_ns`, and one of them is above its bound
+    too-stale   `read` has the metrics `k` and `delta_ns`, and one of them is above its bound
 
 Writes are ranked by version if the key's versions are consistent, and otherwise by invocation. In that case a value
 that was read ranks at the first completion that wrote or returned it, so a write counts as newer only if it must be.
 
-Figures about whole keys (gamma, and the k that a search finds) are not re-checked.
+Metrics of whole keys (gamma, and the k that a search finds) are not verified.
 """
 
 from bisect import bisect_right, insort
@@ -61,7 +61,7 @@ def _check_valid(reads: Mapping[int, _ReadStaleness], certificate: Mapping[str, 
     if (claim["k"], claim["delta_ns"], claim["reads"]) != (worst.k, worst.delta_ns, len(reads)):
         return f"the worst k and delta are {worst.k} and {worst.delta_ns} ns, of {len(reads)} reads."
     if _exceeds(worst, certificate["bounds"]):
-        return "a read is staler than allowed."
+        return "a read exceeds the staleness bound."
     return ""
 
 
@@ -74,9 +74,9 @@ def _check_anomaly(reads: Mapping[int, _ReadStaleness], anomaly: Anomaly) -> str
         return f"operation {index} is not a read whose source is known."
     measured = reads[index]
     if measured.k != claim["k"] or measured.delta_ns != claim["delta_ns"]:
-        return f"the read {index} has other figures: k is {measured.k}, and delta is {measured.delta_ns} ns."
+        return f"the read {index} has different measurements: k is {measured.k}, and delta is {measured.delta_ns} ns."
     if not _exceeds(measured, claim["bounds"]):
-        return f"the read {index} is not staler than allowed."
+        return f"the read {index} is within the staleness bound."
     return ""
 
 
@@ -91,13 +91,13 @@ def _exceeds(staleness: _ReadStaleness, bounds: Mapping[str, Any]) -> bool:
 def _measure_reads(of_key: Sequence[TracedAccess], *, is_versioned: bool) -> Iterator[tuple[int, _ReadStaleness]]:
     """Yield (invocation, staleness) for every read of a key whose source is known."""
     first_completion = _find_first_completions(of_key)
-    # An indeterminate write counts as finished once a read has returned it.
+    # An indeterminate write counts as completed once a read has returned it.
     finished_by = {write: first if write.response == NEVER else write for write, first in first_completion.items()}
     events = [(finisher.response, write) for write, finisher in finished_by.items()]
     events += [(read.invoke, read) for read in of_key if not read.wrote and read.traced]
     events.sort(key=lambda event: event[0])
 
-    # About the writes that have finished so far:
+    # About the writes that have completed so far:
     sorted_ranks: list[Any] = []
     finishers: list[TracedAccess] = []  # in order of response
     highest_ranks: list[Any] = []  # highest_ranks[i] is the highest rank among the writes of finishers[: i + 1]
@@ -138,7 +138,7 @@ def _find_first_completions(of_key: Sequence[TracedAccess]) -> dict[TracedAccess
 
 
 def _measure_gap_ns(earlier: TracedAccess, later: TracedAccess) -> int:
-    """The time from the end of one access to the start of another; 0 if the history has no times."""
+    """The time from the end of one access to the start of another; 0 if the history has no timestamps."""
     end = earlier.operation.end
     begin = later.operation.begin
     if end is None or end.time is None or begin.time is None:

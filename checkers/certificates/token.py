@@ -1,14 +1,14 @@
-"""Re-checks verdicts on session tokens.
+"""Verifies verdicts on session tokens.
 
 Definition (after the version vectors in section 4 of Terry et al., "Session guarantees for weakly consistent replicated
-data", 1994). A session sends the newest version that it knows, its token, with each read. A node answers only once it
-has applied that version, and its answer reflects every write up to the version that it says it has applied.
+data", 1994). A session sends the newest version that it knows, its token, with each read. A node responds only once it
+has applied that version, and its response reflects every write up to the version that it reports as applied.
 
     token-ignored     the token of `read` is newer than the applied version
     token-dishonest   `write` shows that the key had a version that is newer than `read` returned, and already applied
     valid             neither holds for any read; `reads` is the number of reads that report an applied version
 
-An acknowledged operation shows that its key had the version in its answer. A read of the initial value is the
+An acknowledged operation shows that its key had the version in its response. A read of the initial value is the
 exception, because the key may never have been written.
 """
 
@@ -61,7 +61,7 @@ def _check_valid(accesses: Accesses, claimed_read_count: int) -> str:
         return f"{len(reads)} reads report an applied version, not {claimed_read_count}."
     for read in reads:
         if _ignores_token(read):
-            return f"the read {read.invoke} was answered before its token was reached."
+            return f"the read {read.invoke} was served before its node had reached the token."
     for of_key in accesses.by_key.values():
         checkpoint()
         if problem := _check_honesty(of_key, accesses.initial):
@@ -88,7 +88,7 @@ def _check_honesty(of_key: Sequence[TracedAccess], initial: bytes) -> str:
 
 
 def _applied_version(access: TracedAccess) -> Version | None:
-    """The version that the answering node had applied, if this is a read that reports it."""
+    """The version that the responding node had applied, if this is a read that reports it."""
     end = access.operation.end
     if access.operation.f != "read" or end is None or end.applied is None:
         return None

@@ -1,14 +1,15 @@
-"""Re-checks verdicts on a queue that keeps no order.
+"""Verifies verdicts on an unordered queue.
 
-Exactly-once (after `total-queue` in Jepsen, jepsen.io): what goes in comes out, once, and nothing else does.
+Exactly-once (after `total-queue` in Jepsen, jepsen.io): every enqueued element is dequeued exactly once, and nothing
+else is.
 
     queue-invented  a dequeue returned an element whose enqueue had not begun
-    queue-twice     an element came out more often than it can have been put in
+    queue-twice     an element was dequeued more often than it can have been enqueued
     queue-lost      the queue was found empty after more acknowledged elements had vanished than indeterminate dequeues
                     can have taken
 
 An element has vanished if its enqueue was acknowledged and no dequeue returned it. In the certificate of a valid
-verdict, `doubtful` pairs each such enqueue with an indeterminate dequeue of its own, which may have taken the element.
+verdict, `doubtful` pairs each such enqueue with a distinct indeterminate dequeue, which may have taken the element.
 
 At-least-once has no rule queue-twice, and an enqueue that failed may have happened. The queue was found empty only by
 the last dequeue that says so, and only if no dequeue that began after it got an element.
@@ -64,7 +65,7 @@ class _QueueHistory:
         for element, dequeues in self.dequeues_of.items():
             first_dequeue = min(dequeues, key=lambda op: op.response)
             if self._is_duplicated(element) or self._is_invented(first_dequeue):
-                return f"element {element.decode()} came out twice, or before it was put in."
+                return f"element {element.decode()} was dequeued twice, or before it was enqueued."
 
         takers = {enqueue: self.by_index[dequeue] for enqueue, dequeue in pairs or ()}
         if pairs is None or len(set(takers.values())) < len(pairs):
@@ -108,7 +109,7 @@ class _QueueHistory:
         return all(dequeue.response < enqueue.invoke for enqueue in enqueues)
 
     def _are_lost(self, indices: Sequence[tuple[int, int]]) -> bool:
-        """Check pairs (acknowledged enqueue whose element never came out, later dequeue that found nothing)."""
+        """Check pairs (acknowledged enqueue whose element was never dequeued, later dequeue that found nothing)."""
         pairs = [(self.by_index[enqueue], self.by_index[empty]) for enqueue, empty in indices]
         for enqueue, empty in pairs:
             element = json_of(enqueue.argument)

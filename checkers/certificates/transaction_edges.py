@@ -1,4 +1,4 @@
-"""Re-checks the edges, cycles and proofs in certificates of transactions.
+"""Verifies the edges, cycles and proofs in certificates of transactions.
 
 Definition (Adya, "Weak consistency", 1999). Transactions depend on each other through what they read and write, and
 each isolation level forbids some cycles of these dependencies:

@@ -4,7 +4,7 @@ A key is a list if a transaction appended to it or read a list from it. Otherwis
 
 A range or predicate read counts as one read of each key. "x is not above 100" reads the virtual key
 {"key": "x", "is": [">", 100]}, which every write of x also writes. The virtual key holds its initial value while the
-predicate gives the same answer as at the start. Otherwise it holds null, or 1 if its initial value is null.
+predicate gives the same result as at the start. Otherwise it holds null, or 1 if its initial value is null.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class KeyStep(msgspec.Struct, frozen=True, gc=False):
     Attributes:
         number: The position of the step in its transaction. All parts of a scan have the same.
         f: "r", "w" or "append". A scan also makes the reads "absent", for a key that it did not return, and "stray",
-            for one that it did not ask for.
+            for one that does not match its query.
         value: As in the history, not as JSON text.
     """
 

@@ -13,7 +13,7 @@ _ORDERS: Final = ("", "session", "real-time")
 
 
 class Strength(IntEnum):
-    """What a level demands of reads and writes. Each includes those before it."""
+    """What a level requires of reads and writes. Each includes those before it."""
 
     UNCOMMITTED = auto()
     """The writes of all keys fit one order of commits."""
@@ -40,7 +40,7 @@ class LevelDefinition(NamedTuple):
     order: str = ""
 
     def implies(self, other: "LevelDefinition") -> bool:
-        """Whether this level demands all that the other demands."""
+        """Whether this level is at least as strong as the other."""
         return self.strength >= other.strength and _ORDERS.index(self.order) >= _ORDERS.index(other.order)
 
 

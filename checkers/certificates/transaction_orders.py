@@ -1,4 +1,4 @@
-"""Re-checks valid verdicts on transactions: replays the order in the certificate and checks every read against it.
+"""Verifies valid verdicts on transactions: replays the order in the certificate and checks every read against it.
 
 Definition (Biswas and Enea 2019; for snapshot isolation Berenson et al., "A critique of ANSI SQL isolation levels",
 1995). At every level, the order
@@ -63,7 +63,7 @@ def list_order_problems(facts: TxnHistory, certificate: Mapping[str, Any]) -> It
         yield "there is no order for this level."
 
 
-# ── what every level demands ─────────────────────────────────────────────────────────────────────────────────────────
+# ── what every level requires ─────────────────────────────────────────────────────────────────────────────────────────
 
 
 class _PlacedTxn(msgspec.Struct, frozen=True, gc=False):
@@ -98,7 +98,7 @@ def _check_placement(facts: TxnHistory, placed: Sequence[_PlacedTxn], order: str
                     last = place
             elif last is not None and place.start < last.commit:
                 ended = last.txn.invoke
-                yield f"in the order, transaction {txn.invoke} comes before {ended}, which had ended when it began."
+                yield f"in the order, transaction {txn.invoke} comes before {ended}, which completed before it began."
 
 
 def _find_session_predecessors(txns: Iterable[Txn]) -> dict[Txn, Txn | None]:
@@ -183,7 +183,7 @@ def _check_read_uncommitted(facts: TxnHistory, txns: Sequence[Txn]) -> Iterator[
             versions = [(read.key, element) for element in read.elements]
             is_written = all(version in facts.writers or version in facts.aborted_writers for version in versions)
             if not is_written and read.value != facts.initial[read.key]:
-                yield f"transaction {txn.invoke} reads a value that nobody wrote."
+                yield f"transaction {txn.invoke} reads a value that was never written."
             if isinstance(read.value, tuple):
                 lasting = facts.keep_acknowledged(read.key, read.value)
                 if not _is_prefix(lasting, written[read.key]):

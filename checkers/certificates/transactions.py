@@ -1,4 +1,4 @@
-"""Re-checks verdicts on transactions.
+"""Verifies verdicts on transactions.
 
 Definition (Biswas and Enea, "On the complexity of checking transactional consistency", 2019). A history has an
 isolation level if its committed transactions have an order in which every read returns the newest write that the level
@@ -18,12 +18,12 @@ The field `found` names a wrong read, after Adya (1999) and Elle (Kingsbury and 
 
     found                forbidden from    meaning
     garbage-read         read uncommitted  no transaction wrote the element that was read
-    stray-row                              a scan returned a key that it did not ask for
+    stray-row                              a scan returned a key that does not match its query
     duplicate-elements                     a list has an element more than once, and more often than it was appended
     incompatible-order                     two transactions read lists of which neither is a prefix of the other
     write-order                            a list has one of a transaction's appends without an earlier one before it
     G1a                  read committed    only transactions that failed wrote the element
-    G1b                                    the read returned a state that its writer went on to change
+    G1b                                    the read returned a state that its writer later overwrote
     dirty-update                           in a list, a committed append follows an aborted one
     future-read                            a transaction read a value that it wrote only afterwards
     lost-start                             a list lacks its initial elements
@@ -31,7 +31,7 @@ The field `found` names a wrong read, after Adya (1999) and Elle (Kingsbury and 
     non-repeatable-read  read atomic       two of a transaction's reads of one key differ
     lost-update          parallel SI       two transactions read the same version, and both wrote the key
 
-The name of a cycle, such as G-single, is not re-checked: only that the level forbids the cycle.
+The name of a cycle, such as G-single, is not verified: only that the level forbids the cycle.
 """
 
 from collections.abc import Callable, Mapping
@@ -51,7 +51,7 @@ from splitbrain.history import History
 from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 EVENTS_PER_S: Final = 100_000
-"""The most that this verifier achieves, on short transactions. See benchmarks/checkers/default_check.py."""
+"""The peak throughput of this verifier, on short transactions. See benchmarks/checkers/default_check.py."""
 
 
 @gc_paused()
@@ -115,7 +115,7 @@ class _WrongRead:
         """Whether the transaction happened, the level forbids the anomaly, and the events show it."""
         weakest_forbidding, rule = _RULES[name]
         if name == "write-order" and self.strength > Strength.UNCOMMITTED:
-            happened = self.facts.happened(self.txn)  # this one is about its writes, so it needs no answer
+            happened = self.facts.happened(self.txn)  # this one is about its writes, so it needs no response
         else:
             happened = self.txn.kind == "ok"
         return happened and self.strength >= weakest_forbidding and rule(self)
@@ -140,11 +140,11 @@ class _WrongRead:
         return self._is_uncommitted() and self.txns[0] in self._aborted_writers(self.element)
 
     def is_stray(self) -> bool:
-        """A scan returned a key that it did not ask for."""
+        """A scan returned a key that does not match its query."""
         return any(step.f == "stray" and step.key == self.key for step in self.txn.steps)
 
     def is_intermediate(self) -> bool:
-        """The read returned a state that its writer went on to change."""
+        """The read returned a state that its writer later overwrote."""
         writer, reader = self.txns
         if writer is reader:
             return False

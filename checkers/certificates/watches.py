@@ -1,41 +1,41 @@
-"""Re-checks verdicts about watch streams.
+"""Verifies verdicts about watch streams.
 
 Definition (docs/reference/logs-and-watches.md, after etcd's "API guarantees"). The history is valid if some execution
 of a correct store explains it. In such an execution:
 
 1. the acknowledged writes, and any of the indeterminate ones, happen one at a time in an order that respects real time;
 2. a write that changes something gets a higher revision than all before it, and than all that a client had seen;
-3. a stream delivers exactly the changes that it asked for, from its start, in order, once, and each revision in one
+3. a stream delivers exactly the changes that it watches, from its start, in order, once, and each revision in one
    response. A bookmark says that everything up to its revision has been delivered;
 4. a read of an old revision returns what its key held then, and shows that the store has reached that revision.
 
 The certificate of a valid verdict is such an execution: {"writes": [[invocation, revision], …]}. The verifier replays
-it on an empty store, and compares every answer and every stream with the result.
+it on an empty store, and compares every response and every stream with the result.
 
-An anomaly blames one operation, the culprit. It names a key, and its certificate names a `revision`. The anomaly's name
-is its rule. These rules are about the culprit's stream, and its last event with this key and revision:
+An anomaly is attributed to one operation, the culprit. It names a key, and its certificate names a `revision`. The
+anomaly's name is its rule. These rules are about the culprit's stream, and its last event with this key and revision:
 
-    lost-event, resume-gap  the stream got past a change that it asked for, and has no such event
+    lost-event, resume-gap  the stream got past a change that it watches, and has no such event
     wrong-filter            the event is of another key, or from before the start
     repeated-event          the stream has the event twice
     bad-bookmark            the event is at or below an earlier bookmark, or is a bookmark that goes back
     unordered-event         the stream had reached a higher revision before the event
     split-revision          the revision is in two responses
 
-These are about the whole history. Names in one row share their check, so the choice among them is not re-checked:
+These are about the whole history. Names in one row share their check, so the choice among them is not verified:
 
     revision-goes-back      the culprit is a write, and a client had seen its revision, or a higher one, before it
                             began; a write that changed nothing may repeat the highest. For a stream, see the next row
     divergent-event, invented-event, partial-transaction
-                            no write can have made the revision: two reports of it disagree, or no write is left that
+                            no write can have created the revision: two reports of it disagree, or no write is left that
                             fits its events
     vanished-key, resurrected-key, wrong-previous, missing-event
                             the culprit reports a state of the key, before the revision, that no write can have left
     wrong-old-value         the same, but as of the revision
 
-A write owns a revision if its answer has that revision and shows that it changed something.
+A write owns a revision if its response has that revision and shows that it changed something.
 
-Limits: the verifier gives up on an anomaly that only a search among several indeterminate writes can show.
+Limitations: the verifier gives up on an anomaly that only a search among several indeterminate writes can show.
 """
 
 from bisect import bisect_left, bisect_right
@@ -89,7 +89,7 @@ class _KeyChange(NamedTuple):
 
 
 class _KeyWrite(NamedTuple):
-    """The state that a write leaves in one key. `existed` is what the answer to a delete says, or None."""
+    """The state that a write leaves in one key. `existed` is what the response to a delete reports, or None."""
 
     state: bytes
     existed: bool | None = None
@@ -121,10 +121,10 @@ class _WatchStream:
         return [response for op in self.batches for response in op.result]
 
     def wants(self, key: Any) -> bool:
-        asked = self.watch.argument
-        if "key" in asked:
-            return bool(key == asked["key"])
-        return str(key).startswith(asked["prefix"])
+        request = self.watch.argument
+        if "key" in request:
+            return bool(key == request["key"])
+        return str(key).startswith(request["prefix"])
 
 
 def _list_streams(ops: Ops) -> list[_WatchStream]:
@@ -141,7 +141,7 @@ def _list_streams(ops: Ops) -> list[_WatchStream]:
 
 
 def _revision_of(op: Operation) -> Any:
-    """The revision in an answer, or None."""
+    """The revision in a response, or None."""
     return op.version[1] if op.kind == "ok" and op.version else None
 
 
@@ -186,7 +186,7 @@ def _find_highest_revision(response: Any) -> Any:
 
 
 def _list_changes(*ops: Operation) -> Iterator[_KeyChange]:
-    """Yield the events and bookmarks that operations got, and the changes whose revision their answers give."""
+    """Yield the events and bookmarks that operations got, and the changes whose revision their responses give."""
     for op in ops:
         if op.f == "events" and op.kind == "ok":
             for response in op.result:
@@ -198,7 +198,7 @@ def _list_changes(*ops: Operation) -> Iterator[_KeyChange]:
 
 
 def _owns_revision(write: Operation) -> bool:
-    """Whether a write's answer shows that it made the revision in that answer, by changing something."""
+    """Whether a write's response shows that it created the revision that it reports, by changing something."""
     return any(_list_changes(write))
 
 
@@ -206,19 +206,19 @@ class _SeenRevisions:
     """The highest revision that any client had seen before an event."""
 
     def __init__(self, ops: Ops) -> None:
-        sightings = []  # (event, revision)
+        observations = []  # (event, revision)
         for op in select(ops, *WRITES, "watch"):
             if _revision_of(op) is not None:
-                sightings.append((op.response, _revision_of(op)))
+                observations.append((op.response, _revision_of(op)))
         for op in select(ops, "events", kinds=["ok"]):
             for response in op.result:
-                sightings.append((op.response, _find_highest_revision(response)))
+                observations.append((op.response, _find_highest_revision(response)))
         for op in select(ops, "read-at", kinds=["ok"]):
-            sightings.append((op.response, op.argument))
-        sightings.sort()
-        self._events = [event for event, _ in sightings]
-        # _highest[i] is the highest revision among the first i sightings.
-        self._highest = list(accumulate((revision for _, revision in sightings), max, initial=-1))
+            observations.append((op.response, op.argument))
+        observations.sort()
+        self._events = [event for event, _ in observations]
+        # _highest[i] is the highest revision among the first i observations.
+        self._highest = list(accumulate((revision for _, revision in observations), max, initial=-1))
 
     def before(self, index: int) -> int:
         return int(self._highest[bisect_left(self._events, index)])
@@ -235,7 +235,7 @@ def _check_execution(ops: Ops, execution: Sequence[Sequence[int]]) -> str:
     store_revision = -1
     last_invoke = -1
     for invoke, revision in with_checkpoints(execution):
-        # 1. Each write happens once, in an order that respects real time, and finds the keys that its answer reports.
+        # 1. Each write happens once, in an order that respects real time, and finds the keys that its response reports.
         op = unplaced.pop(invoke)
         if op.response < last_invoke:
             return f"write {invoke} comes after a write that began when it had ended."
@@ -268,8 +268,8 @@ def _check_execution(ops: Ops, execution: Sequence[Sequence[int]]) -> str:
     # 3. Each stream delivers its part of the log.
     log_of_key = group((change.key, change) for change in log)
     for stream in _list_streams(ops):
-        asked = stream.watch.argument
-        relevant = log_of_key.get(asked["key"], []) if "key" in asked else log
+        request = stream.watch.argument
+        relevant = log_of_key.get(request["key"], []) if "key" in request else log
         if not _delivers(stream, relevant):
             return f"the stream of watch {stream.watch.invoke} differs from the execution."
 
@@ -420,9 +420,9 @@ class _KnownRevisions:
     """What the whole history says about each revision.
 
     Attributes:
-        changes: Revision → key → state, for the changes that a stream or an answer shows.
+        changes: Revision → key → state, for the changes that a stream or a response shows.
         states: The same, and the keys that the revision's owner deleted without saying whether it found them.
-        owners: Revision → the write whose answer shows that it made it.
+        owners: Revision → the write whose response shows that it made it.
         spans: Each stream, with the revisions that it has got past.
     """
 

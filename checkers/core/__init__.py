@@ -1,1 +1,1 @@
-"""What all checkers share: their protocol, their budget, their wording, and the code that runs them."""
+"""Code shared by all checkers: the protocol, time limits, message formatting, and the runners."""

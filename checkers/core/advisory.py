@@ -1,4 +1,4 @@
-"""Wraps an advisory checker: if it answers "unknown", the outcome of the run is unaffected.
+"""Wraps an advisory checker: if it returns "unknown", the outcome of the run is unaffected.
 
     Extra(Linearizability("queue"))    exactly-once decides whether a run is valid; the order is checked where possible
 

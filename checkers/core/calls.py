@@ -2,8 +2,8 @@
 
 Times are event indices, so `call.response < other.invoke` means that `call` ended before `other` began.
 
-The response of an indeterminate call is NEVER: it may take effect at any later time, or not at all. A failed call did
-nothing, but its error can still reveal something, such as that the queue was "empty" or the lock was "held".
+The response of an indeterminate call is NEVER: it may take effect at any later time, or not at all. A failed call had
+no effect, but its error can still reveal something, such as that the queue was "empty" or the lock was "held".
 """
 
 from __future__ import annotations
@@ -27,14 +27,17 @@ _CHUNK_ROWS = 65_536
 
 
 class Call(msgspec.Struct, frozen=True, gc=False):
-    """One operation of a client. It is a Struct because a history can have millions.
+    """One client operation: an invocation and its completion.
 
     Attributes:
-        invoke, response: The indices of its two events; `response` is NEVER if it is indeterminate.
-        status: OK, FAIL or INFO.
+        invoke, response: The history indices of its invocation and completion; `response` is NEVER if it is
+            indeterminate.
+        status: OK, FAIL, or INFO (indeterminate).
         f: The function, such as "read".
-        argument, result: The values of its two events.
+        key: The key of the object that it acts on.
+        argument, result: The values of its invocation and completion.
         error: For a failed call, its error up to the first colon; otherwise "".
+        process: The client process that invoked it.
     """
 
     invoke: int
@@ -54,10 +57,10 @@ class Call(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def indeterminate(self) -> bool:
-        """Whether it is unknown if it happened."""
+        """Whether its outcome is unknown."""
         return self.status == INFO
 
-    def refused(self, error: str) -> bool:
+    def failed_with(self, error: str) -> bool:
         """Whether it failed with this error, such as "empty" or "held"."""
         return self.status == FAIL and self.error == error
 
@@ -84,7 +87,7 @@ def reject_unknown_functions(operations: Operations, model: str, fs: Sequence[st
         rows = np.flatnonzero(operations.f == code)
         if len(rows):
             first = operations.invoke[rows[0]]
-            raise HistoryError(f"Event {first} asks for {f!r}; the model {model} has {', '.join(fs)}.")
+            raise HistoryError(f"Event {first} calls {f!r}; the model {model} has {', '.join(fs)}.")
 
 
 def _build_chunks(history: History) -> Iterator[Sequence[Call]]:

@@ -1,4 +1,4 @@
-"""Runs several checkers on one history within one budget.
+"""Runs several checkers on one history under a shared time limit.
 
 A checker that raises an exception has a bug. Its verdict is "unknown" with the error as the reason, so it neither hides
 a violation that another checker found nor passes as valid.
@@ -9,7 +9,7 @@ A checker that polls its budget runs in this process. Any other runs in a separa
     >>> check_all(History(Header(), ()), (), Budget(1.0))
     []
 
-Limits: a slow checker leaves less time for those after it.
+Limitations: a slow checker leaves less time for those after it.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from collections.abc import Sequence
 from splitbrain.base import registry
 from splitbrain.base.deadline import TimeIsUp, deadline_after
 from splitbrain.base.errors import HistoryError
-from splitbrain.checkers.core.protocol import CHECKERS_END, Budget, Checker
+from splitbrain.checkers.core.protocol import CHECKER_HARD_LIMIT, Budget, Checker
 from splitbrain.checkers.core.proven_anomalies import collecting_proven
 from splitbrain.checkers.core.verdict_facts import (
     accept_verdict,
@@ -33,9 +33,9 @@ from splitbrain.verdicts.verdict import Verdict
 
 
 def check_all(history: History, checkers: Sequence[Checker], budget: Budget) -> list[Verdict]:
-    """Run all checkers within one budget, and return their verdicts in the same order."""
-    # Checkers that may never end run last. Otherwise the others might have no time left to find a violation.
-    may_not_end = [not ends_by_itself(checker, history.header) for checker in checkers]
+    """Run all checkers under a shared time limit, and return their verdicts in the same order."""
+    # Checkers that may not terminate run last. Otherwise the others might have no time left to find a violation.
+    may_not_end = [not is_cooperative(checker, history.header) for checker in checkers]
     run_order = sorted(range(len(checkers)), key=lambda index: may_not_end[index])
     verdicts: dict[int, Verdict] = {}
     for number, index in enumerate(run_order, 1):
@@ -48,15 +48,15 @@ def check_all(history: History, checkers: Sequence[Checker], budget: Budget) -> 
 
 
 def run_checker(history: History, checker: Checker, budget: Budget) -> Verdict:
-    """Run one checker. The verdict is "unknown" if it raises, or runs for CHECKERS_END times its budget."""
-    if ends_by_itself(checker, history.header):
-        return check_here(history, checker, budget)
+    """Run one checker. The verdict is "unknown" if it raises, or runs for CHECKER_HARD_LIMIT times its budget."""
+    if is_cooperative(checker, history.header):
+        return check_in_process(history, checker, budget)
     from splitbrain.checkers.core.separate_process import check_isolated
 
     return check_isolated(history, checker, budget)
 
 
-def ends_by_itself(checker: Checker, header: Header) -> bool:
+def is_cooperative(checker: Checker, header: Header) -> bool:
     """Whether all code that a checker runs on a history with this header polls the budget."""
     if not checker.info.polls_budget:
         return False
@@ -67,15 +67,15 @@ def ends_by_itself(checker: Checker, header: Header) -> bool:
     return model not in registry.names("models")
 
 
-def check_here(history: History, checker: Checker, budget: Budget) -> Verdict:
+def check_in_process(history: History, checker: Checker, budget: Budget) -> Verdict:
     """Run a checker in this process, and complete its verdict."""
     info = checker.info
     with collecting_proven() as anomalies:
         try:
-            with deadline_after(budget.limit_s(CHECKERS_END)):
+            with deadline_after(budget.limit_s(CHECKER_HARD_LIMIT)):
                 return accept_verdict(checker.check(history, budget), info)
         except TimeIsUp:
-            reason = f"it was still running long after its budget of {budget.seconds:g} s, and was stopped."
+            reason = f"it was still running long after its time limit of {budget.seconds:g} s, and was stopped."
             return with_proven(build_unknown_verdict(info, reason), info, anomalies)
         except HistoryError as error:  # what it found in a history that it cannot understand proves nothing
             return build_failure_verdict(info, error)

@@ -96,11 +96,11 @@ def is_false(value: Any) -> bool:
 
 
 def parse_reported_change(element: Any, answer: Any) -> bool | None:
-    """Whether an add or remove of an element says that it changed the set; None if its answer says nothing."""
+    """Whether an add or remove reports that it changed the set; None if its response does not say."""
     if type(answer) not in _BOOLEAN_TYPES:
         return None
     if type(element) in _BOOLEAN_TYPES and element == answer:
-        return None  # the answer may only echo the element
+        return None  # the response may only echo the element
     return bool(answer)
 
 

@@ -8,7 +8,7 @@
 Then `from splitbrain.checkers.datatypes import LinearizableCounter` loads only the modules that the counter needs. This
 matters because a command that checks a small file spends most of its time on imports.
 
-Limits: a failing import raises where the name is first used.
+Limitations: a failing import raises where the name is first used.
 """
 
 from __future__ import annotations

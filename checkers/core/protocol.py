@@ -1,4 +1,4 @@
-"""Defines what a checker is: a function from a history to a verdict, within a budget."""
+"""The checker protocol: a function from a history to a verdict, under a time limit."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from splitbrain.history import History
 from splitbrain.verdicts.verdict import AnomalyKind, Role, Verdict
 
 SEARCH_ENDS: Final = 1.1
-CHECKERS_END: Final = 1.2
+CHECKER_HARD_LIMIT: Final = 1.2
 RECHECK_ENDS: Final = 1.4
-"""Hard limits, as multiples of the budget: for a search, for a whole checker, and for the re-check of certificates.
+"""Hard limits, as multiples of the budget: for a search, for a whole checker, and for certificate verification.
 
 At a hard limit, the next `deadline.checkpoint` raises, or the checker's process is killed. See `Budget.limit_s`.
 """
@@ -25,13 +25,15 @@ REGISTER_MODELS: Final = ("cas-register", "register", "session")
 
 @dataclass(frozen=True)
 class Budget:
-    """How long a checker may take. The checker polls `spent`, and answers "unknown" with a reason once it is true.
+    """The time and memory limits of a check.
 
-    The process of a checker that does not poll is killed after CHECKERS_END times the budget.
+    The checker polls `spent`, and returns "unknown" with a reason once it is true. The process of a checker that does
+    not poll is killed after CHECKER_HARD_LIMIT times the budget.
 
     Attributes:
-        seconds: Wall time from `started_ns`.
-        now_ns: The clock; tests pass their own.
+        seconds: The time limit, in seconds of wall time from `started_ns`.
+        now_ns: The clock, in nanoseconds; tests pass a fake one.
+        started_ns: When the check started, by `now_ns`. The default is the time of construction.
         mebibytes: Additional memory that the process may use; 0 means no limit. `separate_process.py` enforces
             it, so a checker need not.
         listener: Called with the progress of a checker, such as "3 of 40 keys decided".
@@ -50,7 +52,7 @@ class Budget:
             object.__setattr__(self, "started_ns", self.now_ns())
 
     def spent(self) -> bool:
-        """Whether the time is used up."""
+        """Whether the time limit has been reached."""
         return self.now_ns() - self.started_ns > self.seconds * 1e9
 
     def left_s(self) -> float:
@@ -77,26 +79,26 @@ class Budget:
 
 @dataclass(frozen=True)
 class CheckerInfo:
-    """What the harness needs to know about a checker. Only the name is required.
+    """A checker's metadata. Only the name is required.
 
     Attributes:
         name: Must be unique. It pairs a verdict with its verifier, and names the file of its certificate.
-        role: What its answer means for the outcome; see `splitbrain.verdicts.verdict.Role`.
-        guarantees: What holds if it answers "valid", the most general one first, named as systems name their
-            guarantees. None means one guarantee with the checker's name, or none if the checker only measures.
+        role: How its result affects the outcome of a run; see `splitbrain.verdicts.verdict.Role`.
+        guarantees: The guarantees that a "valid" verdict establishes, the most general first, named as in
+            `System.guarantees`. None means one guarantee with the checker's name, or none if the checker only measures.
         title: What it checks, for the sentence "... held."; "" for the names of the guarantees.
-        kinds: How reports speak of its anomalies. Those in `checkers.core.kinds` need not be listed.
+        kinds: The anomaly types that it reports. Those in `checkers.core.kinds` need not be listed.
         needs_real_time: Whether it relies on the order of events of different sessions. If a history has no such
             order, its violations become "unknown".
-        polls_budget: Whether it always ends soon after `Budget.spent` becomes true. If not, it runs in a separate
-            process, which is killed when the time is up.
+        polls_budget: Whether it always returns soon after `Budget.spent` becomes true. If not, it runs in a separate
+            process, which is killed at the time limit.
         verifier_events_per_s: The speed of a verifier that confirms nothing until it has read the whole history. It is
             started only if it can finish at this speed. 0 for one that works key by key, and may be stopped anywhere.
-        per_key: Whether it checks each key by itself, and reports at most one anomaly for each.
-        checks_prefixes: Whether a violation at the start of a history is one of the whole, whatever follows.
+        per_key: Whether it checks each key independently, and reports at most one anomaly for each.
+        checks_prefixes: Whether a violation in a prefix of a history is also a violation in the whole history.
             Operations that are still open count as indeterminate, and versions are left out. If so, the checker can
             stop a run: see `checkers.core.watching`.
-        models: The models of histories that it understands; () for all.
+        models: The models that it supports; () for all.
         unsupported: Functions of these models that it cannot check.
         needs_unique_writes: Whether it may be unable to decide if a key gets the same value twice.
         needs_dequeues: Whether each `drain` of a queue must be expanded into dequeues before it checks a file.
@@ -139,11 +141,18 @@ class CheckerInfo:
 
 
 class Checker(Protocol):
-    """A pure function of a history."""
+    """A pure function from a history to a verdict, like Jepsen's `Checker` protocol."""
 
     @property
     def info(self) -> CheckerInfo:
-        """Its name, and what else the harness needs to know."""
+        """The checker's name and other metadata."""
 
     def check(self, history: History, budget: Budget) -> Verdict:
-        """Check a history. The caller turns an exception into an "unknown" verdict."""
+        """Check a history, and return a verdict whose `answer` is "valid", "invalid" or "unknown".
+
+        A "valid" verdict must list no anomalies. The caller turns an exception or a malformed verdict into an "unknown"
+        verdict.
+
+        Args:
+            budget: The time limit. Once `budget.spent()` is true, return "unknown" with a reason.
+        """

@@ -1,4 +1,4 @@
-"""Keeps the anomalies that a checker has proven, in case it never reaches its verdict.
+"""Records the anomalies that a checker has proven, so that they survive a timeout.
 
     with collecting_proven() as anomalies:
         checker.check(history, budget)       # calls record_proven(anomaly), and then runs out of time
@@ -31,7 +31,7 @@ def collecting_proven() -> Iterator[list[Anomaly]]:
 
 
 def record_proven(anomaly: Anomaly) -> Anomaly:
-    """Note an anomaly that is certain, and return it."""
+    """Record an anomaly that is certain, and return it."""
     anomalies = _proven.get()
     if anomalies is not None and len(anomalies) < PROVEN_MAX:
         anomalies.append(anomaly)

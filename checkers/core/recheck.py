@@ -1,7 +1,7 @@
-"""Runs the verifier of a checker for as long as there is time.
+"""Runs a checker's verifier within a time limit.
 
-    recheck(history, verdict, checker, 3.0)         what was refuted, and how much was not re-checked
-    verify(history, verdict, checker)               sentences about what was refuted; [] if everything is confirmed
+    recheck(history, verdict, checker, 3.0)         what was refuted, and how much was not verified
+    verify(history, verdict, checker)               messages about what was refuted; [] if everything is confirmed
 
 Only a refuted certificate reveals a bug in the checker. If a verifier gives up, fails or runs out of time, the verdict
 stays as it is.
@@ -12,7 +12,7 @@ from functools import partial
 from typing import ClassVar, Final, NamedTuple, Protocol, runtime_checkable
 
 from splitbrain.base.deadline import TimeIsUp, checkpoint, deadline_after
-from splitbrain.checkers.core.compose import ends_by_itself
+from splitbrain.checkers.core.compose import is_cooperative
 from splitbrain.checkers.core.protocol import SEARCH_ENDS, Budget, Checker
 from splitbrain.history import History
 from splitbrain.verdicts.checks import Checks, GaveUpError
@@ -20,7 +20,7 @@ from splitbrain.verdicts.verdict import Verdict
 
 EVENTS_PER_S: Final = 250_000
 """No verifier reads events faster. A history that cannot be read in time is skipped, to save time and memory."""
-TOO_LONG: Final = "that takes longer than there is time"
+TOO_LONG: Final = "not enough time"
 
 
 @runtime_checkable
@@ -42,17 +42,17 @@ class CheckerWrapper(Protocol):
 
 @runtime_checkable
 class SelfVerifying(Protocol):
-    """A wrapper that runs the verifier together with the checker, so that its verdicts are re-checked already."""
+    """A wrapper that runs the verifier together with the checker, so that its verdicts are verified already."""
 
     is_verified: ClassVar[bool]
 
 
 class Rechecked(NamedTuple):
-    """The result of a re-check.
+    """The result of a verification.
 
     Attributes:
         problem: What is wrong with the certificate; "" if nothing is known to be.
-        missing: How much was re-checked, and why not more: "re-checked 12 of 40 keys"; "" if everything was.
+        missing: How much was verified, and why not more: "verified 12 of 40 keys"; "" if everything was.
     """
 
     problem: str = ""
@@ -60,18 +60,18 @@ class Rechecked(NamedTuple):
 
 
 def recheck(history: History, verdict: Verdict, checker: Checker | None, seconds: float) -> Rechecked:
-    """Verify the certificates of a verdict, key by key, until the time is over.
+    """Verify the certificates of a verdict, key by key, until the time limit.
 
     Args:
-        checker: Its method `verify` is the verifier. Without one, nothing is re-checked.
+        checker: Its method `verify` is the verifier. Without one, nothing is verified.
     """
     if checker is None or verifier_of(checker) is None:
         return skip_recheck(verdict, checker, f"{verdict.checker} has no verifier")
     if verdict.answer == "unknown":
         return Rechecked()
     if not can_finish(history, checker, seconds):
-        return Rechecked(missing=f"not re-checked: {TOO_LONG}")
-    run = partial(_recheck_here, history, verdict, checker)
+        return Rechecked(missing=f"not verified: {TOO_LONG}")
+    run = partial(_recheck_in_process, history, verdict, checker)
     if not needs_process(history, checker):
         return run(Budget(seconds))
     from splitbrain.checkers.core.separate_process import ProcessError, call_isolated
@@ -79,24 +79,24 @@ def recheck(history: History, verdict: Verdict, checker: Checker | None, seconds
     try:
         return call_isolated(run, Budget(seconds), SEARCH_ENDS)
     except TimeIsUp:
-        return Rechecked(missing=f"not re-checked: {TOO_LONG}")
+        return Rechecked(missing=f"not verified: {TOO_LONG}")
     except ProcessError as error:
-        return Rechecked(missing=f"not re-checked: {error}")
+        return Rechecked(missing=f"not verified: {error}")
 
 
 def needs_process(history: History, checker: Checker) -> bool:
-    """Whether a checker's verifier runs in a process of its own, because it may not end by itself."""
-    return not ends_by_itself(_unwrap(checker), history.header)
+    """Whether a checker's verifier runs in a separate process, because it may not terminate."""
+    return not is_cooperative(_unwrap(checker), history.header)
 
 
 def can_finish(history: History, checker: Checker, seconds: float) -> bool:
-    """Whether a checker's verifier has a chance to get through a history in this time."""
+    """Whether a checker's verifier can process a history in this time."""
     events_per_s = checker.info.verifier_events_per_s or EVENTS_PER_S
     event_count = 2 * len(history.operations)  # a part of a history has the length of the whole
     return seconds > 0 and event_count <= seconds * events_per_s
 
 
-def _recheck_here(history: History, verdict: Verdict, checker: Checker | None, budget: Budget) -> Rechecked:
+def _recheck_in_process(history: History, verdict: Verdict, checker: Checker | None, budget: Budget) -> Rechecked:
     checks: Checks = []
     results: list[str] = []  # for each finished check, its problem or ""
     obstacles: list[str] = []  # why other checks did not finish
@@ -120,25 +120,31 @@ def _recheck_here(history: History, verdict: Verdict, checker: Checker | None, b
     if not obstacles:
         return Rechecked()
     if not results:
-        return Rechecked(missing=f"not re-checked: {obstacles[0]}")
+        return Rechecked(missing=f"not verified: {obstacles[0]}")
     unit = "anomalies" if verdict.answer == "invalid" else "keys"
-    return Rechecked(missing=f"re-checked {len(results)} of {len(checks)} {unit}")
+    return Rechecked(missing=f"verified {len(results)} of {len(checks)} {unit}")
 
 
 def skip_recheck(verdict: Verdict, checker: Checker | None, reason: str) -> Rechecked:
-    """Say that a verdict is not re-checked for this reason, unless it has nothing to re-check."""
+    """Mark a verdict as not verified for this reason, unless it has nothing to verify."""
     if verifier_of(checker) is not None:
         has_something_to_check = verdict.answer != "unknown"
     else:
         has_proof = bool(verdict.certificate) and not verdict.measures  # a checker that only measures proves nothing
         has_something_to_check = has_proof or any(anomaly.certificate for anomaly in verdict.anomalies)
     if has_something_to_check:
-        return Rechecked(missing=f"not re-checked: {reason}")
+        return Rechecked(missing=f"not verified: {reason}")
     return Rechecked()
 
 
 def verify(history: History, verdict: Verdict, checker: Checker | None) -> list[str]:
-    """Re-check all certificates of a verdict, however long it takes. Returns what is wrong with them.
+    """Verify all certificates of a verdict, without a time limit.
+
+    Args:
+        checker: The checker that produced the verdict. Its `verify` method is the verifier.
+
+    Returns:
+        One message for each refuted certificate; [] if none is refuted.
 
     Raises:
         GaveUpError: The verifier cannot finish.

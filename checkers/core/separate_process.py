@@ -5,7 +5,7 @@
 This is the hard limit for code that does not poll its budget, such as a plugin's checker or model, and for `--memory`.
 After a kill, the verdict is "unknown", with the last progress that the checker reported.
 
-The process serves one call after another until it is killed or its parent ends, so that thousands of small runs start
+The process serves one call after another until it is killed or its parent exits, so that thousands of small runs start
 only one. A call consists of these messages:
 
     parent → child    (import path, working directory, files of the parent's modules, pickled function)
@@ -13,7 +13,7 @@ only one. A call consists of these messages:
     parent → child    (seconds of the budget, seconds already spent, mebibytes)
     child → parent    any number of ("progress", text), then ("result", value) or ("error", text)
 
-Limits: the checker and the history are copied, so what the checker changes in them is lost. Only Linux rejects the
+Limitations: the checker and the history are copied, so what the checker changes in them is lost. Only Linux rejects the
 allocation that exceeds the memory. Elsewhere the excess is noticed afterwards, so it may be large.
 """
 
@@ -42,7 +42,7 @@ from splitbrain.base import clock, output, plugin_files
 from splitbrain.base.child_process import ChildProcess
 from splitbrain.base.deadline import TimeIsUp, deadline_after
 from splitbrain.base.memory import gc_paused
-from splitbrain.checkers.core.protocol import CHECKERS_END, SEARCH_ENDS, Budget, Checker, CheckerInfo
+from splitbrain.checkers.core.protocol import CHECKER_HARD_LIMIT, SEARCH_ENDS, Budget, Checker, CheckerInfo
 from splitbrain.checkers.core.proven_anomalies import collecting_proven
 from splitbrain.checkers.core.verdict_facts import (
     accept_verdict,
@@ -63,7 +63,7 @@ T = TypeVar("T")
 
 
 class ProcessError(Exception):
-    """The other process gave no result. The message says why, as a clause."""
+    """The child process returned no result. The message gives the reason, as a clause."""
 
 
 @dataclass(frozen=True)
@@ -81,7 +81,7 @@ class Isolated:
 
 
 def check_isolated(history: History, checker: Checker, budget: Budget) -> Verdict:
-    """Run a checker in the other process. Errors become an "unknown" verdict."""
+    """Run a checker in the child process. Errors become an "unknown" verdict."""
     progress = "nothing was decided"
 
     def report(text: str) -> None:
@@ -90,9 +90,11 @@ def check_isolated(history: History, checker: Checker, budget: Budget) -> Verdic
         budget.report(text)
 
     try:
-        return call_isolated(partial(_check_in_child, history, checker), replace(budget, listener=report), CHECKERS_END)
+        return call_isolated(
+            partial(_check_in_child, history, checker), replace(budget, listener=report), CHECKER_HARD_LIMIT
+        )
     except TimeIsUp:
-        why = f"it did not end within its budget of {budget.seconds:g} s and was ended"
+        why = f"it did not finish within its time limit of {budget.seconds:g} s and was killed"
     except ProcessError as error:
         why = str(error)
     return build_unknown_verdict(checker.info, f"{why}; {progress}.")
@@ -109,21 +111,21 @@ def _check_in_child(history: History, checker: Checker, budget: Budget) -> Verdi
                 raise
             return with_proven(build_unknown_verdict(info, "it ran out of memory."), info, anomalies)
         except TimeIsUp:
-            reason = f"its budget of {budget.seconds:g} s was spent."
+            reason = f"its time limit of {budget.seconds:g} s was reached."
             return with_proven(build_unknown_verdict(info, reason), info, anomalies)
         except Exception as error:
             return build_failure_verdict(info, error)
 
 
 def call_isolated(function: Callable[[Budget], T], budget: Budget, times: float) -> T:
-    """Call a function in the other process, with what is left of the budget.
+    """Call a function in the child process, with what is left of the budget.
 
     Args:
         times: The hard limit, as in `Budget.limit_s`.
 
     Raises:
         TimeIsUp: The process was killed at the hard limit.
-        ProcessError: The function cannot be copied, needs too much memory, or ends the process.
+        ProcessError: The function cannot be copied, needs too much memory, or terminates the process.
     """
     if _is_serving:  # the limits of the outer call hold, and a new process would have to start within them
         return function(budget)
@@ -146,19 +148,19 @@ def _pickle_task(function: Callable[[Budget], Any]) -> bytes:
         task: bytes = cloudpickle.dumps(function)
     except Exception as error:
         raise ProcessError(
-            f"it cannot be copied to another process ({error}): let it poll its budget, and set polls_budget"
+            f"it cannot be pickled for another process ({error}): let it poll its budget, and set polls_budget"
         ) from error
     return task
 
 
 class BackgroundCall(Generic[T]):
-    """Calls a function in a process of its own, at a low priority and without limits. The caller must `kill` it."""
+    """Calls a function in a separate process, at a low priority and without limits. The caller must `kill` it."""
 
     def __init__(self, function: Callable[[Budget], T]) -> None:
         task = _pickle_task(function)
         self._process = _CheckerProcess()
         self._result: T | None = None
-        with suppress(OSError):  # `poll` reports a process that has ended
+        with suppress(OSError):  # `poll` reports a process that has exited
             os.setpriority(os.PRIO_PROCESS, self._process.process.pid, LOW_PRIORITY)
         with suppress(ConnectionError):
             self._process.send_task(task)
@@ -168,14 +170,14 @@ class BackgroundCall(Generic[T]):
         """Return the result, or None if the function is still running. This does not wait.
 
         Raises:
-            ProcessError: The function has failed, or its process has ended.
+            ProcessError: The function has failed, or its process has exited.
         """
         connection = self._process.connection
         while self._result is None and connection.poll():
             try:
                 kind, content = connection.recv()
             except (EOFError, ConnectionError):
-                raise ProcessError("its process ended before it had a result") from None
+                raise ProcessError("its process exited without a result") from None
             if kind == "error":
                 raise ProcessError(content)
             if kind == "result":
@@ -183,7 +185,7 @@ class BackgroundCall(Generic[T]):
         return self._result
 
     def kill(self) -> None:
-        """End the process, whether or not it has a result."""
+        """Terminate the process, whether or not it has a result."""
         self._process.kill()
 
 
@@ -217,9 +219,7 @@ class _CheckerProcess(ChildProcess):
                 budget.report(content)
         except (EOFError, ConnectionError):
             self.kill()
-            raise ProcessError(
-                f"its process ended with status {self.process.returncode} before it had a verdict"
-            ) from None
+            raise ProcessError(f"its process exited with status {self.process.returncode} without a verdict") from None
 
     def _receive(self, limit: Budget) -> tuple[str, Any]:
         # `poll` rejects a very long time, and a budget may be infinite.
@@ -233,7 +233,7 @@ class _CheckerProcess(ChildProcess):
 
 
 _is_serving = False
-"""Whether this is the other process."""
+"""Whether this is the child process."""
 _idle: list[_CheckerProcess] = []
 os.register_at_fork(after_in_child=_idle.clear)  # they belong to the parent
 
@@ -251,8 +251,8 @@ def _take_process() -> _CheckerProcess:
 
 
 @atexit.register
-def end_idle_processes() -> None:
-    """End the processes that wait for another call."""
+def terminate_idle_processes() -> None:
+    """Terminate the idle child processes."""
     while _idle:
         _idle.pop().kill()
 
@@ -268,7 +268,7 @@ def _list_source_files() -> dict[str, str]:
     return files
 
 
-# ── in the other process ─────────────────────────────────────────────────────────────────────────────────────────────
+# ── in the child process ─────────────────────────────────────────────────────────────────────────────────────────────
 
 
 class _ParentsModules:
@@ -323,7 +323,7 @@ def _run_task(task: bytes, connection: Connection) -> tuple[str, Any]:
             return "error", f"it needed more than its {mebibytes:,} MiB"
         return "error", "it ran out of memory"
     finally:
-        sys.stdout.flush()  # this process ends by being killed
+        sys.stdout.flush()  # the parent kills this process
 
 
 def _limit_memory(mebibytes: int) -> AbstractContextManager[None]:

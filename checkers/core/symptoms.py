@@ -1,4 +1,4 @@
-"""Asks a checker how its violation looks to the clients. See `Symptom`.
+"""Collects the client-visible symptoms of a checker's violation. See `Symptom`.
 
 The searches run only after a violation, on at most ROWS_MAX operations.
 """
@@ -27,7 +27,7 @@ class FindsSymptoms(Protocol):
     """A checker that can describe some of its violations more simply."""
 
     def find_symptoms(self, history: History, verdict: Verdict, /) -> Sequence[Symptom]:
-        """Search a history for the symptoms of an invalid verdict, and return the most telling first."""
+        """Search a history for the symptoms of an invalid verdict, and return the most informative first."""
 
 
 def with_symptoms(history: History, verdict: Verdict, checker: Checker | None, budget: Budget) -> Verdict:

@@ -1,8 +1,8 @@
 """Drops violations that a write of an unknown value may explain.
 
-    write → timeout, and the history does not say which value; then read → 5          5 may be that value
+    write → timeout, and the history does not record the value; then read → 5          5 may be that value
 
-Checkers treat such a value as null. If they find an order all the same, there is one. If they find none, the write may
+Checkers treat such a value as null. If they still find an order, it is valid. If they find none, the write may
 still explain the reads, unless they had all ended before it began.
 """
 
@@ -17,7 +17,7 @@ from splitbrain.verdicts.verdict import SEARCH_INCOMPLETE, Anomaly, Verdict, fla
 
 
 def drop_explained_anomalies(history: History, verdict: Verdict) -> Verdict:
-    """Drop the anomalies that a write of an unknown value may explain. If none is left, the answer is "unknown"."""
+    """Drop the anomalies that a write of an unknown value may explain. If none is left, the result is "unknown"."""
     anomalies = [anomaly for part in flatten_verdicts([verdict]) for anomaly in part.anomalies]
     if not history.unknown or not anomalies:
         return verdict
@@ -31,7 +31,7 @@ def drop_explained_anomalies(history: History, verdict: Verdict) -> Verdict:
     write = _find_explaining_write(history, verdict, anomalies[0])
     assert write is not None
     reason = (
-        f"the history does not say what p{write.process} wrote (event {write.index}), and that may explain this:"
+        f"the history does not record what p{write.process} wrote (event {write.index}), which may explain this:"
         f" {anomalies[0].sentence}"
     )
     return msgspec.structs.replace(

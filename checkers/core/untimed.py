@@ -1,8 +1,8 @@
 """Runs a checker that needs real time on a history that has none.
 
 A header with "order": "session" says that only the events of each session are in order. If such a history is valid in
-the order of its file, it is valid. Otherwise another order might be, so the answer is "unknown". Checkers that
-need no real time, by their info, run as they are.
+the order of its file, it is valid. Otherwise another order might be, so the result is "unknown". Checkers without
+`needs_real_time` run unchanged.
 
     >>> from splitbrain.checkers.linearizability import Linearizability
     >>> Untimed(Linearizability("queue")).info.name
@@ -44,7 +44,7 @@ class Untimed:
 def _weaken_verdict(verdict: Verdict) -> Verdict:
     """Weaken a verdict that relies on real time, for a history that has none."""
     if verdict.answer == "valid":
-        summary = f"{verdict.summary} That is, if events happened in the order of the file."
+        summary = f"{verdict.summary} This assumes that events occurred in file order."
         return msgspec.structs.replace(verdict, summary=summary)
     if verdict.answer == "unknown":
         return verdict
@@ -53,5 +53,5 @@ def _weaken_verdict(verdict: Verdict) -> Verdict:
         answer="unknown",
         summary="Another order of the events might be valid.",
         counts={**verdict.counts, "anomalies": 0},
-        reason="the header says that events are in order within each session only, and this checker needs real time.",
+        reason="the header declares session order only, and this checker needs real-time order.",
     )

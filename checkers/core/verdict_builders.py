@@ -15,7 +15,7 @@ from splitbrain.verdicts.verdict import Anomaly, Verdict
 def record_anomaly(
     name: str, rule: str, ops: Iterable[Call | None], culprit: Call, sentence: str, **certificate: Any
 ) -> Anomaly:
-    """Build an anomaly from its calls, and record it, so that it counts even if the checker's time runs out.
+    """Build an anomaly from its calls, and record it, so that it is reported even if the checker times out.
 
     Args:
         rule: The rule for the verifier, such as "set-final:lost". The part before a colon is the guarantee.

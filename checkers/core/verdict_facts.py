@@ -30,12 +30,12 @@ def accept_verdict(returned: object, info: CheckerInfo) -> Verdict:
     if not isinstance(returned, Verdict):
         mistake = f"returned {type(returned).__name__}, not a Verdict"
     elif returned.answer not in get_args(Answer):
-        mistake = f'answered {returned.answer!r}, not "valid", "invalid" or "unknown"'
+        mistake = f'returned the result {returned.answer!r}, not "valid", "invalid" or "unknown"'
     elif returned.answer == "valid" and returned.anomalies:
-        mistake = 'answered "valid", but lists anomalies'
+        mistake = 'returned "valid", but lists anomalies'
     else:
         return with_anomalies(with_facts(returned, info), returned.anomalies)
-    return _build_bug_verdict(info, f"the checker {mistake}. That is a bug in the checker {info.name}.")
+    return _build_bug_verdict(info, f"the checker {mistake}. This is a bug in the checker {info.name}.")
 
 
 def with_facts(verdict: Verdict, info: CheckerInfo) -> Verdict:
@@ -46,15 +46,15 @@ def with_facts(verdict: Verdict, info: CheckerInfo) -> Verdict:
         verdict,
         checker=info.name,
         role=info.role,
-        guarantees=verdict.guarantees or _answer_each_guarantee(verdict, info.checked),
+        guarantees=verdict.guarantees or _resolve_each_guarantee(verdict, info.checked),
         title=verdict.title or info.title,
         per_key=info.per_key,
         kinds=tuple(kinds_by_name[name] for name in anomaly_names if name in kinds_by_name),
     )
 
 
-def _answer_each_guarantee(verdict: Verdict, guarantees: Sequence[str]) -> dict[str, Answer]:
-    """If the anomalies name some of the guarantees, nothing is known of the others. Else all share one answer."""
+def _resolve_each_guarantee(verdict: Verdict, guarantees: Sequence[str]) -> dict[str, Answer]:
+    """If the anomalies name some of the guarantees, the others are unknown. Otherwise all share one result."""
     named = {anomaly.guarantee for part in flatten_verdicts([verdict]) for anomaly in part.anomalies}
     if verdict.answer != "invalid" or named.isdisjoint(guarantees):
         return dict.fromkeys(guarantees, verdict.answer)
@@ -62,7 +62,7 @@ def _answer_each_guarantee(verdict: Verdict, guarantees: Sequence[str]) -> dict[
 
 
 def build_unknown_verdict(info: CheckerInfo, reason: str) -> Verdict:
-    """Build the verdict of a checker that gave none."""
+    """Build an "unknown" verdict for a checker that returned none."""
     verdict = Verdict(checker=info.name, answer="unknown", summary=f"{info.name} could not be checked.", reason=reason)
     return with_facts(verdict, info)
 

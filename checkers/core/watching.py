@@ -1,12 +1,12 @@
 """Looks for a violation in a history that is still being recorded, for `--stop-on-violation`.
 
     watcher = Watcher(header, checkers)
-    watcher.read(lines)         "", or a sentence as soon as something is wrong
+    watcher.read(lines)         "", or a message as soon as a violation is found
 
-A correct run must never be stopped. So a checker takes part only if it declares that nothing later can explain what it
-has found: with `CheckerInfo.checks_prefixes`, or with a watch of its own.
+A valid run must never be stopped. So a checker takes part only if it declares that nothing later can explain what it
+has found: with `CheckerInfo.checks_prefixes`, or by providing its own `Watch`.
 
-Limits: a violation is found up to a quarter of the history late. Some are found only by the check after the run.
+Limitations: a violation is found up to a quarter of the history late. Some are found only by the check after the run.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from typing import Final, Protocol, runtime_checkable
 from msgspec.structs import replace
 
 from splitbrain.base import clock
-from splitbrain.checkers.core.compose import check_here, ends_by_itself
+from splitbrain.checkers.core.compose import check_in_process, is_cooperative
 from splitbrain.checkers.core.protocol import Budget, Checker
 from splitbrain.history import Header, History
 from splitbrain.history.op import FINAL_READS, Op
@@ -36,7 +36,7 @@ FOLLOW_PAUSE_S: Final = 0.1
 
 
 class Watch(Protocol):
-    """Applies one checker to a history that grows."""
+    """Applies one checker incrementally to a growing history."""
 
     def event(self, op: Op) -> Sequence[Anomaly]:
         """Take the next event. Returns anomalies that no later event can explain, if it finds any."""
@@ -44,7 +44,7 @@ class Watch(Protocol):
 
 @runtime_checkable
 class HasWatch(Protocol):
-    """A checker that has its own way to check a history that grows."""
+    """A checker that provides its own incremental check."""
 
     def watch(self, header: Header) -> Watch:
         """Create a watch for one run."""
@@ -55,7 +55,7 @@ def can_watch(checker: Checker, header: Header) -> bool:
     if isinstance(checker, HasWatch):
         return True
     # Without real time, a write that has not begun yet may explain a read.
-    return checker.info.checks_prefixes and not header.order and ends_by_itself(checker, header)
+    return checker.info.checks_prefixes and not header.order and is_cooperative(checker, header)
 
 
 class PrefixWatch:
@@ -68,12 +68,12 @@ class PrefixWatch:
         self._next_check: float = FIRST_CHECK_EVENTS
 
     def event(self, op: Op) -> Sequence[Anomaly]:
-        # Checkers believe versions only if all of them are consistent, which a later answer may disprove.
+        # Checkers trust versions only if all of them are consistent, which a later response may disprove.
         self._events.append(replace(op, version=None))
         if len(self._events) < self._next_check:
             return ()
         self._next_check = len(self._events) * GROWTH
-        verdict = check_here(History(self._header, self._events), self._checker, self._create_budget())
+        verdict = check_in_process(History(self._header, self._events), self._checker, self._create_budget())
         if verdict.answer != "invalid":
             return ()
         return [anomaly for part in flatten_verdicts([verdict]) for anomaly in part.anomalies]
@@ -105,7 +105,7 @@ class Watcher:
                 self._watches.append(PrefixWatch(checker, header))
 
     def read(self, lines: bytes) -> str:
-        """Take the next events, as whole lines of JSON. Returns a sentence about a violation, or "".
+        """Take the next events, as whole lines of JSON. Returns a description of a violation, or "".
 
         Raises:
             MalformedError: An event is malformed.
@@ -124,7 +124,7 @@ class Watcher:
 
 
 def follow_file(path: Path, header: Header, checkers: Sequence[Checker], _budget: Budget) -> str:
-    """Watch a history file while another process writes it. Returns a sentence, or "" when the final reads begin."""
+    """Watch a history file while another process writes it. Returns a violation, or "" when the final reads begin."""
     watcher = Watcher(header, checkers)
     while not path.exists() or not path.stat().st_size:  # the cluster is still starting
         clock.sleep_s(FOLLOW_PAUSE_S)
@@ -143,5 +143,5 @@ def follow_file(path: Path, header: Header, checkers: Sequence[Checker], _budget
 def _describe_earliest(anomalies: Sequence[Anomaly]) -> str:
     earliest = min(anomalies, key=lambda anomaly: anomaly.culprit or 0)
     if earliest.culprit is None:
-        return f"{earliest.guarantee} was broken: {earliest.sentence}"
-    return f"{earliest.guarantee} was broken by the operation at event {earliest.culprit}: {earliest.sentence}"
+        return f"{earliest.guarantee} was violated: {earliest.sentence}"
+    return f"{earliest.guarantee} was violated by the operation at event {earliest.culprit}: {earliest.sentence}"

@@ -1,4 +1,4 @@
-"""Formats values, keys and numbers for the sentences of verdicts."""
+"""Formats values, keys and numbers for the messages of verdicts."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from splitbrain.checkers.core.json_values import thawed
 from splitbrain.history.op import Version
 from splitbrain.verdicts.verdict import Anomaly
 
-APPLIED_TWICE: Final = "Either the system applied it twice, or a client that retries by itself sent it twice."
+APPLIED_TWICE: Final = "Either the system applied it twice, or a client's automatic retry sent it twice."
 
 
-def add_retry_caveat(anomaly: Anomaly) -> Anomaly:
-    """Add a caveat to an anomaly in which something happened twice: a client's retry may be the cause."""
+def add_retry_note(anomaly: Anomaly) -> Anomaly:
+    """Note on a duplicate anomaly that a client's retry may be the cause."""
     return msgspec.structs.replace(anomaly, sentence=f"{anomaly.sentence} {APPLIED_TWICE}", other_cause=APPLIED_TWICE)
 
 

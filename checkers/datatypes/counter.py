@@ -1,4 +1,4 @@
-"""Checks counters: every increment counts once, and every number that a client sees was the count at some moment.
+"""Checks counters: every increment counts once, and every value that a client sees was the count at some point.
 
     increment → 1, increment → 1        the second increment overwrote the first
     increment → 3, then read → 2        a stale read, or a lost increment
@@ -8,7 +8,7 @@
 
     increments by one return the new number   `_NumberedCounter`: the numbers give the order. Exact, O(n log n).
     adds of one amount return nothing         `_UnnumberedCounter`: only how many were counted matters. Exact.
-    anything else                             Numbers must lie within `Bounds`. Then a search decides (NP-hard).
+    anything else                             Values must lie within `Bounds`. Then a search decides (NP-hard).
 
 `CounterBounds` checks only the bounds, like the counter test of Jepsen.
 """
@@ -32,12 +32,12 @@ from splitbrain.checkers.certificates.objects import verify_objects
 from splitbrain.checkers.core.calls import Call, find_earliest_ends, group_by_key
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.verdict_builders import build_verdict, record_anomaly
-from splitbrain.checkers.core.wording import add_retry_caveat, format_name, format_value
+from splitbrain.checkers.core.wording import add_retry_note, format_name, format_value
 from splitbrain.checkers.datatypes.ranks import RankedCall, find_inversions, order_by_rank
 from splitbrain.checkers.linearizability.by_object import check_keys
 from splitbrain.checkers.linearizability.tally import PerKeyChecker, choose_summary
 from splitbrain.checkers.models.collections import COUNTER
-from splitbrain.checkers.models.decision import Decision, Order, blame_calls
+from splitbrain.checkers.models.decision import Decision, Order, build_anomaly_from_calls
 from splitbrain.history import History
 from splitbrain.history.operations import FAIL, INFO, NEVER
 from splitbrain.verdicts.verdict import Anomaly, Answer, Verdict
@@ -108,7 +108,7 @@ def _explain_range(call: Call, number: int, least: int, most: int) -> str:
 
 @dataclass(frozen=True)
 class CounterBounds:
-    """Checks that every read lies between what was certainly counted by then and what may have been."""
+    """Checks that every read lies between the lower and upper bounds implied by the adds."""
 
     info = CheckerInfo(
         name="counter-bounds",
@@ -129,9 +129,7 @@ class CounterBounds:
         for calls in keys.values():
             changes = [call for call in calls if call.f != "read" and call.status != FAIL]
             if type(start) is not int or any(type(call.argument) is not int for call in changes):
-                why_inconclusive = (
-                    f"counter{format_name(calls[0].key)} is changed by something other than whole numbers"
-                )
+                why_inconclusive = f"counter{format_name(calls[0].key)} is changed by a non-integer amount"
                 continue
             bounds = Bounds(changes, start)
             for call in calls:
@@ -139,7 +137,7 @@ class CounterBounds:
                     continue
                 number = _get_number(call, start)
                 if type(number) is not int:
-                    why_inconclusive = f"a read of counter{format_name(call.key)} is not a whole number"
+                    why_inconclusive = f"a read of counter{format_name(call.key)} is not an integer"
                     continue
                 read_count += 1
                 least, most = bounds.find_range(call)
@@ -147,13 +145,13 @@ class CounterBounds:
                     sentence = _explain_range(call, number, least, most)
                     anomaly = record_anomaly("out-of-bounds", "counter-bounds", [], call, sentence)
                     if number > most:
-                        anomaly = add_retry_caveat(anomaly)
+                        anomaly = add_retry_note(anomaly)
                     anomalies.append(anomaly)
 
         if read_count:
-            summary = f"All of {read_count:,} reads are within bounds."
+            summary = f"All {read_count:,} reads are within bounds."
         else:
-            summary = "No counter was read, so nothing can be wrong."
+            summary = "No counter was read, so there is nothing to check."
         counts = {"keys": len(keys), "reads": read_count}
         return build_verdict(self.info.name, anomalies, counts, summary, why_inconclusive)
 
@@ -167,7 +165,7 @@ class LinearizableCounter(PerKeyChecker):
         polls_budget=True,
         models=("counter",),
         cost="O(n log k)",
-        source="credits: increments are counted as late as they can be",
+        source="greedy: increments are linearized as late as possible",
     )
     verify = staticmethod(partial(verify_objects, declared=COUNTER))
 
@@ -180,11 +178,11 @@ class LinearizableCounter(PerKeyChecker):
         return tally.build_verdict(self.info.name, self.summarize(tally.answer, counts), counts, budget)
 
     def summarize(self, answer: Answer, counts: Mapping[str, int]) -> str:
-        """Write one sentence from the counts of a verdict."""
+        """Return the verdict's summary, given its counts."""
         return choose_summary(
             answer,
-            invalid=f"{counts['anomalies']:,} operations returned impossible numbers.",
-            valid=f"All of {counts['increments']:,} acknowledged increments were counted once.",
+            invalid=f"{counts['anomalies']:,} operations returned impossible values.",
+            valid=f"All {counts['increments']:,} acknowledged increments were counted once.",
         )
 
 
@@ -199,26 +197,26 @@ def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
 
 
 def _apply_rules(calls: Sequence[Call], start: Any) -> Decision:
-    """Check one counter. From the first value that is not a whole number, it is undecidable."""
+    """Check one counter. From the first value that is not an integer, it is undecidable."""
     if type(start) is not int:
-        return Decision(unknowable="counters do not start with a whole number")
+        return Decision(unknowable="the initial counter value is not an integer")
     if all(call.status == FAIL or _find_non_integer_event(call) is None for call in calls):
         return _check_integers(calls, start)
 
     # A violation before that value still counts. Failed calls matter for the cutoff: one that was still open then
     # might have taken effect, as far as was known.
     cutoff = min(event for event in map(_find_non_integer_event, calls) if event is not None)
-    earlier_calls = _cut_off(calls, cutoff)
+    earlier_calls = _truncate_at(calls, cutoff)
     anomalies = _check_integers(earlier_calls, start).anomalies if earlier_calls else ()
     if not anomalies:
-        return Decision(unknowable=f"a value of counter{format_name(calls[0].key)} is not a whole number")
+        return Decision(unknowable=f"a value of counter{format_name(calls[0].key)} is not an integer")
     # The verifier has to stop reading at the cutoff as well.
     anomalies = [replace(anomaly, certificate={**anomaly.certificate, "before": cutoff}) for anomaly in anomalies]
     return Decision(anomalies=anomalies)
 
 
 def _find_non_integer_event(call: Call) -> int | None:
-    """Find the event of a call whose value is not a whole number. The result of an add is ignored."""
+    """Find the event of a call whose value is not an integer. The result of an add is ignored."""
     if call.f != "read" and type(call.argument) is not int:
         return call.invoke
     if call.ok and call.f != "add" and type(call.result) not in (int, NoneType):
@@ -226,7 +224,7 @@ def _find_non_integer_event(call: Call) -> int | None:
     return None
 
 
-def _cut_off(calls: Sequence[Call], cutoff: int) -> list[Call]:
+def _truncate_at(calls: Sequence[Call], cutoff: int) -> list[Call]:
     """Return the calls as they were known before an event: those that were still open become indeterminate."""
     known = []
     for call in calls:
@@ -266,24 +264,24 @@ class _NumberedCounter:
 
     @property
     def name(self) -> str:
-        """The counter's name for a sentence, such as "counter k3"."""
+        """The counter's name for a message, such as "counter k3"."""
         return f"counter{format_name(self.key)}"
 
     def check(self) -> Decision:
         """Apply the rules. They are exact for increments by one; otherwise only bounds are checked."""
         increments = [call for call in self.calls if call.f != "read" and call.status != FAIL]
-        answered = [call for call in self.calls if call.ok]
+        completed = [call for call in self.calls if call.ok]
         has_adds = any(call.f == "add" for call in self.calls)
-        if has_adds or any(call.result is None and call.f != "read" for call in answered):
-            return Decision(inapplicable=f"{self.name} has changes of several kinds")
+        if has_adds or any(call.result is None and call.f != "read" for call in completed):
+            return Decision(inapplicable=f"{self.name} has updates of several types")
         if all(call.argument == 1 for call in increments):
-            return self._check_increments_by_one(increments, answered)
+            return self._check_increments_by_one(increments, completed)
         return Decision(
-            anomalies=self._find_out_of_bounds(answered, increments),
-            inapplicable=f"{self.name} has increments by more or less than one",
+            anomalies=self._find_out_of_bounds(completed, increments),
+            inapplicable=f"{self.name} has increments other than 1",
         )
 
-    def _check_increments_by_one(self, increments: Sequence[Call], answered: Sequence[Call]) -> Decision:
+    def _check_increments_by_one(self, increments: Sequence[Call], completed: Sequence[Call]) -> Decision:
         anomalies = []
         increment_by_number: dict[int, Call] = {}
         acknowledged = [call for call in increments if call.ok]
@@ -293,7 +291,7 @@ class _NumberedCounter:
                 anomalies.append(self._describe_same_number(first, call))
 
         ranked = []
-        for call in answered:
+        for call in completed:
             if call.f == "read":
                 ranked.append(RankedCall(2 * _get_number(call, self.start) + 1, call))
             else:
@@ -358,7 +356,7 @@ class _NumberedCounter:
                 anomalies.append(self._build_anomaly("lost-increment", "counter-bounds", [call], sentence))
             else:
                 anomaly = self._build_anomaly("counted-twice", "counter-bounds", [call], sentence)
-                anomalies.append(add_retry_caveat(anomaly))
+                anomalies.append(add_retry_note(anomaly))
         return anomalies
 
     def _build_anomaly(self, name: str, rule: str, calls: Sequence[Call], sentence: str, **certificate: int) -> Anomaly:
@@ -394,7 +392,7 @@ class _NumberedCounter:
             verb = "got"
         sentence = (
             f"p{lower.process} {verb} {_get_number(lower, self.start)} from {self.name} "
-            f"after p{higher.process} had got {_get_number(higher, self.start)}: the counter went back."
+            f"after p{higher.process} had seen {_get_number(higher, self.start)}: the counter went backwards."
         )
         return self._build_anomaly(name, "counter-order", [higher, lower], sentence)
 
@@ -403,14 +401,12 @@ class _NumberedCounter:
             f"p{call.process} got {_get_number(call, self.start)} from {self.name}, but there were "
             f"too few increments by then to take the counter to {unreachable}."
         )
-        return add_retry_caveat(
-            self._build_anomaly("counted-twice", "counter-many", [call], sentence, value=unreachable)
-        )
+        return add_retry_note(self._build_anomaly("counted-twice", "counter-many", [call], sentence, value=unreachable))
 
 
 # ── adds return nothing ──────────────────────────────────────────────────────────────────────────────────────────────
 
-# The kinds of events in the sweep of `_UnnumberedCounter`.
+# The types of events in the sweep of `_UnnumberedCounter`.
 _ADD_ENDS, _READ_ENDS, _READ_BEGINS = range(3)
 
 
@@ -429,11 +425,11 @@ def _check_unnumbered(calls: Sequence[Call], start: int) -> Decision:
         least, most = bounds.find_range(read)
         if not least <= number <= most:
             sentence = _explain_range(read, number, least, most)
-            violation = blame_calls("out-of-bounds", [], read, sentence, rule="counter-range")
+            violation = build_anomaly_from_calls("out-of-bounds", [], read, sentence, rule="counter-range")
             if number > most:
-                violation = add_retry_caveat(violation)
+                violation = add_retry_note(violation)
             return Decision(anomalies=[violation])
-    return Decision(inapplicable=f"counter{format_name(calls[0].key)} is changed by several amounts")
+    return Decision(inapplicable=f"counter{format_name(calls[0].key)} is changed by different amounts")
 
 
 class _UnnumberedCounter:
@@ -481,7 +477,7 @@ class _UnnumberedCounter:
             return Decision(order=self._build_order())
         witness = self._find_witness(self.reads[misfit], self.levels[misfit])
         if witness is None:
-            return Decision(inapplicable="no two reads of the counter show why one of them does not fit")
+            return Decision(inapplicable="no pair of counter reads demonstrates the violation")
         return Decision(anomalies=[witness])
 
     def _sweep(self) -> int | None:
@@ -570,14 +566,14 @@ class _UnnumberedCounter:
 
         sentence = f"p{read.process} read {_get_number(read, self.start)} from the counter"
         if add_count == 0 and baseline.read is not None:
-            sentence += f" after {since}: the counter went back."
+            sentence += f" after {since}: the counter went backwards."
         elif self.amount > 0:
             least = number_before + add_count * self.amount
             sentence += f", but after {adds} since {since} it was at least {least}."
         else:
             sentence += f" after {adds}."
         between = [add for add in self.adds if baseline.response < add.invoke and add.response < read.invoke]
-        return _blame_interval("stale-read", "counter-few", baseline, read, between, sentence)
+        return _report_interval("stale-read", "counter-few", baseline, read, between, sentence)
 
     def _describe_too_high(self, baseline: _Baseline, read: Call, add_count: int) -> Anomaly:
         number_before = self.start + baseline.level * self.amount
@@ -588,14 +584,14 @@ class _UnnumberedCounter:
             f"been at most {adds} of {self.amount}."
         )
         between = [add for add in self.adds if baseline.invoke < add.response and add.invoke < read.response]
-        return add_retry_caveat(_blame_interval("counted-twice", "counter-excess", baseline, read, between, sentence))
+        return add_retry_note(_report_interval("counted-twice", "counter-excess", baseline, read, between, sentence))
 
     def _describe_impossible_number(self, read: Call) -> Anomaly:
         sentence = (
             f"p{read.process} read {format_value(read.result)} from the counter, which starts at {self.start} and only "
             f"ever changes by {self.amount}."
         )
-        return blame_calls("impossible-number", [], read, sentence, rule="counter-step")
+        return build_anomaly_from_calls("impossible-number", [], read, sentence, rule="counter-step")
 
 
 class _Baseline(NamedTuple):
@@ -607,8 +603,10 @@ class _Baseline(NamedTuple):
     level: int
 
 
-def _blame_interval(
+def _report_interval(
     name: str, rule: str, baseline: _Baseline, read: Call, adds: Sequence[Call], sentence: str
 ) -> Anomaly:
     certificate: dict[str, Any] = {"from": baseline.invoke, "to": read.invoke}
-    return blame_calls(name, [baseline.read, *adds[-ADDS_SHOWN:]], read, sentence, rule=rule, **certificate)
+    return build_anomaly_from_calls(
+        name, [baseline.read, *adds[-ADDS_SHOWN:]], read, sentence, rule=rule, **certificate
+    )

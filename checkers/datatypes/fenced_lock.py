@@ -1,25 +1,26 @@
-"""Decides whether a fenced lock is linearizable: it has one holder at a time, and its tokens grow.
+"""Decides whether a fenced lock is linearizable: it has one holder at a time, and its tokens increase.
 
-Growing tokens let a guarded resource reject former holders. They also order the lock's sections, each from an acquire
-to the release of its token. So the checker sorts acquires and releases into one *chain* by token, checks the chain
-against real time (see `ranks`), and then fits the rejections into it. That takes O(n log n). Each rule has a small
-witness:
+Increasing tokens let a guarded resource reject former holders. They also order the critical sections, each from an
+acquire to the release of its token. So the checker sorts acquires and releases into one *chain* by token, checks the
+chain against real time (see `ranks`), and then fits the rejections into it. That takes O(n log n). Each rule has a
+small witness:
 
     lock-token       two acquires got the same token
-    lock-order       the order of tokens contradicts real time: a token went back, or the next holder got the lock
+    lock-order       the order of tokens contradicts real time: a token decreased, or the next holder got the lock
                      before the release of the previous one began
     lock-unreleased  a later token was issued, and the previous one was never released
     lock-twice       a token was released twice, or one was released that was never issued
     lock-refused     an acquire found the lock held when it was free, or its holder could not release it
 
-    acquire → 4 by p1; acquire → 9 by p2; release 4                two holders at once
-    acquire → 9, then acquire → 4                                  a token went back
+    acquire → 4 by p1; acquire → 9 by p2; release 4                two concurrent holders
+    acquire → 9, then acquire → 4                                  a token decreased
 
 An indeterminate acquire may hold the lock forever, as no client knows its token, so it comes last. An indeterminate
 release happened if a later token was issued, at any time after it began.
 
-Limits: the answer is "unknown" if a token is released that only an indeterminate acquire can have got, or if rejections
-can be explained one by one but not together. Locks that time out are not supported: their sections overlap by design.
+Limitations: the result is "unknown" if a token is released that only an indeterminate acquire can have received, or if
+rejections can be explained individually but not together. Locks that expire are not supported: their critical sections
+overlap by design.
 """
 
 from __future__ import annotations
@@ -64,7 +65,7 @@ class FencedLock(PerKeyChecker):
         name="fenced-lock",
         polls_budget=True,
         cost="O(n log n)",
-        source="tokens that grow, sections that do not overlap",
+        source="increasing fencing tokens, disjoint critical sections",
     )
     verify = staticmethod(partial(verify_objects, declared=LOCK))
     find_symptoms = staticmethod(find_double_holders)
@@ -77,11 +78,11 @@ class FencedLock(PerKeyChecker):
         return tally.build_verdict(self.info.name, self.summarize(tally.answer, counts), counts, budget)
 
     def summarize(self, answer: Answer, counts: Mapping[str, int]) -> str:
-        """Write one sentence from the counts of a verdict."""
+        """Return the verdict's summary, given its counts."""
         return choose_summary(
             answer,
-            invalid=f"{counts['anomalies']:,} operations broke mutual exclusion or got a wrong token.",
-            valid=f"Locks were acquired {counts['acquired']:,} times, by one holder at a time and with growing tokens.",
+            invalid=f"{counts['anomalies']:,} operations violated mutual exclusion or got an invalid token.",
+            valid=f"Locks were acquired {counts['acquired']:,} times, with mutual exclusion and increasing tokens.",
         )
 
 
@@ -130,7 +131,7 @@ class _LockCalls:
         """Apply all rules."""
         tokens = [*(call.result for call in self.acquires), *self.releases]
         if any(type(token) is not int for token in tokens):
-            return Decision(unknowable=f"a token of {self.name} is not a whole number")
+            return Decision(unknowable=f"a token of {self.name} is not an integer")
         self.acquires.sort(key=attrgetter("result", "invoke"))
         anomalies = [*self._find_repeated_tokens(), *self._find_bad_releases()]
 
@@ -200,7 +201,7 @@ class _LockCalls:
                     )
                     yield self._build_anomaly("released-twice", EXCLUSION, "lock-twice", (first, repeat), sentence)
             elif self.indeterminate_acquires:
-                self.unknowable = f"an indeterminate acquire of {self.name} may have got token {token}"
+                self.unknowable = f"an indeterminate acquire of {self.name} may have received token {token}"
             elif acknowledged:
                 release = acknowledged[0]
                 sentence = f"p{release.process} released {self.name} with token {token}, which was never issued."
@@ -283,7 +284,7 @@ class _LockCalls:
         if higher.f == "acquire" and lower.f == "acquire":
             sentence = (
                 f"Lock{format_name(self.key)} issued token {lower.result} to p{lower.process} after token "
-                f"{higher.result} to p{higher.process}: tokens must grow."
+                f"{higher.result} to p{higher.process}: tokens must increase."
             )
             return self._build_anomaly("token-went-back", FENCING, "lock-order", (higher, lower), sentence)
         if higher.f == "acquire":
@@ -304,9 +305,7 @@ class _LockCalls:
         neighbours = steps[max(position - 1, 0) : position + 1]
         if rejection.f == "acquire":
             name = "refused-a-free-lock"
-            sentence = (
-                f"p{rejection.process} was rejected {self.name} because it was held, but no client can have held it."
-            )
+            sentence = f"p{rejection.process} found {self.name} held, but no client can have held it."
         else:
             name = "refused-its-holder"
             sentence = (

@@ -10,10 +10,10 @@ This is the set test of Jepsen. It compares the read with the adds, element by e
     add 1 → ok, add 2 → ok, read → [1]            2 is lost
 
 Every read that is marked `final?` is checked, or else the last one that succeeded. A result of null is the empty set,
-since some products return null if the key is gone. An element may be missing if it was acknowledged only after the last
-of these reads began; then the answer is "unknown".
+since some products return null if the key does not exist. An element may be missing if it was acknowledged only after
+the last of these reads began; then the result is "unknown".
 
-Limits: other reads are ignored; `set-full` checks those.
+Limitations: other reads are ignored; `set-full` checks those.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from splitbrain.checkers.core.calls import Call, group_by_key, is_marked_final
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.verdict_builders import build_verdict, record_anomaly
-from splitbrain.checkers.core.wording import add_retry_caveat, format_name, format_times, format_value
+from splitbrain.checkers.core.wording import add_retry_note, format_name, format_times, format_value
 from splitbrain.history import History
 from splitbrain.history.operations import FAIL
 from splitbrain.verdicts.verdict import Anomaly, Verdict
@@ -38,7 +38,7 @@ from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 @dataclass(frozen=True)
 class FinalSet:
-    """Checks sets by their final reads."""
+    """Checks that the final reads of a set have no lost, unexpected or duplicate elements, like Jepsen's `set`."""
 
     info = CheckerInfo(
         name="set-final",
@@ -84,14 +84,14 @@ class FinalSet:
             invalid_summary = (
                 f"{counts['lost']:,} of {counts['acknowledged_elements']:,} acknowledged elements were lost."
             )
-        summary = "The final read shows all that was acknowledged."
+        summary = "The final read contains every acknowledged element."
         return build_verdict(self.info.name, anomalies, counts, summary, why_inconclusive, invalid_summary)
 
 
 def _compare_final_reads(
     reads: Sequence[Call], adds_of: dict[Hashable, list[Call]], counts: dict[str, int]
 ) -> list[Anomaly]:
-    """Report each kind of anomaly once per element, and add to `counts`.
+    """Report each type of anomaly once per element, and add to `counts`.
 
     An element counts as lost if any of the reads lacks it. The other counts come from the last read alone.
     """
@@ -111,7 +111,7 @@ def _compare_final_read(read: Call, adds_of: dict[Hashable, list[Call]], counts:
     times_shown = Counter(map(to_token, elements))
     subject = f"The final read of set{format_name(read.key)}, by p{read.process},"
 
-    # Does the read show what was added?
+    # Every acknowledged add must be in the read.
     for token, adds in adds_of.items():
         checkpoint()
         acknowledged = [add for add in adds if add.ok]
@@ -130,11 +130,11 @@ def _compare_final_read(read: Call, adds_of: dict[Hashable, list[Call]], counts:
             sentence = f"{subject} lacks {format_value(element)}, which was acknowledged before it began."
             yield record_anomaly("lost", "set-final:lost", [earlier_add], read, sentence, element=element)
 
-    # Was everything added that the read shows?
+    # Every element of the read must have been added.
     for token, element in shown.items():
         if times_shown[token] > 1:
             sentence = f"{subject} shows {format_value(element)} {format_times(times_shown[token])}."
-            yield add_retry_caveat(
+            yield add_retry_note(
                 record_anomaly("duplicated", "set-final:duplicated", [], read, sentence, element=element)
             )
         adds = adds_of.get(token, [])

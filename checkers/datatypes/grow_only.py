@@ -1,16 +1,16 @@
-"""Decides whether a list or set that only grows, and is read as a whole, is linearizable.
+"""Decides whether a grow-only set or an append-only list, read as a whole, is linearizable.
 
     append 7 → ok, then read → [3]            7 is lost, or the read is stale
     read → [3, 7], read → [7]                 the two lists disagree
 
-The checker first compares each read with the inserts (appends or adds), and the reads with each other. If all is well,
-each read is a part of the next larger one, so the sizes of the reads order all calls. The last rule checks that order
-against real time; see `ranks`. Each rule has a small witness:
+The checker first compares each read with the inserts (appends or adds), and the reads with each other. In a valid
+history, each read is contained in the next larger one, so the sizes of the reads order all calls. The last rule checks
+that order against real time; see `ranks`. Each rule has a small witness:
 
-    grown-told       an add says that it did, or did not, change the set, and that is impossible
-    grown-garbage    a read shows an element that was never put in
-    grown-early      a read shows an element before any client began to put it in
-    grown-twice      a read shows an element more often than it was put in
+    grown-told       an add reports that it did, or did not, change the set, and that is impossible
+    grown-garbage    a read shows an element that was never inserted
+    grown-early      a read shows an element before any client began to insert it
+    grown-twice      a read shows an element more often than it was inserted
     grown-missing    an element was acknowledged, or seen, and a later read lacks it
     grown-reads      two reads disagree: neither is a subset (for lists: a prefix) of the other
     grown-order      an element was acknowledged before another one began, and a read shows the other without it
@@ -22,8 +22,8 @@ Adding an element again does not change a set. The add that inserted it is the o
 first to begin that did not return false. The other adds may come anywhere after it.
 
 A missing element is *lost* if the last read lacks it too; otherwise the earlier read was *stale*. If an acknowledged
-element was never read afterwards, the answer is "unknown". A read of null shows an empty object, since some products
-return null if the key is gone.
+element was never read afterwards, the result is "unknown". A read of null shows an empty object, since some products
+return null if the key does not exist.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ from splitbrain.checkers.certificates.objects import verify_objects
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import parse_reported_change, thawed, to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
-from splitbrain.checkers.core.wording import add_retry_caveat, format_name, format_times, format_value
+from splitbrain.checkers.core.wording import add_retry_note, format_name, format_times, format_value
 from splitbrain.checkers.datatypes.ranks import RankedCall, find_inversions, order_by_rank
 from splitbrain.checkers.linearizability.by_object import check_keys
 from splitbrain.checkers.linearizability.tally import PerKeyChecker, choose_summary
@@ -58,14 +58,14 @@ from splitbrain.verdicts.verdict import Anomaly, Answer, Verdict
 GUARANTEE: Final = "linearizability"
 
 _LISTED_MAX: Final = 8
-"""A sentence shows a read in full if it has at most this many elements."""
+"""A message shows a read in full if it has at most this many elements."""
 _TAIL_LENGTH: Final = 6
 """Of a longer read, it shows this many elements at the end."""
 
 
 @dataclass(frozen=True)
 class AppendOnly(PerKeyChecker):
-    """Checks lists: each element stays, once, in an order that agrees with real time and with all reads."""
+    """Checks append-only lists: no lost or duplicate elements, and an order consistent with reads and real time."""
 
     info = CheckerInfo(
         name="append-only",
@@ -81,13 +81,13 @@ class AppendOnly(PerKeyChecker):
         return _check_objects(self.info.name, history, budget, f="append", model=LIST)
 
     def summarize(self, answer: Answer, counts: Mapping[str, int]) -> str:
-        """Write one sentence from the counts of a verdict."""
+        """Return the verdict's summary, given its counts."""
         return _summarize(answer, counts)
 
 
 @dataclass(frozen=True)
 class SetFull(PerKeyChecker):
-    """Checks sets: each element stays, and every read shows all that was there."""
+    """Checks grow-only sets: no element is lost, and every read is complete."""
 
     info = CheckerInfo(
         name="set-full",
@@ -95,7 +95,7 @@ class SetFull(PerKeyChecker):
         models=("grow-set", "set", "set-final", "set-full"),
         unsupported=("remove",),
         cost="O(size of reads)",
-        source="the set-full test of Jepsen, duplicates counted as they are",
+        source="the set-full test of Jepsen, also counts duplicates",
     )
     verify = staticmethod(partial(verify_objects, declared=SET_FULL))
 
@@ -104,7 +104,7 @@ class SetFull(PerKeyChecker):
         return _check_objects(self.info.name, history, budget, f="add", model=SET_FULL)
 
     def summarize(self, answer: Answer, counts: Mapping[str, int]) -> str:
-        """Write one sentence from the counts of a verdict."""
+        """Return the verdict's summary, given its counts."""
         return _summarize(answer, counts)
 
 
@@ -139,8 +139,10 @@ def _summarize(answer: Answer, counts: Mapping[str, int]) -> str:
     if counts["duplicated"]:
         damage.append(f"{counts['duplicated']:,} were duplicated")
     if not damage:
-        damage.append(f"{counts['anomalies']:,} contradictions between what was added and what was read")
-    return choose_summary(answer, invalid="; ".join(damage) + ".", valid=f"All of {acknowledged} stayed, each once.")
+        damage.append(f"{counts['anomalies']:,} inconsistencies between adds and reads")
+    return choose_summary(
+        answer, invalid="; ".join(damage) + ".", valid=f"All {acknowledged} are present exactly once."
+    )
 
 
 def decide_list(calls: Sequence[Call], initial: Any = None) -> Decision:
@@ -174,7 +176,7 @@ class GrowOnlyObject:
         initial: The elements before the first call. The rules apply only if there are none.
 
     Attributes:
-        name: The object's name for a sentence, such as "list k3".
+        name: The object's name for a message, such as "list k3".
         reads: The successful reads, in order of invocation.
         inserts: By token, as are the following: the first call that may have inserted the element.
         repeats: All other calls that may have.
@@ -226,7 +228,7 @@ class GrowOnlyObject:
             self.inapplicable = f"a read of {self.name} is not a list"
 
     def _get_reported_change(self, insert: Call) -> bool | None:
-        """Whether an add says that it changed the set; None if it says nothing."""
+        """Whether an add reports that it changed the set; None if it does not say."""
         if self.is_list or not insert.ok:
             return None
         return parse_reported_change(insert.argument, insert.result)
@@ -236,7 +238,7 @@ class GrowOnlyObject:
         if self.inapplicable:
             return Decision(inapplicable=self.inapplicable)
         anomalies: list[Anomaly] = []
-        rules = (self._find_wrong_answers, self._find_unexpected, self._find_missing, self._find_incomparable_reads)
+        rules = (self._find_wrong_results, self._find_unexpected, self._find_missing, self._find_incomparable_reads)
         try:
             for rule in rules:
                 anomalies.extend(rule())  # keeps what the rule yielded before a timeout
@@ -266,8 +268,8 @@ class GrowOnlyObject:
 
     # ── rules for single elements ────────────────────────────────────────────────────────────────────────────────────
 
-    def _find_wrong_answers(self) -> Iterator[Anomaly]:
-        """Report elements whose adds gave impossible answers. For the others, record which add inserted them."""
+    def _find_wrong_results(self) -> Iterator[Anomaly]:
+        """Report elements whose adds returned impossible results. For the others, record which add inserted them."""
         if not self.reporting_adds:
             return
         first_proofs = self._find_first_proofs()
@@ -278,7 +280,7 @@ class GrowOnlyObject:
             candidates = claiming or silent
             proof = first_proofs[token]
             if len(claiming) > 1 or not candidates or proof.response < candidates[0].invoke:
-                yield self._describe_wrong_answer(proof, claiming, reporting_add)
+                yield self._describe_wrong_result(proof, claiming, reporting_add)
             else:
                 self.inserts[token] = candidates[0]
                 self.repeats[token] = [add for add in adds if add is not candidates[0]]
@@ -339,14 +341,14 @@ class GrowOnlyObject:
     # ── the order of all calls ───────────────────────────────────────────────────────────────────────────────────────
 
     def _find_incomparable_reads(self) -> Iterator[Anomaly]:
-        """Check that each read is a part of the next larger one."""
+        """Check that each read is contained in the next larger one."""
         for smaller, larger in pairwise(sorted(self.reads, key=self._measure_read)):
             checkpoint()
             if not self._is_part(smaller, larger):
                 sentence = (
                     f"Two reads saw {self.name} in conflicting versions: p{smaller.call.process} read "
                     f"{_format_tail(smaller.elements)}, p{larger.call.process} read {_format_tail(larger.elements)}. "
-                    "One should be a part of the other."
+                    "One should contain the other."
                 )
                 yield self._build_anomaly("incomparable-reads", "grown-reads", (smaller.call, larger.call), sentence)
 
@@ -492,16 +494,16 @@ class GrowOnlyObject:
         failed = self.failed.get(to_token(element))
         opening = f"p{read.process} read {format_value(element)} in {self.name}"
         if insert is not None:
-            sentence = f"{opening} before p{insert.process} began to put it in."
+            sentence = f"{opening} before p{insert.process} began to insert it."
             return self._build_anomaly("read-from-the-future", "grown-early", (insert, read), sentence, element=element)
         if failed is not None and failed.invoke < read.response:
-            sentence = f"{opening}, although p{failed.process} had failed to put it in."
+            sentence = f"{opening}, although p{failed.process} had failed to insert it."
             return self._build_anomaly("aborted-read", "grown-garbage", (failed, read), sentence, element=element)
-        sentence = f"{opening}, a value that was never put in."
+        sentence = f"{opening}, a value that was never inserted."
         return self._build_anomaly("garbage-read", "grown-garbage", (read,), sentence, element=element)
 
-    def _describe_wrong_answer(self, proof: Call, claiming: Sequence[Call], reporting_add: Call) -> Anomaly:
-        """Describe adds whose answers cannot be right.
+    def _describe_wrong_result(self, proof: Call, claiming: Sequence[Call], reporting_add: Call) -> Anomaly:
+        """Describe adds whose results are impossible.
 
         Args:
             proof: The first call that proved the element present.
@@ -537,9 +539,7 @@ class GrowOnlyObject:
             f"{format_times(self._count_copies(token))} at most."
         )
         calls = [self.inserts[token], read] if token in self.inserts else [read]
-        return add_retry_caveat(
-            self._build_anomaly("duplicate-element", "grown-twice", calls, sentence, element=element)
-        )
+        return add_retry_note(self._build_anomaly("duplicate-element", "grown-twice", calls, sentence, element=element))
 
     def _describe_missing(self, token: Hashable, proof: Call, read: Call) -> Anomaly:
         if proof.f == "read":
@@ -573,7 +573,7 @@ class GrowOnlyObject:
         where = "before it" if self.is_list else "in it"
         sentence = (
             f"p{earlier.process} put {format_value(earlier.argument)} into {self.name} before p{later.process} began "
-            f"to put in {format_value(later.argument)}, but p{read.process} read the second without the first {where}."
+            f"to insert {format_value(later.argument)}, but p{read.process} read the second without the first {where}."
         )
         return self._build_anomaly("reordered", "grown-order", (earlier, later, read), sentence)
 
@@ -594,7 +594,7 @@ def _postpone_repeated_adds(repeats: Sequence[RankedCall], others: Sequence[Rank
 
 
 def _format_tail(elements: Sequence[Any]) -> str:
-    """Format a list for a sentence. The last elements of a long one matter most."""
+    """Format a list for a message. The last elements of a long one matter most."""
     if len(elements) <= _LISTED_MAX:
         return format_value(elements)
     tail = format_value(elements[-_TAIL_LENGTH:]).removeprefix("[")

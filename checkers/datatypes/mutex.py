@@ -1,19 +1,19 @@
 """Decides whether a mutex is linearizable: acquires, releases, and acquires that were rejected because it was held.
 
-Acquires and releases must alternate, and any client may release, so calls of one kind are interchangeable. The
+Acquires and releases must alternate, and any client may release, so calls of one type are interchangeable. The
 algorithm is greedy. It places a call only when that call ends. If the lock is in the wrong state for it, it first
-places the open call of the other kind that will end first. Waiting loses nothing, because every call that could be
+places the open call of the other type that will end first. Waiting loses nothing, because every call that could be
 placed earlier is still open. Indeterminate calls never end, so they are used last. This takes O(n log n).
 
-If a call cannot be placed, an interval usually proves it: at least two more calls of one kind lie within it than calls
-of the other kind overlap it. (One more is enough if the interval includes the start, where the state is known.)
+If a call cannot be placed, an interval usually proves it: at least two more calls of one type lie within it than calls
+of the other type overlap it. (One more is enough if the interval includes the start, where the state is known.)
 Otherwise, the witness is the whole history up to that call.
 
     p1: acquire → ok       p2: acquire → ok         and no release was open between the two
 
-An acquire that failed with "held" saw the lock held at some moment. Other failures reveal nothing.
+An acquire that failed with "held" saw the lock held at some point. Other failures reveal nothing.
 
-Limits: it does not matter which client releases. See `fenced_lock` for locks that know their holder.
+Limitations: it does not matter which client releases. See `fenced_lock` for locks that know their holder.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ from typing import Any, Final
 
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.wording import format_times
-from splitbrain.checkers.models.decision import Decision, Order, blame_calls
+from splitbrain.checkers.models.decision import Decision, Order, build_anomaly_from_calls
 from splitbrain.history.operations import FAIL, NEVER
 from splitbrain.verdicts.verdict import Anomaly
 
-# The kinds of calls.
+# The types of calls.
 ACQUIRE: Final = 0
 RELEASE: Final = 1
 REJECTION: Final = 2
@@ -95,7 +95,7 @@ class _LazyOrder:
         return None
 
     def _place_ending_call(self, kind: int) -> bool:
-        """Place the call that ends now, after one of the other kind if necessary. Returns whether that worked."""
+        """Place the call that ends now, after one of the other type if necessary. Returns whether that worked."""
         if kind == REJECTION:
             return self._toggle()  # the lock is free, or the rejection would be placed already
         needs_held = kind == RELEASE
@@ -123,7 +123,7 @@ class _LazyOrder:
 
 
 def _find_unbalanced_interval(calls: Sequence[Call], culprit: Call, starts_held: bool) -> Anomaly | None:
-    """Find the shortest interval that ends with the culprit and has too many calls of its kind."""
+    """Find the shortest interval that ends with the culprit and has too many calls of its type."""
     if culprit.status == FAIL:
         return None
     until = culprit.response
@@ -132,7 +132,7 @@ def _find_unbalanced_interval(calls: Sequence[Call], culprit: Call, starts_held:
     opposite = [call for call in effective if call.f != culprit.f and call.invoke < until]
 
     # Move the start of the interval back, one call at a time. Invariant: `inside` calls of the culprit's kind lie
-    # within the interval, and `overlapping` calls of the opposite kind overlap it.
+    # within the interval, and `overlapping` calls of the opposite type overlap it.
     not_overlapping = sorted(opposite, key=attrgetter("response"))
     overlapping = 0
     for inside, first in enumerate(reversed(same_kind), 1):
@@ -151,7 +151,7 @@ def _find_unbalanced_interval(calls: Sequence[Call], culprit: Call, starts_held:
 
 
 def _describe_imbalance(same_kind: Sequence[Call], opposite: Sequence[Call], since: int, until: int) -> Anomaly:
-    """Report the interval from `since` (-1 for the start) to `until`. The calls are already cut off at `until`."""
+    """Report the interval from `since` (-1 for the start) to `until`. The calls are already truncated at `until`."""
     inside = [call for call in same_kind if call.invoke >= since]
     overlapping = [call for call in opposite if call.response >= since]
     culprit = max(inside, key=attrgetter("response"))
@@ -178,21 +178,23 @@ def _describe_imbalance(same_kind: Sequence[Call], opposite: Sequence[Call], sin
     shown = [*inside, *overlapping]
     if len(shown) > SHOWN_MAX:
         shown = inside[-SHOWN_MAX:]
-    return blame_calls(name, shown, culprit, sentence, rule="mutex-stretch", f=culprit.f, since=since, until=until)
+    return build_anomaly_from_calls(
+        name, shown, culprit, sentence, rule="mutex-stretch", f=culprit.f, since=since, until=until
+    )
 
 
 def _describe_prefix(calls: Sequence[Call], culprit: Call) -> Anomaly:
-    """Blame all calls up to the culprit's end, and show the last few."""
+    """Report all calls up to the culprit's end, and show the last few."""
     if culprit.status == FAIL:
         name = "refused-a-free-lock"
-        sentence = f"p{culprit.process} was rejected the lock because it was held, but no client can have held it."
+        sentence = f"p{culprit.process} could not acquire the lock because it was held, but no client can have held it."
     elif culprit.f == "acquire":
         name = "two-holders"
-        sentence = f"p{culprit.process} could acquire the lock although it was held."
+        sentence = f"p{culprit.process} acquired the lock although it was held."
     else:
         name = "released-unheld"
-        sentence = f"p{culprit.process} could release the lock although it was free."
+        sentence = f"p{culprit.process} released the lock although it was free."
     earlier = [call for call in calls if call.invoke < culprit.response and call is not culprit]
     earlier.sort(key=lambda call: min(call.response, culprit.response))
     shown = earlier[-(SHOWN_MAX - 1) :]
-    return blame_calls(name, shown, culprit, sentence, rule="mutex-run", until=culprit.response)
+    return build_anomaly_from_calls(name, shown, culprit, sentence, rule="mutex-run", until=culprit.response)

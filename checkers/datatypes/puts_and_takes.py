@@ -1,21 +1,21 @@
-"""What the rules for queues and stacks share: matching each take with the put of its element.
+"""Matches each removal (take) from a queue or stack with the insertion (put) of its element.
 
-This works if every element is put in once. Elements that are put in twice, and null as an element, need the search.
-Three kinds of calls have no partner:
+This works if every element is inserted once. Elements that are inserted twice, and null as an element, need the search.
+Three types of calls have no partner:
 
     an indeterminate put whose element was never taken     need not have happened, and is dropped
-    an indeterminate take                                  may have got any element that no client got
+    an indeterminate take                                  may have removed any element that no client received
     an *empty take*                                        found nothing: it returned null, or failed with "empty"
 
-An element is certainly inside from the end of its put to the start of its take. That interval is its *span*:
+An element is certainly present from the end of its put to the start of its take. That interval is its *span*:
 
     put  |-----|
     take                  |-----|
     span       |==========|
 
-An empty take needs one moment outside all spans, and has no other effect. If each has such a moment, the object is
+An empty take needs one point outside all spans, and has no other effect. If each has such a point, the object is
 linearizable exactly if it is so without the empty takes (Abdulla et al., PLDI 2025; Lee and Mathur, OOPSLA 2025).
-Matching takes O(n), and finding these moments O(n log n).
+Matching takes O(n), and finding these points O(n log n).
 """
 
 from __future__ import annotations
@@ -28,19 +28,19 @@ from typing import Final
 
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import to_token
-from splitbrain.checkers.core.wording import add_retry_caveat, format_value
-from splitbrain.checkers.models.decision import blame_calls
+from splitbrain.checkers.core.wording import add_retry_note, format_value
+from splitbrain.checkers.models.decision import build_anomaly_from_calls
 from splitbrain.history.operations import FAIL, INFO, NEVER, OK
 from splitbrain.verdicts.verdict import Anomaly
 
 SHOWN_MAX: Final = 20
 """The witness of a false empty take shows at most this many values. The certificate has all of them."""
 NAMED_MAX: Final = 4
-"""Its sentence names at most this many."""
+"""Its message names at most this many."""
 
 Span = tuple[int, int, int]
-"""(start, end, value): the value is certainly inside between these two events."""
-EmptyMoment = tuple[int, Call]
+"""(start, end, value): the value is certainly present between these two events."""
+EmptyPoint = tuple[int, Call]
 """(event, take): the empty take can have taken effect at this event."""
 
 
@@ -107,11 +107,13 @@ class PutsAndTakes:
         takes = [self.takes[value] for value in values]
         return [*puts, *takes]
 
-    def blame_values(self, name: str, values: Sequence[int], culprit: Call, sentence: str, *others: Call) -> Anomaly:
+    def report_values(self, name: str, values: Sequence[int], culprit: Call, sentence: str, *others: Call) -> Anomaly:
         """Report that the calls on these values have no legal order. The witness also shows the calls `others`."""
         elements = [self.puts[value].argument for value in values]
         calls = [*self.list_calls(values), *others]
-        return blame_calls(name, calls, culprit, sentence, rule=f"{self.noun}-values", values=elements, observers=[])
+        return build_anomaly_from_calls(
+            name, calls, culprit, sentence, rule=f"{self.noun}-values", values=elements, observers=[]
+        )
 
 
 def match_puts_and_takes(calls: Sequence[Call], noun: str, put: str, take: str) -> PutsAndTakes | Anomaly | None:
@@ -119,12 +121,12 @@ def match_puts_and_takes(calls: Sequence[Call], noun: str, put: str, take: str) 
 
     Args:
         calls: All calls on the object, in order of invocation.
-        noun: "queue" or "stack", for sentences and rules.
+        noun: "queue" or "stack", for messages and rules.
         put, take: The names of the two functions.
 
     Returns:
-        The values; a violation if one was taken twice, too early, or without being put in; or None if the rules do not
-        apply.
+        The values; a violation if one was taken twice, too early, or without being inserted; or None if the rules do
+        not apply.
     """
     puts: list[Call] = []
     put_index_of: dict[Hashable, int] = {}
@@ -192,11 +194,11 @@ def _add_values(matched: PutsAndTakes, puts: Sequence[Call], takes: Sequence[Cal
         matched.take_until.append(take_until)
 
 
-def find_empty_moments(matched: PutsAndTakes) -> list[EmptyMoment] | Anomaly | None:
-    """Find a moment outside all spans for every empty take.
+def find_empty_points(matched: PutsAndTakes) -> list[EmptyPoint] | Anomaly | None:
+    """Find a point outside all spans for every empty take.
 
     Returns:
-        The moments in ascending order; a violation if a take has no such moment; or None if the only values in the way
+        The points in ascending order; a violation if a take has no such point; or None if the only values in the way
         may have gone to an indeterminate take.
     """
     if not matched.empty_takes:
@@ -216,8 +218,8 @@ def find_empty_moments(matched: PutsAndTakes) -> list[EmptyMoment] | Anomaly | N
     return _describe_false_empty(matched, outcome, _find_cover(outcome, spans))
 
 
-def _place_outside_spans(empty_takes: Sequence[Call], spans: Sequence[Span]) -> list[EmptyMoment] | Call:
-    """Return the earliest moment outside all spans for each take, or the first take that has none."""
+def _place_outside_spans(empty_takes: Sequence[Call], spans: Sequence[Span]) -> list[EmptyPoint] | Call:
+    """Return the earliest point outside all spans for each take, or the first take that has none."""
     # Merge overlapping spans into disjoint intervals, during which the object is certainly not empty.
     starts: list[int] = []
     ends: list[int] = []
@@ -228,16 +230,16 @@ def _place_outside_spans(empty_takes: Sequence[Call], spans: Sequence[Span]) -> 
             starts.append(start)
             ends.append(end)
 
-    moments = []
+    points = []
     for take in empty_takes:
-        moment = take.invoke
+        point = take.invoke
         previous = bisect_left(starts, take.invoke) - 1  # the last interval that starts before the take
         if previous >= 0:
-            moment = max(moment, ends[previous])
-        if moment > take.response:
+            point = max(point, ends[previous])
+        if point > take.response:
             return take
-        moments.append((moment, take))
-    return moments
+        points.append((point, take))
+    return points
 
 
 def _find_cover(call: Call, spans: Sequence[Span]) -> list[int]:
@@ -266,13 +268,15 @@ def _describe_false_empty(matched: PutsAndTakes, take: Call, cover: Sequence[int
     elements = [matched.puts[value].argument for value in cover]
     contents = ", then ".join(map(format_value, elements[:NAMED_MAX]))
     if len(cover) > NAMED_MAX:
-        contents += f" and {len(cover) - NAMED_MAX} more in turn"
-    sentence = f"p{take.process} found the {matched.noun} empty, although it held {contents} all the time."
+        contents += f" and {len(cover) - NAMED_MAX} more in succession"
+    sentence = f"p{take.process} found the {matched.noun} empty, although it held {contents} throughout."
     if len(cover) > SHOWN_MAX:
         cover = [*cover[: SHOWN_MAX - 1], cover[-1]]
     rule = f"{matched.noun}-covered"
     calls = matched.list_calls(cover)
-    return blame_calls("false-empty", calls, take, sentence, rule=rule, values=elements, observer=take.invoke)
+    return build_anomaly_from_calls(
+        "false-empty", calls, take, sentence, rule=rule, values=elements, observer=take.invoke
+    )
 
 
 def _describe_invented(noun: str, take: Call, failed_puts: Sequence[Call]) -> Anomaly:
@@ -281,12 +285,14 @@ def _describe_invented(noun: str, take: Call, failed_puts: Sequence[Call]) -> An
     failed_put = next((put for put in begun if to_token(put.argument) == token), None)
     if failed_put is None:
         name = "invented-element"
-        why = "a value that was never put in"
+        why = "a value that was never inserted"
     else:
         name = "aborted-element"
-        why = f"although p{failed_put.process} had failed to put it in"
+        why = f"although p{failed_put.process} had failed to insert it"
     sentence = f"p{take.process} took {format_value(take.result)} out of the {noun}, {why}."
-    return blame_calls(name, [failed_put], take, sentence, rule=f"{noun}-values", values=[take.result], observers=[])
+    return build_anomaly_from_calls(
+        name, [failed_put], take, sentence, rule=f"{noun}-values", values=[take.result], observers=[]
+    )
 
 
 def _describe_duplicate(noun: str, put: Call, first: Call, second: Call) -> Anomaly:
@@ -294,16 +300,16 @@ def _describe_duplicate(noun: str, put: Call, first: Call, second: Call) -> Anom
         f"p{first.process} and p{second.process} both took {format_value(put.argument)} out of the {noun}, into "
         "which it was put once."
     )
-    duplicate = blame_calls(
+    duplicate = build_anomaly_from_calls(
         "duplicate-element", [put, first], second, sentence, rule=f"{noun}-values", values=[put.argument], observers=[]
     )
-    return add_retry_caveat(duplicate)
+    return add_retry_note(duplicate)
 
 
 def _describe_early_take(noun: str, put: Call, take: Call) -> Anomaly:
     sentence = (
-        f"p{take.process} took {format_value(put.argument)} out of the {noun} before p{put.process} began to put it in."
+        f"p{take.process} took {format_value(put.argument)} out of the {noun} before p{put.process} began to insert it."
     )
-    return blame_calls(
+    return build_anomaly_from_calls(
         "element-from-the-future", [put], take, sentence, rule=f"{noun}-values", values=[put.argument], observers=[]
     )

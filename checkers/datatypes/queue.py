@@ -15,8 +15,8 @@ If the value in the way was never dequeued, an indeterminate dequeue may have ta
 
 Sorting takes O(n log n), everything else O(n). After Lee and Mathur (OOPSLA 2025) and Abdulla et al. (PLDI 2025).
 
-Limits: the rule may not apply to a queue that has indeterminate dequeues, empty dequeues, and values that no client
-got, all at once. `puts_and_takes` explains these terms, and has further limits.
+Limitations: the rule may not apply to a queue that has indeterminate dequeues, empty dequeues, and values that no
+client received, all at once. `puts_and_takes` explains these terms, and has further limitations.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ from splitbrain.base.words import format_count
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.datatypes.puts_and_takes import (
-    EmptyMoment,
+    EmptyPoint,
     PutsAndTakes,
-    find_empty_moments,
+    find_empty_points,
     match_puts_and_takes,
 )
 from splitbrain.checkers.models.decision import Decision, Order
@@ -39,7 +39,9 @@ from splitbrain.history.operations import NEVER
 from splitbrain.verdicts.verdict import Anomaly
 
 _BOTH_CALLS: Final = 2
-_DEPENDS_ON_INDETERMINATE: Final = Decision(inapplicable="it matters what the indeterminate dequeues took")
+_DEPENDS_ON_INDETERMINATE: Final = Decision(
+    inapplicable="the result depends on what the indeterminate dequeues removed"
+)
 
 
 def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
@@ -51,22 +53,22 @@ def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
         return Decision(inapplicable="the dequeues cannot be matched with their enqueues")
     if isinstance(queue, Anomaly):
         return Decision(anomalies=[queue])
-    empty_moments = find_empty_moments(queue)
-    if isinstance(empty_moments, Anomaly):
-        return Decision(anomalies=[empty_moments])
+    empty_points = find_empty_points(queue)
+    if isinstance(empty_points, Anomaly):
+        return Decision(anomalies=[empty_points])
     if queue.indeterminate_takes and queue.empty_takes and queue.find_untaken():
-        return _decide_without_indeterminate_takes(queue, empty_moments)
-    if empty_moments is None:
+        return _decide_without_indeterminate_takes(queue, empty_points)
+    if empty_points is None:
         return _DEPENDS_ON_INDETERMINATE
 
     exits = _ExitOrder(queue)
     inversion = exits.build()
     if inversion is not None:
         return Decision(anomalies=[inversion])
-    return Decision(order=_build_order(queue, exits, empty_moments))
+    return Decision(order=_build_order(queue, exits, empty_points))
 
 
-def _decide_without_indeterminate_takes(queue: PutsAndTakes, empty_moments: list[EmptyMoment] | None) -> Decision:
+def _decide_without_indeterminate_takes(queue: PutsAndTakes, empty_points: list[EmptyPoint] | None) -> Decision:
     """Decide a queue if its indeterminate dequeues cannot help, or are not needed."""
     # They cannot help if the values that clients did dequeue have no legal order by themselves.
     inversion = _ExitOrder(queue.without(queue.find_untaken())).build()
@@ -76,8 +78,8 @@ def _decide_without_indeterminate_takes(queue: PutsAndTakes, empty_moments: list
     # They are not needed if there is a legal order in which none of them happened.
     queue.indeterminate_takes = []
     exits = _ExitOrder(queue)
-    if empty_moments is not None and exits.build() is None:
-        return Decision(order=_build_order(queue, exits, empty_moments))
+    if empty_points is not None and exits.build() is None:
+        return Decision(order=_build_order(queue, exits, empty_points))
     return _DEPENDS_ON_INDETERMINATE
 
 
@@ -86,7 +88,8 @@ class _ExitOrder:
 
     Attributes:
         values: The order, once `build` has succeeded. Values that stay in the queue come last.
-        assumed_takes: For some values that no client got, the indeterminate dequeue that is assumed to have taken it.
+        assumed_takes: For some values that no client received, the indeterminate dequeue that is assumed to have taken
+            it.
     """
 
     def __init__(self, queue: PutsAndTakes) -> None:
@@ -178,37 +181,37 @@ class _ExitOrder:
         older = format_value(queue.puts[overtaken].argument)
         newer = format_value(put.argument)
         sentence = (
-            f"{older} was in the queue before p{put.process} began to put in {newer}, but p{take.process} took {newer}"
+            f"{older} was in the queue before p{put.process} began to enqueue {newer}, but p{take.process} took {newer}"
         )
         if queue.takes[overtaken] is not None:
             sentence += f" before any client began to take {older}."
-            return queue.blame_values("fifo-inversion", [overtaken, overtaker], take, sentence)
+            return queue.report_values("fifo-inversion", [overtaken, overtaker], take, sentence)
 
-        sentence += f", and {older} never came out."
+        sentence += f", and {older} was never dequeued."
         indeterminate = [call for call in queue.indeterminate_takes if call.invoke < take.response]
         if not indeterminate:
-            return queue.blame_values("fifo-inversion", [overtaken, overtaker], take, sentence)
+            return queue.report_values("fifo-inversion", [overtaken, overtaker], take, sentence)
 
         # Earlier inversions have used up the indeterminate dequeues, so the witness needs those inversions too.
         dequeues = format_count(len(indeterminate), "indeterminate dequeue")
         sentence += f" Too many elements were overtaken for {dequeues} to have taken them."
         pairs = [*self._excused_pairs, (overtaken, overtaker)]
         values = list(dict.fromkeys(value for pair in pairs for value in pair))
-        return queue.blame_values("fifo-inversion", values, take, sentence, *indeterminate)
+        return queue.report_values("fifo-inversion", values, take, sentence, *indeterminate)
 
 
-def _build_order(queue: PutsAndTakes, exit_order: _ExitOrder, empty_moments: Sequence[EmptyMoment]) -> Order:
+def _build_order(queue: PutsAndTakes, exit_order: _ExitOrder, empty_points: Sequence[EmptyPoint]) -> Order:
     """Interleave enqueues, dequeues and empty dequeues, so that the values leave in the given order.
 
-    The moments at which the queue is empty cut time into periods. Each value goes into the first period that its
+    The points at which the queue is empty divide time into periods. Each value goes into the first period that its
     dequeue allows, and within a period everything happens as early as possible.
     """
-    cuts = [moment for moment, _ in empty_moments]
+    cuts = [point for point, _ in empty_points]
     period_starts = [-1, *cuts]
     period_of = [0] * len(queue)
     exits = exit_order.values
     if cuts:
-        period_of = [bisect_left(cuts, moment) for moment in queue.take_from]
+        period_of = [bisect_left(cuts, point) for point in queue.take_from]
         exits = sorted(exits, key=period_of.__getitem__)
 
     # Values enter in the order in which they leave. entry_times[i] is the earliest time for exits[i].
@@ -227,7 +230,7 @@ def _build_order(queue: PutsAndTakes, exit_order: _ExitOrder, empty_moments: Seq
     for position, value in enumerate(exits):
         period = period_of[value]
         if period > current_period:
-            order += [take.invoke for _, take in empty_moments[current_period:period]]
+            order += [take.invoke for _, take in empty_points[current_period:period]]
             now = max(now, period_starts[period])
             current_period = period
         take = queue.takes[value] or exit_order.assumed_takes.get(value)
@@ -238,5 +241,5 @@ def _build_order(queue: PutsAndTakes, exit_order: _ExitOrder, empty_moments: Seq
             next_entry += 1
         if take is not None:
             order.append(take.invoke)
-    order += [take.invoke for _, take in empty_moments[current_period:]]
+    order += [take.invoke for _, take in empty_points[current_period:]]
     return order

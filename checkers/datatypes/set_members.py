@@ -3,10 +3,10 @@
     add x, remove x       true or false says whether the set changed; any other result reveals nothing
     contains x            true or false
 
-Elements are independent, so each is checked by itself (Horn and Kroening, FORTE 2015). An element is present during one
-interval, from its add to its remove. Every call that found it present must touch that interval. So the interval starts
-no later than the first end of such a call, and lasts at least until the last start of one. A call that found the
-element absent is wrong if it lies entirely between these two moments:
+Elements are independent, so each is checked independently (Horn and Kroening, FORTE 2015). An element is present during
+one interval, from its add to its remove. Every call that found it present must touch that interval. So the interval
+starts no later than the first end of such a call, and lasts at least until the last start of one. A call that found the
+element absent is wrong if it lies entirely between these two points:
 
     add 1 → ok, contains 1 → false                              1 is lost
     contains 1 → true, contains 1 → false, contains 1 → true    1 cannot come back
@@ -15,7 +15,7 @@ The other violations are calls that found the element before its add, after its 
 An indeterminate add happened if its element was seen. An indeterminate remove happened if that explains the results.
 Deciding takes O(n), and sorting the legal order O(n log n).
 
-Limits: elements that are added or removed twice, and removes that may have had nothing to remove, need the search
+Limitations: elements that are added or removed twice, and removes that may have had nothing to remove, need the search
 unless another element shows a violation.
 """
 
@@ -29,7 +29,7 @@ from typing import Any, Final
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import Truth, is_false, parse_reported_change, to_token
 from splitbrain.checkers.core.wording import format_value
-from splitbrain.checkers.models.decision import Decision, blame_calls
+from splitbrain.checkers.models.decision import Decision, build_anomaly_from_calls
 from splitbrain.history.operations import FAIL, INFO, NEVER
 from splitbrain.verdicts.verdict import Anomaly
 
@@ -127,19 +127,19 @@ class _ElementCalls:
 
         # An acknowledged remove proves that the element was there, unless it is *blind*: it does not say whether it
         # changed the set, and it may have come before the add.
-        sightings = self.found_present
+        observations = self.found_present
         blind_removes = []
         if remove is not None and remove.ok:
             may_precede_add = add is None or remove.invoke < add.response
             if may_precede_add and parse_reported_change(remove.argument, remove.result) is None:
                 blind_removes = [remove]
             else:
-                sightings = [*sightings, remove]
+                observations = [*observations, remove]
 
-        if add is None and sightings:
-            culprit = min(sightings, key=_END)
+        if add is None and observations:
+            culprit = min(observations, key=_END)
             return _describe_phantom([], culprit, ", although it was never added")
-        if add is None or (add.status == INFO and not sightings):
+        if add is None or (add.status == INFO and not observations):
             # The element was never there, so each call can take effect as soon as it begins.
             return [(call.invoke, _BEFORE_ADD, call.invoke) for call in self.found_absent + blind_removes]
 
@@ -150,7 +150,7 @@ class _ElementCalls:
 
     def _check_added(self, add: Call, remove: Call | None) -> list[Placement] | Anomaly:
         """Check an element that was added, assuming that an acknowledged remove found it."""
-        # Each of these calls shows that the element was present at some moment while the call was open.
+        # Each of these calls shows that the element was present at some point while the call was open.
         if remove is not None and remove.ok:
             proofs = [*self.found_present, remove, add]
         else:
@@ -201,19 +201,21 @@ class _ElementCalls:
 # ── violations ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _blame_element(name: str, ops: Sequence[Call], culprit: Call, sentence: str) -> Anomaly:
+def _report_element(name: str, ops: Sequence[Call], culprit: Call, sentence: str) -> Anomaly:
     observers = [call.invoke for call in (*ops, culprit) if call.f == "contains" or is_false(call.result)]
-    return blame_calls(name, ops, culprit, sentence, rule="set-values", values=[culprit.argument], observers=observers)
+    return build_anomaly_from_calls(
+        name, ops, culprit, sentence, rule="set-values", values=[culprit.argument], observers=observers
+    )
 
 
-def _describe_phantom(ops: Sequence[Call], sighting: Call, ending: str) -> Anomaly:
+def _describe_phantom(ops: Sequence[Call], observation: Call, ending: str) -> Anomaly:
     """Report a call that found the element when it cannot have been there. `ending` completes the sentence."""
-    element = format_value(sighting.argument)
-    if sighting.f == "remove":
-        sentence = f"p{sighting.process} removed {element}, which was in the set{ending}."
+    element = format_value(observation.argument)
+    if observation.f == "remove":
+        sentence = f"p{observation.process} removed {element}, which was in the set{ending}."
     else:
-        sentence = f"p{sighting.process} found {element} in the set{ending}."
-    return _blame_element("phantom-element", ops, sighting, sentence)
+        sentence = f"p{observation.process} found {element} in the set{ending}."
+    return _report_element("phantom-element", ops, observation, sentence)
 
 
 def _describe_loss(add: Call, first: Call, absence: Call) -> Anomaly:
@@ -222,7 +224,7 @@ def _describe_loss(add: Call, first: Call, absence: Call) -> Anomaly:
         f"p{absence.process} did not find {format_value(absence.argument)} in the set after {since}, although it was "
         "never removed."
     )
-    return _blame_element("lost-element", [add, first], absence, sentence)
+    return _report_element("lost-element", [add, first], absence, sentence)
 
 
 def _describe_gap(add: Call, remove: Call, first: Call, last: Call, absence: Call) -> Anomaly:
@@ -232,4 +234,4 @@ def _describe_gap(add: Call, remove: Call, first: Call, last: Call, absence: Cal
         f"p{absence.process} did not find {format_value(absence.argument)} in the set, but it was there from when "
         f"p{first.process} had {first_verb} it until p{last.process} began to {last_verb} it."
     )
-    return _blame_element("lost-element", [add, remove, first, last], absence, sentence)
+    return _report_element("lost-element", [add, remove, first, last], absence, sentence)

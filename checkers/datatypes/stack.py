@@ -1,9 +1,9 @@
 """Decides whether a stack is linearizable, if every element is pushed once.
 
-The algorithm peels the values off from the outside in. A value can be the outermost one, at the bottom of the stack, if
-its push and its pop can both happen at *free* moments, at which no remaining value is certainly inside. Removing the
-value frees more moments. If all values can be removed, `stack_nesting` builds a legal order from these moments.
-Otherwise the remaining values have no legal order, and usually two or three of them show it:
+The algorithm removes values from the outermost to the innermost. A value can be the outermost one, at the bottom of the
+stack, if its push and its pop can both happen at *free* points, at which no remaining value is certainly present.
+Removing the value frees more points. If all values can be removed, `stack_nesting` builds a legal order from these
+points. Otherwise the remaining values have no legal order, and usually two or three of them show it:
 
     push 1 → ok, push 2 → ok, pop → 1, pop → 2          1 was taken from under 2
 
@@ -12,8 +12,8 @@ Leaving out values never makes a valid history invalid, so bisection finds these
 Cost: O(n log n) if values stay in the stack briefly. Each long stay adds O(n / BLOCK_SIZE) in `stack_spans`, so the
 worst case is O(n²), with a small constant. Source: Abdulla et al. (PLDI 2025); Lee and Mathur (OOPSLA 2025).
 
-Limits: the rule returns None if the verdict may depend on what indeterminate pops took. `puts_and_takes` explains spans
-and empty takes, and has further limits.
+Limitations: the rule returns None if the verdict may depend on what indeterminate pops took. `puts_and_takes` explains
+spans and empty takes, and has further limitations.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ from splitbrain.base.deadline import checkpoint
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.datatypes.puts_and_takes import (
-    EmptyMoment,
+    EmptyPoint,
     PutsAndTakes,
-    find_empty_moments,
+    find_empty_points,
     match_puts_and_takes,
 )
 from splitbrain.checkers.datatypes.stack_nesting import POP, PUSH, Nesting
@@ -43,7 +43,7 @@ from splitbrain.verdicts.verdict import Anomaly
 SHOWN_MAX: Final = 40
 """Minimizing a witness stops after this many values; all remaining candidates are then included."""
 NAMED_MAX: Final = 6
-"""A sentence names at most this many values."""
+"""A message names at most this many values."""
 
 Peeled = tuple[int, int, int]
 """(value, a free position for its push, a free position for its pop)."""
@@ -60,20 +60,20 @@ def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
         return Decision(inapplicable="the pops cannot be matched with their pushes")
     if isinstance(stack, Anomaly):
         return Decision(anomalies=[stack])
-    empty_moments = find_empty_moments(stack)
-    if isinstance(empty_moments, Anomaly):
-        return Decision(anomalies=[empty_moments])
+    empty_points = find_empty_points(stack)
+    if isinstance(empty_points, Anomaly):
+        return Decision(anomalies=[empty_points])
 
-    # A value whose push and pop overlap can come and go at one moment, so it constrains nothing.
+    # A value whose push and pop overlap can come and go at one point, so it constrains nothing.
     brief_values = [value for value in range(len(stack)) if stack.take_from[value] <= stack.put_until[value]]
     lasting = stack.without(frozenset(brief_values)) if brief_values else stack
 
     # Look for a legal order in which no indeterminate pop happened.
-    if empty_moments is not None:
+    if empty_points is not None:
         timeline = _CompressedTimes(lasting)
         peeled = _peel(timeline)
         if len(peeled) == len(lasting):
-            nested = _nest(lasting, timeline, peeled, empty_moments)
+            nested = _nest(lasting, timeline, peeled, empty_points)
             return Decision(order=_merge_brief_values(stack, brief_values, nested))
 
     # Look for a violation. Values that an indeterminate pop may have taken cannot be part of it.
@@ -81,7 +81,7 @@ def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
     suspects = lasting.without(maybe_gone)
     peeled = _peel(_CompressedTimes(suspects))
     if len(peeled) == len(suspects):
-        return Decision(inapplicable="it matters what the indeterminate pops took")
+        return Decision(inapplicable="the result depends on what the indeterminate pops removed")
     stuck = suspects.without(frozenset(value for value, _, _ in peeled))
     return Decision(anomalies=[_report_stuck_values(stuck)])
 
@@ -225,10 +225,10 @@ class _IntervalIndex:
 
 
 def _nest(
-    stack: PutsAndTakes, timeline: _CompressedTimes, peeled: Sequence[Peeled], empty_moments: Sequence[EmptyMoment]
+    stack: PutsAndTakes, timeline: _CompressedTimes, peeled: Sequence[Peeled], empty_points: Sequence[EmptyPoint]
 ) -> list[TimedCall]:
-    """List the calls in a properly nested order in which the stack is empty at the given moments."""
-    empty_positions = timeline.to_positions([moment for moment, _ in empty_moments])
+    """List the calls in a properly nested order in which the stack is empty at the given points."""
+    empty_positions = timeline.to_positions([point for point, _ in empty_points])
     nesting = Nesting(timeline.end + 1, empty_positions)
     for value, push, pop in peeled:
         nesting.add(value, push, pop, timeline.take_from[value])
@@ -238,7 +238,7 @@ def _nest(
     for entry, position in nesting.list_entries():
         call: Call | None
         if entry < 0:
-            _, call = empty_moments[-1 - entry]
+            _, call = empty_points[-1 - entry]
         elif entry % 2 == POP:
             call = stack.takes[entry // 2]  # None for a value that stays in the stack
         else:
@@ -249,13 +249,13 @@ def _nest(
 
 
 def _merge_brief_values(stack: PutsAndTakes, brief_values: Sequence[int], nested: list[TimedCall]) -> Order:
-    """Add the values that are pushed and popped at one moment, and return the order of all invocations."""
+    """Add the values that are pushed and popped at one point, and return the order of all invocations."""
     timed_calls = list(nested)
     for value in brief_values:
         for call in (stack.puts[value], stack.takes[value]):
             if call is not None:
                 timed_calls.append((stack.take_from[value], call.invoke))
-    timed_calls.sort(key=itemgetter(0))  # stable, so calls at the same moment keep their order
+    timed_calls.sort(key=itemgetter(0))  # stable, so calls at the same point keep their order
     return [invoke for _, invoke in timed_calls]
 
 
@@ -272,7 +272,7 @@ def _report_stuck_values(stuck: PutsAndTakes) -> Anomaly:
     values = sorted(_minimize(range(len(stuck)), is_invalid))
     takes = [stuck.takes[value] for value in values]
     culprit = max((take for take in takes if take is not None), key=attrgetter("response"))
-    return stuck.blame_values("lifo-violation", values, culprit, _describe_violation(stuck, values))
+    return stuck.report_values("lifo-violation", values, culprit, _describe_violation(stuck, values))
 
 
 def _minimize(values: Sequence[int], is_invalid: Callable[[Sequence[int]], bool]) -> list[int]:
@@ -315,10 +315,10 @@ def _describe_violation(stack: PutsAndTakes, values: Sequence[int]) -> str:
             lies_on_top = stack.put_until[lower] < stack.put_from[upper]
             is_inside_during_take = stack.put_until[upper] < take.invoke and take.response < stack.take_from[upper]
             if lies_on_top and is_inside_during_take:
-                return f"p{take.process} took {names[lower]} out of the stack while {names[upper]} lay on it."
+                return f"p{take.process} took {names[lower]} out of the stack while {names[upper]} was on top of it."
 
     *others, last = names.values()
     listed = ", ".join(others[: NAMED_MAX - 1])
     if len(names) > NAMED_MAX:
         listed += f", {len(names) - NAMED_MAX} more"
-    return f"No order of what was done with {listed} and {last} is last in, first out."
+    return f"The operations on {listed} and {last} have no LIFO order."

@@ -4,7 +4,7 @@
     >>> cover.list_free(), cover.remove(1, 3), cover.remove(2, 5)
     ([0, 5], [1], [2, 3, 4])
 
-Counting every span at every position is too slow. So there are three kinds of spans, each with its own structure:
+Counting every span at every position is too slow. So there are three types of spans, each with its own structure:
 
     short     Counted position by position. Most spans are short.
     endless   They reach the end of the line. Only the earliest one matters, as it covers all the others.

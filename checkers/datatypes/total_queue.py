@@ -1,30 +1,30 @@
-"""Checks that every acknowledged element comes out of a queue, and nothing else does. The order does not matter.
+"""Checks that every acknowledged element is dequeued, and nothing else is. The order does not matter.
 
 `ExactlyOnce` has three rules:
 
-    queue-invented   an element came out that no client can have put in before
-    queue-twice      an element came out more often than it can have been put in
-    queue-lost       an element was acknowledged, a later dequeue found the queue empty, and no client got it
+    queue-invented   an element was dequeued that no client can have enqueued before
+    queue-twice      an element was dequeued more often than it can have been enqueued
+    queue-lost       an element was acknowledged, a later dequeue found the queue empty, and no client received it
 
 Only an empty queue shows a loss, so a run ends with dequeues until every queue is empty. If elements are missing and
-the queue was not seen empty afterwards, the answer is "unknown".
+the queue was not seen empty afterwards, the result is "unknown".
 
 An indeterminate dequeue may have removed one element. So each missing element has a *deadline*, the end of the next
-dequeue that found the queue empty, and needs an indeterminate dequeue of its own that began before then. Matching them
+dequeue that found the queue empty, and needs a distinct indeterminate dequeue that began before then. Matching them
 by earliest deadline first is optimal, and takes O(n log n).
 
     enqueue 5 → ok; dequeue → empty                            5 is lost
-    enqueue 5 → ok; dequeue → timeout; dequeue → empty         the indeterminate dequeue may have got 5
+    enqueue 5 → ok; dequeue → timeout; dequeue → empty         the indeterminate dequeue may have removed 5
 
-An element that came out although its enqueue was indeterminate counts as "recovered".
+An element that was dequeued although its enqueue was indeterminate counts as "recovered".
 
-`AtLeastOnce` is the total-queue test of Jepsen, with real time taken into account. It counts the elements that came out
-again, and allows them. It also allows an element whose enqueue failed: a broker may deliver what it did not confirm.
-Such a queue looks empty while an element is on its way to a consumer, and delivers it later. So only a *drain* shows a
-loss: the last dequeue that found the queue empty, if no later one got an element. In a run, it must be a final read.
+`AtLeastOnce` is the total-queue test of Jepsen, with real time taken into account. It allows and counts redeliveries.
+It also allows an element whose enqueue failed: a broker may deliver what it did not acknowledge. Such a queue looks
+empty while an element is in flight to a consumer, and delivers it later. So only a *drain* shows a loss: the last
+dequeue that found the queue empty, if no later one got an element. In a run, it must be a final read.
 
-Limits: the rules are exact for elements that are put in once; others are decided in favor of the queue. If the queue
-was found empty while it held an element that came out later, only the linearizability checker reports that.
+Limitations: the rules are exact for elements that are enqueued once; for others, anomalies may be missed. If the queue
+was found empty while it held an element that was dequeued later, only the linearizability checker reports that.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ from splitbrain.checkers.core.calls import Call, find_earliest_ends, group_by_ke
 from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
-from splitbrain.checkers.core.wording import add_retry_caveat, format_name, format_times, format_value
+from splitbrain.checkers.core.wording import add_retry_note, format_name, format_times, format_value
 from splitbrain.history import History
 from splitbrain.history.infer_model import DRAIN
 from splitbrain.history.op import FINAL_READS, READS_CUT
@@ -53,13 +53,13 @@ from splitbrain.verdicts.guarantees import AT_LEAST_ONCE, EXACTLY_ONCE
 from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 QUEUE_MODELS: Final = ("queue", "total-queue")
-DRY_NS: Final = 10 * 10**9
-"""A queue that may deliver again has run dry if nothing came out for this long."""
+DRAINED_AFTER_NS: Final = 10 * 10**9
+"""An at-least-once queue counts as drained if it delivered nothing for this long."""
 
 
 @dataclass(frozen=True)
 class ExactlyOnce:
-    """Checks that queues lose nothing, deliver nothing twice, and invent nothing."""
+    """Checks exactly-once delivery: no lost, duplicated or unexpected elements."""
 
     info = CheckerInfo(
         name=EXACTLY_ONCE,
@@ -80,7 +80,7 @@ class ExactlyOnce:
                 checker=name,
                 answer="unknown",
                 summary="Drains must be expanded into dequeues first.",
-                reason="the history has drains; splitbrain.history.drains makes dequeues of them.",
+                reason="the history has drains; splitbrain.history.drains expands them into dequeues.",
             )
 
         keys = group_by_key(history, frozenset({"enqueue", "dequeue"}))
@@ -107,9 +107,9 @@ class ExactlyOnce:
             verdict = Verdict(checker=name, answer="invalid", summary=summary, counts=counts)
             return with_anomalies(verdict, anomalies, select_anomalies(anomalies))
         if why_inconclusive:
-            summary = "Not every queue was seen empty at the end."
+            summary = "Not every queue was drained at the end."
             return Verdict(checker=name, answer="unknown", summary=summary, counts=counts, reason=why_inconclusive)
-        summary = f"All of {acknowledged:,} acknowledged elements came out, or may have, and none twice."
+        summary = f"All {acknowledged:,} acknowledged elements were dequeued, or may have been, with no duplicates."
         if self.allows_redelivery:
             summary = _summarize_deliveries(acknowledged, unaccounted, totals["duplicates"])
         caveat = ""
@@ -123,7 +123,7 @@ class ExactlyOnce:
 
 @dataclass(frozen=True)
 class AtLeastOnce(ExactlyOnce):
-    """Checks that queues lose nothing and invent nothing. Counts the elements that come out again, and allows them."""
+    """Checks at-least-once delivery: no lost or unexpected elements. Redeliveries are allowed and counted."""
 
     info = replace(ExactlyOnce.info, name=AT_LEAST_ONCE, guarantees=None, source="the total-queue test of Jepsen")
     verify = staticmethod(verify_at_least_once)
@@ -132,26 +132,26 @@ class AtLeastOnce(ExactlyOnce):
 
 def _find_start_of_drains(history: History) -> int:
     """Return the event after which a dequeue that finds a queue empty can count as its drain."""
-    if _was_cut_while_delivering(history):
+    if _timed_out_while_delivering(history):
         return NEVER
     marker = next((op.index for op in history.fault_events if op.f == FINAL_READS), None)
     if marker is None:
-        return NEVER if history.header.plan else -1  # a run that was cut off has drained nothing
+        return NEVER if history.header.plan else -1  # an interrupted run has drained nothing
     return marker
 
 
-def _was_cut_while_delivering(history: History) -> bool:
-    """Whether the final reads ran out of time less than `DRY_NS` after an element came out."""
+def _timed_out_while_delivering(history: History) -> bool:
+    """Whether the final reads ran out of time less than `DRAINED_AFTER_NS` after an element was delivered."""
     cut = next((op for op in history.fault_events if op.f == READS_CUT), None)
     if cut is None:
         return False
     deliveries = (op for op in history.events if op.f == "dequeue" and op.type == "ok" and op.value is not None)
-    return any((cut.time or 0) - (op.time or 0) < DRY_NS for op in deliveries)
+    return any((cut.time or 0) - (op.time or 0) < DRAINED_AFTER_NS for op in deliveries)
 
 
 def _summarize_deliveries(acknowledged: int, unaccounted: int, redeliveries: int) -> str:
-    summary = f"{acknowledged - unaccounted:,} of {acknowledged:,} acknowledged elements came out"
-    summary += f"; {redeliveries:,} came again, which is allowed." if redeliveries else ", none twice."
+    summary = f"{acknowledged - unaccounted:,} of {acknowledged:,} acknowledged elements were dequeued"
+    summary += f"; {redeliveries:,} redelivered, which is allowed." if redeliveries else ", with no duplicates."
     if unaccounted:
         summary += f" Indeterminate dequeues may have taken the other {unaccounted:,}."
     return summary
@@ -162,9 +162,9 @@ def _summarize_damage(totals: dict[str, int], acknowledged: int, *, allows_redel
     if totals["lost"]:
         damage.append(f"{totals['lost']:,} of {acknowledged:,} acknowledged elements were lost")
     if totals["duplicates"]:
-        damage.append(f"{totals['duplicates']:,} came out again" + (", which is allowed" if allows_redelivery else ""))
+        damage.append(f"{totals['duplicates']:,} redelivered" + (", which is allowed" if allows_redelivery else ""))
     if totals["invented"]:
-        damage.append(f"{totals['invented']:,} were never put in")
+        damage.append(f"{totals['invented']:,} were never enqueued")
     return "; ".join(damage) + "."
 
 
@@ -172,12 +172,12 @@ def _found_empty(dequeue: Call) -> bool:
     """Whether a dequeue returned null, or failed with "empty"."""
     if dequeue.status == OK:
         return dequeue.result is None
-    return dequeue.refused("empty")
+    return dequeue.failed_with("empty")
 
 
 @dataclass(frozen=True)
 class _MissingElement:
-    """An acknowledged element that no client got, and the first later dequeue that found the queue empty."""
+    """An acknowledged element that no client received, and the first later dequeue that found the queue empty."""
 
     enqueue: Call
     empty_dequeue: Call
@@ -195,8 +195,8 @@ class _QueueCalls:
         enqueues_of: For each element, the enqueues that may have happened.
         dequeues_of: For each element, the dequeues that returned it.
         indeterminate_starts: The invocations of the indeterminate dequeues, ascending.
-        missing: The elements that no client got although the queue was seen empty afterwards, by deadline.
-        undrained_count: The number of elements that no client got, and that may still be in the queue.
+        missing: The elements that no client received although the queue was seen empty afterwards, by deadline.
+        undrained_count: The number of elements that no client received, and that may still be in the queue.
     """
 
     guarantee = EXACTLY_ONCE
@@ -239,8 +239,8 @@ class _QueueCalls:
                 if next_empty < len(empty_dequeues):
                     with_deadline.append(_MissingElement(enqueue=enqueue, empty_dequeue=first_empty_from[next_empty]))
 
-            # Of equal elements, assume that those with the earliest deadlines came out. So the missing ones are first
-            # those without a deadline, and then those with the latest.
+            # Of equal elements, assume that those with the earliest deadlines were dequeued. So the missing ones are
+            # first those without a deadline, and then those with the latest.
             undrained_count = min(missing_count, len(acknowledged) - len(with_deadline))
             self.undrained_count += undrained_count
             with_deadline.sort(key=attrgetter("deadline"), reverse=True)
@@ -298,7 +298,7 @@ class _QueueCalls:
         return [[element.enqueue.invoke, dequeue] for element, dequeue in pairs]
 
     def explain_undrained(self) -> str:
-        """Say why it is unknown whether an element is lost, or return ""."""
+        """Describe why it is unknown whether an element is lost, or return ""."""
         if not self.undrained_count:
             return ""
         elements = format_count(self.undrained_count, "element")
@@ -320,7 +320,7 @@ class _QueueCalls:
         )
 
     def _describe_invented(self, dequeue: Call, enqueues: Sequence[Call]) -> Anomaly:
-        why = "before any client began to put it in" if enqueues else "but it was never put in"
+        why = "before any client began to insert it" if enqueues else "but it was never enqueued"
         sentence = f"p{dequeue.process} got {format_value(dequeue.result)} out of queue{format_name(self.key)}, {why}."
         return self._build_anomaly("invented-element", "queue-invented", [dequeue], sentence, dequeue=dequeue.invoke)
 
@@ -334,8 +334,8 @@ class _QueueCalls:
         invocations = [call.invoke for call in shown]
         calls = [*enqueues, *shown]
         anomaly = self._build_anomaly("duplicate-element", "queue-twice", calls, sentence, dequeues=invocations)
-        anomaly = add_retry_caveat(anomaly)
-        advice = f"If the queue may deliver again, add --check {AT_LEAST_ONCE}."
+        anomaly = add_retry_note(anomaly)
+        advice = f"If the queue may redeliver, add --check {AT_LEAST_ONCE}."
         return msgspec.structs.replace(anomaly, sentence=f"{anomaly.sentence} {advice}")
 
     def _describe_loss(self, elements: Sequence[_MissingElement], taker_count: int) -> Anomaly:
@@ -352,7 +352,7 @@ class _QueueCalls:
             takers = format_count(taker_count, "indeterminate dequeue")
             sentence = (
                 f"{queue} acknowledged {len(elements)} elements and lost some of them: {found_empty}, and "
-                f"no client ever received them, and {takers} cannot have got all of them."
+                f"no client ever received them, and {takers} cannot have received all of them."
             )
         enqueues = [element.enqueue for element in elements]
         empty_dequeues = [element.empty_dequeue for element in elements]
@@ -361,7 +361,7 @@ class _QueueCalls:
 
 
 class _RedeliveringQueueCalls(_QueueCalls):
-    """The calls on a queue that may deliver again. Of the dequeues that found it empty, only its drain counts."""
+    """The calls on an at-least-once queue. Of the dequeues that found it empty, only its drain counts."""
 
     guarantee = AT_LEAST_ONCE
     lacking_evidence = "was not drained at the end"

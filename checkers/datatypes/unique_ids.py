@@ -25,10 +25,10 @@ from splitbrain.verdicts.verdict import AnomalyKind, Verdict
 KINDS: Final = (
     AnomalyKind(
         name="duplicate-id",
-        headline="Ids were given out twice",
-        single="An id was given out twice",
-        one="id was given out twice",
-        many="ids were given out twice",
+        headline="Duplicate IDs",
+        single="Duplicate ID",
+        one="ID was issued twice",
+        many="IDs were issued twice",
         severity=91,
         counted="duplicated_ids",
         cause="lost write",
@@ -36,12 +36,15 @@ KINDS: Final = (
 )
 
 REPEATS_SHOWN: Final = 3
-"""An anomaly shows the first call that got an ID, and at most this many that got it again."""
+"""An anomaly shows the first call that received an ID, and at most this many that received it again."""
 
 
 @dataclass(frozen=True)
 class UniqueIds:
-    """Checks that no ID is issued twice.
+    """Checks that no ID is issued twice, like Jepsen's unique-ids checker.
+
+    The IDs are the results of the acknowledged operations. They are compared as JSON, across all keys. If no operation
+    was acknowledged, the result is "unknown".
 
     Attributes:
         f: The function that issues IDs.
@@ -88,7 +91,7 @@ class UniqueIds:
             anomalies.append(record_anomaly("duplicate-id", "unique-ids", calls, second, sentence, f=self.f))
 
         counts = {"asked": requested, "acknowledged": issued, "duplicated_ids": len(repeats_of)}
-        summary = f"All of {issued:,} IDs are different."
+        summary = f"All {issued:,} IDs are different."
         why_inconclusive = "" if issued else f"no operation {self.f} was acknowledged"
         return build_verdict(self.info.name, anomalies, counts, summary, why_inconclusive, f=self.f)
 

@@ -1,6 +1,6 @@
-"""Follows consumer groups: a group gets every message, and its transactions process each at most once.
+"""Checks consumer groups: a group receives every message, and its transactions process each at most once.
 
-    a member reads offset 0, commits 1, and reads offset 3        the group never got 1 and 2
+    a member reads offset 0, commits 1, and reads offset 3        the group never received 1 and 2
 
 A group has a *frontier* in each log: every message below it was either read by a member, or passed by a commit. Between
 two operations, a rebalance may move a member anywhere up to the frontier, since members may commit what they have read
@@ -26,7 +26,7 @@ from splitbrain.history.operations import FAIL, NEVER
 
 
 class ConsumerCall(NamedTuple):
-    """A call that does more than send, with the index of its completion (or -1) and the steps that have an answer."""
+    """A call that does more than send, with the index of its completion (or -1) and the steps that have a response."""
 
     call: Call
     end: int
@@ -49,11 +49,11 @@ class OffsetMove(NamedTuple):
 
 
 class Skip(NamedTuple):
-    """A member got an offset although its group had not got the messages before it.
+    """A member read an offset although its group had not consumed the messages before it.
 
     Attributes:
         last_mover: The call that had last moved the group's frontier.
-        excuse: An explanation that the history cannot rule out, or "".
+        explanation: An explanation that the history cannot rule out, or "".
     """
 
     call: Call
@@ -61,7 +61,7 @@ class Skip(NamedTuple):
     first_skipped: int
     skipped_count: int
     last_mover: Call | None
-    excuse: str
+    explanation: str
 
 
 @dataclass
@@ -71,7 +71,7 @@ class GroupLog:
     Attributes:
         name: The name of the group, or None.
         advances, rewinds: The moves that may have passed messages, and those that may have reopened some.
-        unanswered_poll: The first indeterminate call of a member whose answer does not tell what it read.
+        indeterminate_poll: The first indeterminate call of a member whose response does not record what it read.
         processed: For each offset, the transactions that read it and would commit it.
         starts_at_beginning: Whether a member's subscription said that the group starts at offset 0.
         frontier: After `find_skips`, the number of messages that the group has passed.
@@ -82,7 +82,7 @@ class GroupLog:
     readings: list[Reading] = field(default_factory=list)
     advances: list[OffsetMove] = field(default_factory=list)
     rewinds: list[OffsetMove] = field(default_factory=list)
-    unanswered_poll: Call | None = None
+    indeterminate_poll: Call | None = None
     processed: defaultdict[int, list[Reading]] = field(default_factory=lambda: defaultdict(list))
     has_members: bool = False
     starts_at_beginning: bool = False
@@ -120,10 +120,10 @@ class GroupLog:
                         continue
                     if self.frontier < origin:
                         gap_end = min(origin, wanted)
-                        excuse = "the group may have begun there"
+                        explanation = "the group may have started there"
                     else:
                         gap_end = wanted
-                        excuse = self._describe_unanswered_poll(event)
+                        explanation = self._describe_indeterminate_poll(event)
                     gap = offsets[self.frontier : gap_end]
                     yield Skip(
                         call=entry.call,
@@ -131,7 +131,7 @@ class GroupLog:
                         first_skipped=offsets[self.frontier],
                         skipped_count=sum(skipped not in reader_of for skipped in gap),
                         last_mover=last_mover,
-                        excuse=excuse,
+                        explanation=explanation,
                     )
                     self.frontier = gap_end
 
@@ -147,7 +147,7 @@ class GroupLog:
     def _is_rewound(self, offset: int, start: int, end: int) -> bool:
         """Whether the group may have been moved back to this offset, or before it, between two events."""
         for move in self.rewinds:
-            # A member that subscribed with a start of its own may move the group at any later time.
+            # A member that subscribed with an explicit start offset may move the group at any later time.
             until = NEVER if move.call.f == "subscribe" else move.call.response
             if move.offset <= offset and move.call.invoke < end and start < until:
                 return True
@@ -162,10 +162,10 @@ class GroupLog:
         earliest_readings = [reading for reading in self.readings if reading.call.invoke < first_end]
         return max((reading.offsets[0] for reading in earliest_readings), default=0)
 
-    def _describe_unanswered_poll(self, event: int) -> str:
-        if self.unanswered_poll is None or self.unanswered_poll.invoke > event:
+    def _describe_indeterminate_poll(self, event: int) -> str:
+        if self.indeterminate_poll is None or self.indeterminate_poll.invoke > event:
             return ""
-        return "a member whose poll got no answer may have read and committed what lies between"
+        return "a member whose poll got no response may have read and committed the offsets in between"
 
 
 class ConsumerGroups:
@@ -195,7 +195,7 @@ class ConsumerGroups:
         return self.logs[to_token(group), key]
 
     def _note_subscription(self, call: Call) -> None:
-        """Note a subscription. Its argument is a list of keys, or maps each key to the offset to start from."""
+        """Record a subscription. Its argument is a list of keys, or maps each key to the offset to start from."""
         for key in call.argument:
             log = self._get_log(call.key, key)
             log.has_members = True
@@ -208,7 +208,7 @@ class ConsumerGroups:
                 log.rewinds.append(OffsetMove(call, 0))
 
     def _note_call(self, call: Call, end: int, steps: Any, subscription: Call | None) -> None:
-        """Note a poll, a commit or a transaction. `subscription` is None unless its process is a member of a group."""
+        """Record a poll, a commit or a transaction. `subscription` is None unless its process is in a group."""
         offsets_read: defaultdict[str, list[int]] = defaultdict(list)
         polls = [step[1] for step in steps if step[0] == "poll"]
         for records_by_key in polls:
@@ -223,7 +223,7 @@ class ConsumerGroups:
             log = self._get_log(group, key)
             if not offsets_read[key]:
                 log.rewinds.append(OffsetMove(call, offset))
-            # What a member read moves the group anyway, and its commit must not excuse how it got there.
+            # What a member read moves the group anyway, and its commit must not mask a skip.
             if subscription is None or not offsets_read[key] or offset > max(offsets_read[key]) + 1:
                 log.advances.append(OffsetMove(call, offset))
 
@@ -244,15 +244,15 @@ class ConsumerGroups:
             if len(polls) < asked_count:
                 for key in subscription.argument:
                     log = self._get_log(subscription.key, key)
-                    log.unanswered_poll = log.unanswered_poll or call
+                    log.indeterminate_poll = log.indeterminate_poll or call
 
 
-def list_commits(call: Call, answered_steps: Any) -> dict[str, int] | None:
+def list_commits(call: Call, response_steps: Any) -> dict[str, int] | None:
     """Return the offsets that a call commits, by key; None if it names none."""
     if call.f == "commit":
         return dict(call.argument)
     commits: dict[str, int] = {}
-    for step in (*call.argument, *answered_steps):
+    for step in (*call.argument, *response_steps):
         if step[0] == "commit" and len(step) > 1 and step[1]:
             commits.update(step[1])
     return commits or None

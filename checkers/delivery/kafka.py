@@ -1,19 +1,20 @@
-"""Checks Kafka-style logs: every committed message has one offset, and readers get them all, in order.
+"""Checks Kafka-style logs: every committed message has one offset, and consumers receive them all, in order.
 
     send 1 → offset 0, send 2 → offset 1, read from the beginning → [[1, 2]]        1 is lost
 
-The values of one log differ, so each read names its send, and no search is needed. The checker makes these passes:
+Values are unique within a log, so each read identifies its send, and no search is needed. The checker makes these
+passes:
 
-1. Note who sent and who read each message, at which offset, and by which event it must have been committed.
-2. Follow each producer and each consumer through the logs, and report where one goes back or skips a message.
-3. Check that reads form no cycle, and that offsets agree with real time.
+1. Record the producer and the consumers of each message, at which offset, and by which event it must have been
+committed. 2. Follow each producer and each consumer through the logs, and report where one goes back or skips a
+message. 3. Check that reads form no cycle, and that offsets agree with real time.
 4. Follow the consumer groups (`groups`).
 
-An unread message is lost only if a reader skipped it or a drain lacks it, because a consumer may have read it and died.
-The certificate of a valid verdict has each log, and the moment at which each message was committed.
+An unread message is lost only if a reader skipped it or a drain lacks it, because a consumer may have read it and
+crashed. The certificate of a valid verdict has each log, and the point at which each message was committed.
 
 Cost: O(n log n). Source: the anomalies come from Jepsen's analyses of Redpanda 21.10 and Bufstream 0.1.
-Limits: only one circular read is reported. Retention and compaction of a log look like lost messages.
+Limitations: only one circular read is reported. Retention and compaction of a log look like lost messages.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ from splitbrain.checkers.core.calls import Call, iterate_calls
 from splitbrain.checkers.core.json_values import Token, to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.verdict_builders import build_verdict, record_anomaly
-from splitbrain.checkers.core.wording import add_retry_caveat, format_plain, format_value
+from splitbrain.checkers.core.wording import add_retry_note, format_plain, format_value
 from splitbrain.checkers.delivery.groups import ConsumerCall, ConsumerGroups, GroupLog, Skip
 from splitbrain.history import History, shapes
 from splitbrain.history.op import FINAL_READS, process_name
@@ -54,15 +55,15 @@ ReaderPosition = tuple[int, Call | None]
 KINDS: Final = (
     AnomalyKind(
         name="torn-transaction",
-        headline="A part of a transaction was lost",
-        one="message of a committed transaction is gone",
-        many="messages of committed transactions are gone",
+        headline="Torn transaction",
+        one="message of a committed transaction was lost",
+        many="messages of committed transactions were lost",
         severity=78,
         cause="lost write",
     ),
     AnomalyKind(
         name="inconsistent-offsets",
-        headline="Two messages had one offset",
+        headline="Inconsistent offsets: two messages at one offset",
         one="message shares its offset",
         many="messages share their offset",
         severity=77,
@@ -70,7 +71,7 @@ KINDS: Final = (
     ),
     AnomalyKind(
         name="duplicate",
-        headline="A message was stored twice",
+        headline="Duplicate message",
         one="extra copy of a message",
         many="extra copies of messages",
         severity=76,
@@ -78,28 +79,28 @@ KINDS: Final = (
     ),
     AnomalyKind(
         name="invented-message",
-        headline="A message appeared that was not sent",
+        headline="Unexpected message: never sent",
         one="read shows a message that was not sent",
         many="reads show a message that was not sent",
         severity=75,
     ),
     AnomalyKind(
         name="precommitted-read",
-        headline="A transaction read its own uncommitted message",
+        headline="Precommitted read",
         one="read came before the commit",
         many="reads came before the commit",
         severity=74,
     ),
     AnomalyKind(
         name="circular-read",
-        headline="A transaction was read before its commit",
+        headline="Circular information flow (G1c)",
         one="cycle of reads",
         many="cycles of reads",
         severity=73,
     ),
     AnomalyKind(
         name="processed-twice",
-        headline="A consumer group processed a message in two transactions",
+        headline="Exactly-once processing violated",
         one="transaction processed messages again",
         many="transactions processed messages again",
         severity=73,
@@ -108,14 +109,14 @@ KINDS: Final = (
     AnomalyKind(
         name="group-skip",
         headline="A consumer group skipped messages",
-        one="poll went past messages that its group had not got",
-        many="polls went past messages that their group had not got",
+        one="poll skipped messages that its group had not consumed",
+        many="polls skipped messages that their group had not consumed",
         severity=72,
         cause="lost write",
     ),
     AnomalyKind(
         name="offset-goes-back",
-        headline="A later message got an earlier offset",
+        headline="Non-monotonic offsets",
         one="message was stored before an older one",
         many="messages were stored before older ones",
         severity=70,
@@ -123,7 +124,7 @@ KINDS: Final = (
     ),
     AnomalyKind(
         name="poll-skip",
-        headline="A consumer skipped messages",
+        headline="Poll skipped messages",
         one="poll skipped messages",
         many="polls skipped messages",
         severity=72,
@@ -131,15 +132,15 @@ KINDS: Final = (
     ),
     AnomalyKind(
         name="nonmonotonic-poll",
-        headline="A consumer went back in its log",
-        one="poll went back",
-        many="polls went back",
+        headline="Non-monotonic poll",
+        one="poll went backwards",
+        many="polls went backwards",
         severity=71,
         cause="lost write",
     ),
     AnomalyKind(
         name="nonmonotonic-send",
-        headline="A producer's messages were reordered",
+        headline="Non-monotonic send",
         one="message overtook an earlier one",
         many="messages overtook earlier ones",
         severity=70,
@@ -155,7 +156,7 @@ _WITHIN_ONE_OPERATION: Final = tuple(
 
 @dataclass(frozen=True)
 class LogConsistency:
-    """No message of a log is lost, repeated, skipped, reordered or read before its commit."""
+    """Checks that no message of a log is lost, duplicated, skipped, reordered or read before its commit."""
 
     info = CheckerInfo(
         name="log-consistency",
@@ -186,10 +187,10 @@ class LogConsistency:
             why_inconclusive = analysis.why_inconclusive
 
         counts = {"messages": len(messages), "read": read_count, "unseen": len(unseen)}
-        summary = f"Clients read {format_count(read_count, 'message')}; none was lost, repeated or out of order."
+        summary = f"Clients read {format_count(read_count, 'message')}; none was lost, duplicated or reordered."
         if analysis.lag:
             counts["not_yet_consumed"] = analysis.lag
-            summary += f" Consumer groups had yet to get {format_count(analysis.lag, 'message')} at the end."
+            summary += f" Consumer groups lagged by {format_count(analysis.lag, 'message')} at the end."
         certificate = {} if analysis.anomalies or why_inconclusive else analysis.build_certificate()
         return build_verdict(self.info.name, analysis.anomalies, counts, summary, why_inconclusive, **certificate)
 
@@ -198,7 +199,7 @@ class _LogMessage(msgspec.Struct, gc=False, eq=False):
     """What is known of one value in one log.
 
     Attributes:
-        acknowledged_offset: The offset in the answer to its send.
+        acknowledged_offset: The offset in the response to its send.
         reader: A call that read it.
         committed: The first event by which it must have been committed.
         offset, witness: Its first known offset, and the call that shows it.
@@ -254,8 +255,8 @@ class _KeyLog:
         self.due = sorted(self.messages.values(), key=_committed)
 
 
-def _list_answered_steps(call: Call) -> Any:
-    """Return the steps that have an answer. A call that did not succeed may have some, too.
+def _list_completed_steps(call: Call) -> Any:
+    """Return the steps that have a response. A call that did not succeed may have some, too.
 
     They are ["send", key, [offset, value]], ["poll", {key: [[offset, value], …]}], ["commit", …] and ["rebalance", …].
     """
@@ -269,7 +270,7 @@ def _list_answered_steps(call: Call) -> Any:
         return steps
     if not isinstance(steps, list):
         return []
-    return [step for step in steps if shapes.fits(shapes.LOG_ANSWERED, [step])]
+    return [step for step in steps if shapes.fits(shapes.LOG_RESPONSE, [step])]
 
 
 def _find_offset_witness(message: _LogMessage) -> Call | None:
@@ -296,7 +297,7 @@ class _LogAnalysis:
         self._is_isolated = "read-uncommitted" not in history.header.level
         self._senders: list[tuple[Call, list[_LogMessage]]] = []
         self._consumer_calls: list[ConsumerCall] = []
-        self._answered_at: dict[int, Call] = {}  # the consumer calls that have an answer, by completion
+        self._completed_at: dict[int, Call] = {}  # the consumer calls that have a response, by completion
         self._last_failed_poll: dict[Any, Call] = {}  # by process
 
         # These name a call by its invocation.
@@ -329,7 +330,7 @@ class _LogAnalysis:
         return {"logs": logs, "order": self._relay_order}
 
     def _report(self, name: str, ops: list[Call | None], sentence: str, *messages: _LogMessage, **proof: Any) -> None:
-        """Note an anomaly. The last of `ops` is the culprit, and its process is the subject of the sentence."""
+        """Record an anomaly. The last of `ops` is the culprit, and its process is the subject of the sentence."""
         culprit = ops[-1]
         assert culprit is not None
         sentence = f"{process_name(culprit.process)} {sentence}"
@@ -341,21 +342,21 @@ class _LogAnalysis:
     # ── who sent and read what, and at which offset ──────────────────────────────────────────────────────────────────
 
     def _note_calls(self) -> None:
-        """Note all sends, and collect the calls that do anything else."""
+        """Record all sends, and collect the calls that do anything else."""
         for call, end in zip(iterate_calls(self._history), self._history.operations.completion.tolist(), strict=True):
-            steps = _list_answered_steps(call)
+            steps = _list_completed_steps(call)
             sent_count = self._note_sends(call, steps) if call.f in _WITH_STEPS else 0
             only_sends = sent_count > 0 and sent_count == len(call.argument) and sent_count >= len(steps)
             if only_sends:
                 continue
             self._consumer_calls.append(ConsumerCall(call, end, steps))
             if steps:
-                self._answered_at[end] = call
+                self._completed_at[end] = call
             if sent_count:
                 self._relays.add(call.invoke)
 
-    def _note_sends(self, call: Call, answered_steps: Any) -> int:
-        """Note the messages of a call, and return their number."""
+    def _note_sends(self, call: Call, response_steps: Any) -> int:
+        """Record the messages of a call, and return their number."""
         committed = call.response if call.status == OK else NEVER
         sent = []
         for step in call.argument:
@@ -364,9 +365,9 @@ class _LogAnalysis:
             key = step[1]
             message = _LogMessage(key, step[2], writer=call, committed=committed)
             if self.logs[key].messages.setdefault(to_token(message.value), message) is not message:
-                raise HistoryError(f"{message} is sent twice; the values of one log must differ.")
+                raise HistoryError(f"{message} is sent twice; values must be unique within a log.")
             sent.append(message)
-        for step in answered_steps:
+        for step in response_steps:
             if step[0] != "send":
                 continue
             offset, value = step[2]
@@ -380,14 +381,14 @@ class _LogAnalysis:
         return len(sent)
 
     def _note_reads(self, call: Call, end: int, steps: Any) -> None:
-        """Note the messages that a call read, and report those that it must not have seen."""
+        """Record the messages that a call read, and report those that it must not have seen."""
         writers: dict[int, Call] = {}
         inputs = []
         for key, records in _walk_polled(steps):
             messages = self.logs[key].messages
             for offset, value in records:
                 message = messages.get(to_token(value))
-                if message is None:  # nobody sent it
+                if message is None:  # it was never sent
                     message = _LogMessage(key, value)
                     messages[to_token(value)] = message
                 message.reader = message.reader or call
@@ -416,7 +417,7 @@ class _LogAnalysis:
             self._reads_from[call.invoke] = (call, writers)
 
     def _place(self, message: _LogMessage, offset: int, call: Call) -> None:
-        """Note that a call shows a message at an offset at which it was not first seen, or not yet."""
+        """Record that a call shows a message at an offset at which it was not first seen, or not yet."""
         log = self.logs[message.key]
         occupant = log.slots.setdefault(offset, message)
         if message.offset is None:
@@ -436,7 +437,7 @@ class _LogAnalysis:
             message.is_duplicate = True
             sentence = f"{opening}, but it is also at offset {message.offset}."
             self._report("duplicate", [message.writer, message.witness, call], sentence, message)
-            self.anomalies[-1] = add_retry_caveat(self.anomalies[-1])
+            self.anomalies[-1] = add_retry_note(self.anomalies[-1])
 
     def _spread_commits(self) -> None:
         """When a message is committed, so are the others of its transaction, and all that the transaction read."""
@@ -444,7 +445,7 @@ class _LogAnalysis:
             return
         pending = {call.invoke: sent for call, sent in self._senders if call.f == "txn"}
         earliest_commits = [(min(map(_committed, sent)), invoke) for invoke, sent in pending.items()]
-        # Invariant: the earliest commits go first, so a transaction that has left `pending` has its final moment.
+        # Invariant: the earliest commits go first, so a transaction that has left `pending` has its final commit time.
         for committed, first_invoke in sorted(earliest_commits):
             checkpoint()
             stack = [first_invoke]
@@ -510,7 +511,7 @@ class _LogAnalysis:
                     f"sent {message}, which got offset {offset}. But message {format_value(oldest.value)} was at offset"
                     f" {oldest.offset} before that send began, and a log only grows at its end."
                 )
-                ops = [oldest.writer, self._answered_at.get(oldest.committed), _find_offset_witness(message), writer]
+                ops = [oldest.writer, self._completed_at.get(oldest.committed), _find_offset_witness(message), writer]
                 self._report("offset-goes-back", ops, sentence, message, oldest)
             if oldest is None or message.committed < oldest.committed:
                 oldest = message
@@ -530,12 +531,13 @@ class _LogAnalysis:
             elif call.f == "subscribe" and call.status != FAIL:
                 subscribed.add(call.process)
             elif call.f == "assign" and call.ok:
-                # The argument maps each key to the offset to start from, or to null to go on. Other keys are dropped.
+                # The argument maps each key to the offset to start from, or to null to continue. Other keys are
+                # dropped.
                 subscribed.discard(call.process)
                 positions |= {key: (start - 1, call) for key, start in call.argument.items() if start is not None}
                 positions_by_process[call.process] = {key: positions[key] for key in call.argument if key in positions}
             elif call.f in _WITH_STEPS and call.status == FAIL:
-                # Its answers are checked on a copy. It did not happen, so only a rebalance moves the reader.
+                # Its responses are checked on a copy. It did not happen, so only a rebalance moves the reader.
                 self._advance(call, steps, dict(positions))
                 self._advance(call, [step for step in steps if step[0] == "rebalance"], positions)
                 if any(step[0] == "poll" for step in call.argument):
@@ -568,8 +570,8 @@ class _LogAnalysis:
         if last_offset < 0:
             jump = f"went from the beginning to offset {offset}"
         elif previous is not None and previous.f == "assign":
-            start = f"had asked for offset {last_offset + 1}"
-            jump = f"asked for offset {last_offset + 1}, went on at offset {offset}"
+            start = f"had requested offset {last_offset + 1}"
+            jump = f"requested offset {last_offset + 1}, resumed at offset {offset}"
         else:
             jump = f"went from offset {last_offset} to offset {offset}"
 
@@ -586,11 +588,11 @@ class _LogAnalysis:
             ops = [previous, _find_offset_witness(message)]
             failed = self._last_failed_poll.get(call.process)
             if failed and previous and previous.invoke < failed.invoke:
-                sentence += " The operation that failed in between did not happen, so it does not excuse that."
+                sentence += " The operation that failed in between had no effect, so it does not explain the gap."
                 ops.append(failed)
             self._report(f"{prefix}poll-skip", [*ops, call], sentence, message)
 
-        # The messages in between that nobody read are lost.
+        # The unread messages in between are lost.
         first = bisect_right(log.unread, last_offset, key=_offset)
         stop = bisect_left(log.unread, offset, key=_offset)
         self._report_lost((message for _, message in log.unread[first:stop]), [previous, call], jump)
@@ -624,7 +626,7 @@ class _LogAnalysis:
                 continue
             message.is_lost = True
             name = "lost-write"
-            commit_witness = self._answered_at.get(message.committed)
+            commit_witness = self._completed_at.get(message.committed)
             if message.writer.ok and message.writer.response <= acknowledged_by:
                 reason = "its send was acknowledged"
                 commit_witness = None
@@ -633,14 +635,14 @@ class _LogAnalysis:
             else:
                 name = "torn-transaction"
                 reason = "another message of its transaction was read"
-            sentence = f"{action} and never got {message}, although {reason}."
+            sentence = f"{action} and never received {message}, although {reason}."
             self._report(name, [message.writer, commit_witness, *ops], sentence, message)
 
     # ── consumer groups ──────────────────────────────────────────────────────────────────────────────────────────────
 
     def _follow_groups(self) -> None:
-        # A call that is already blamed for a log is not blamed again.
-        blamed = {(anomaly.culprit, anomaly.key) for anomaly in self.anomalies}
+        # Report a call at most once for each log.
+        reported = {(anomaly.culprit, anomaly.key) for anomaly in self.anomalies}
         committed = set()
         if self._is_isolated:
             committed = {call.invoke for call, sent in self._senders if sent[0].committed != NEVER}
@@ -648,20 +650,20 @@ class _LogAnalysis:
         is_own_run = any(op.f == FINAL_READS for op in self._history.fault_events)
         has_members = any(group_log.has_members for group_log in group_logs)
         if is_own_run and has_members and not any(group_log.readings for group_log in group_logs):
-            self.why_inconclusive = "no member of a consumer group got a message."
+            self.why_inconclusive = "no consumer group member received a message."
 
         for group_log in group_logs:
             key = group_log.key
             log = self.logs[key]
             for skip in group_log.find_skips(sorted(log.slots)):
-                if (skip.call.invoke, key) not in blamed:
+                if (skip.call.invoke, key) not in reported:
                     self._report_skip(group_log, skip)
             if group_log.has_members:
                 self.lag += len(log.slots) - group_log.frontier
             for offset, first, second in group_log.find_repeats(committed):
-                if (second.invoke, key) in blamed:
+                if (second.invoke, key) in reported:
                     continue
-                blamed.add((second.invoke, key))
+                reported.add((second.invoke, key))
                 message = log.slots[offset]
                 sentence = (
                     f"committed a transaction that processed {message}, at offset {offset}. But a transaction of"
@@ -670,18 +672,18 @@ class _LogAnalysis:
                 self._report("processed-twice", [first, second], sentence, message, offset=offset)
 
     def _report_skip(self, group_log: GroupLog, skip: Skip) -> None:
-        """Report a skip. If it has an excuse, only make the verdict inconclusive."""
+        """Report a skip. If it may have a valid explanation, only make the verdict inconclusive."""
         message = self.logs[group_log.key].slots[skip.first_skipped]
         group = "its consumer group"
         if group_log.name is not None:
             group += f" {format_plain(group_log.name)}"
         sentence = (
-            f"got offset {skip.offset} of log {format_plain(group_log.key)}, although no member of {group} had got"
+            f"got offset {skip.offset} of log {format_plain(group_log.key)}, although no member of {group} had received"
             f" {format_count(skip.skipped_count, 'message')} before it, from offset {skip.first_skipped} on"
         )
-        if skip.excuse:
+        if skip.explanation:
             self.why_inconclusive = (
-                self.why_inconclusive or f"{process_name(skip.call.process)} {sentence}; {skip.excuse}."
+                self.why_inconclusive or f"{process_name(skip.call.process)} {sentence}; {skip.explanation}."
             )
             return
         ops = [skip.last_mover, _find_offset_witness(message), skip.call]
@@ -704,7 +706,7 @@ class _LogAnalysis:
             self._report_chain(calls, "None can have committed first.")
             return
 
-        completion_of = {call.invoke: end for end, call in self._answered_at.items()}
+        completion_of = {call.invoke: end for end, call in self._completed_at.items()}
         latest_start: dict[int, int] = {}  # the last invocation among a call and all that it depends on
         toward_latest: dict[int, Call] = {}  # the writer through which the call depends on that invocation
         # Invariant: the order is topological, so both are final for the relays that a call read from.

@@ -6,7 +6,8 @@ The `key` of an operation names its group; without one, it is the group that its
 several logs counts as one operation for each of them. A transaction's step ["commit", offsets] is a commit, too.
 This module translates the history into one of registers, and `checkers.linearizability` decides that.
 
-Limits: if a transaction may have committed offsets that the history lacks, no answer of its group is a violation.
+Limitations: if a transaction may have committed offsets that the history lacks, no response of its group is a
+violation.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 WRONG_OFFSET: Final = AnomalyKind(
     name="wrong-committed-offset",
-    headline="A consumer group's offset was not the one that it had committed",
+    headline="Wrong committed offset",
     one="log has a wrong committed offset",
     many="logs have a wrong committed offset",
     cause="stale read",
@@ -42,7 +43,7 @@ _ORIGINAL_FIELDS: Final = ("name", "guarantee", "ops", "culprit", "before", "cer
 
 @dataclass(frozen=True)
 class OffsetConsistency:
-    """A consumer group gets the offset that it committed last."""
+    """Checks that a consumer group reads back the offset that it committed last."""
 
     info = CheckerInfo(
         name="offset-consistency",
@@ -97,8 +98,8 @@ def _translate_history(history: History) -> _OffsetRegisters:
         if call.f == "committed" and call.ok:
             reads.append((call, end, group))
         elif call.f in ("commit", "txn"):
-            has_answer = call.f == "txn" and shapes.fits(shapes.LOG_ANSWERED, call.result)
-            offsets = list_commits(call, call.result if has_answer else [])
+            has_response = call.f == "txn" and shapes.fits(shapes.LOG_RESPONSE, call.result)
+            offsets = list_commits(call, call.result if has_response else [])
             if offsets:
                 translated += _split_by_log(history, call, end, group, "write", offsets)
             elif call.f == "txn" and call.indeterminate and any(step[0] == "commit" for step in call.argument):

@@ -2,10 +2,10 @@
 
     put a → revision 2, delete a → timeout, delete a → "no such key" at revision 3     the first delete got revision 3
 
-Most writes are *fixed*: their answer tells their revision. The others are *floating*. The search places a floating
-write only to reach a goal, and there are three kinds of goal:
+Most writes are *fixed*: their response reports their revision. The others are *floating*. The search places a floating
+write only to reach a goal, and there are three types of goal:
 
-    a revision      an event shows it, so some write must have got it
+    a revision      an event shows it, so some write must have created it
     a `Write`       it was acknowledged without a revision, so it must have happened somewhere
     a `Fact`        a key had a certain state at some point, so the last write before that must have left it
 
@@ -84,7 +84,7 @@ class Change(msgspec.Struct, gc=False, eq=False):
 
 
 class KeyEffect(NamedTuple):
-    """What a write does to one key. `existed` is the answer to a delete, if there is one."""
+    """What a write does to one key. `existed` is the response to a delete, if there is one."""
 
     state: Token
     existed: bool | None = None
@@ -100,7 +100,7 @@ class Write(msgspec.Struct, gc=False, eq=False):
 
     Attributes:
         effects: What it does to each key.
-        revision: The revision in its answer, if any.
+        revision: The revision in its response, if any.
         floor: The highest revision that any client had seen when it began.
         ceiling: For a floating write, the first position of a fixed write that began after it had ended.
         position: None while it is not placed.
@@ -122,7 +122,7 @@ class Write(msgspec.Struct, gc=False, eq=False):
 
     @property
     def found_nothing(self) -> bool:
-        """Whether it only deletes, and its answer says that none of its keys existed."""
+        """Whether it only deletes, and its response says that none of its keys existed."""
         return all(effect.existed is False for effect in self.effects.values())
 
 
@@ -131,7 +131,7 @@ class Fact(msgspec.Struct, gc=False, eq=False):
 
     Attributes:
         state: A token, ABSENT or PRESENT. An event's previous value null, the token None, may also mean ABSENT.
-        source: The write whose placement implies it, or the event or the read that tells it.
+        source: The write whose placement implies it, or the event or the read that reports it.
         value: The previous value in that event, or the result of that read.
     """
 
@@ -166,7 +166,7 @@ class DeadEnd(NamedTuple):
 
     Attributes:
         before: For a fact, the version that contradicts it.
-        rivals: The placed writes that stood in the way.
+        rivals: The placed writes that conflict with it.
     """
 
     goal: Goal
@@ -188,7 +188,7 @@ class _ChoicePoint:
 
     Attributes:
         rest: The goals that were left when this one was taken.
-        blame: The placed writes that created the goal, or that made one of its options fail.
+        conflict_set: The placed writes that created the goal, or that made one of its options fail.
         write: The write of the option that is being tried.
         dead_end: What to report if all options fail: the dead end to which the first one led.
     """
@@ -196,7 +196,7 @@ class _ChoicePoint:
     goal: Goal
     rest: Agenda
     options: Iterator[_Placement]
-    blame: set[Write]
+    conflict_set: set[Write]
     write: Write | None = None
     dead_end: DeadEnd | None = None
 
@@ -246,7 +246,7 @@ class StoreSearch:
     Args:
         writes: In order of invocation, with their floors. The fixed ones have their positions.
         known: The known changes, by revision and key.
-        facts: What the events and the reads of old revisions tell.
+        facts: What the events and the historical reads report.
         is_watched: Whether a stream would have delivered a change of this key at this revision.
         bounds: The revisions after which a stream begins or ends, and those that were read.
     """
@@ -294,7 +294,7 @@ class StoreSearch:
             write.ceiling = ceiling
 
     def _index_writes(self) -> None:
-        """Note the effects of the fixed writes, and index the floating ones."""
+        """Record the effects of the fixed writes, and index the floating ones."""
         for write in with_checkpoints(self._writes):
             if write.position is None:
                 for key, effect in write.effects.items():
@@ -322,8 +322,12 @@ class StoreSearch:
             goal, agenda = agenda
             if self._is_reached(goal):
                 continue
-            blame: set[Write] = set()
-            choices.append(_ChoicePoint(goal=goal, rest=agenda, options=self._list_options(goal, blame), blame=blame))
+            conflict_set: set[Write] = set()
+            choices.append(
+                _ChoicePoint(
+                    goal=goal, rest=agenda, options=self._list_options(goal, conflict_set), conflict_set=conflict_set
+                )
+            )
             placement = next(choices[-1].options, None)
             while placement is None:
                 dead_end = self._jump_back(choices)
@@ -352,8 +356,8 @@ class StoreSearch:
         candidates = self._candidates[change.key, change.state]
         return [*reversed(candidates.indeterminate), *reversed(candidates.acknowledged)]
 
-    def find_misfit(self, write: Write, revision: int) -> str | None:
-        """Name a key whose events rule out that a write got this revision."""
+    def find_incompatibility(self, write: Write, revision: int) -> str | None:
+        """Identify a key whose events rule out that a write got this revision."""
         changes = self._known.get(revision, {})
         for key, change in changes.items():
             effect = write.effects.get(key)
@@ -374,7 +378,7 @@ class StoreSearch:
         return bool(self._list_placed((goal, AT), (goal, IDLE)))
 
     def _jump_back(self, choices: list[_ChoicePoint]) -> DeadEnd:
-        """Drop the last choice, which has no option left, and undo all up to the latest placement that it blames."""
+        """Drop the last, exhausted choice, and backjump to the latest placement in its conflict set."""
         checkpoint()
         failed = choices.pop()
         dead_end = failed.dead_end or self._build_dead_end(failed)
@@ -382,10 +386,10 @@ class StoreSearch:
             choice = choices[-1]
             assert choice.write is not None
             self._remove(choice.write)
-            if choice.write not in failed.blame:
+            if choice.write not in failed.conflict_set:
                 choices.pop()
                 continue
-            choice.blame |= failed.blame - {choice.write}
+            choice.conflict_set |= failed.conflict_set - {choice.write}
             # If a write was only tried to explain a fact, the report is about that fact and not about the write.
             fails_by_own_fact = isinstance(dead_end.goal, Fact) and dead_end.goal.source is choice.write
             if choice.dead_end is None and not (fails_by_own_fact and isinstance(choice.goal, Fact)):
@@ -398,17 +402,17 @@ class StoreSearch:
         before = None
         if isinstance(goal, Fact):
             before = self._timelines[goal.key].find_version_before(goal.position)
-        return DeadEnd(goal=goal, before=before, rivals=sorted(choice.blame, key=_invoke))
+        return DeadEnd(goal=goal, before=before, rivals=sorted(choice.conflict_set, key=_invoke))
 
-    def _list_options(self, goal: Goal, blame: set[Write]) -> Iterator[_Placement]:
-        """Yield each placement that would reach a goal, and add to `blame` what rules out the others."""
-        writes, after, before = self._find_candidates(goal, blame)
+    def _list_options(self, goal: Goal, conflict_set: set[Write]) -> Iterator[_Placement]:
+        """Yield each placement that would reach a goal, and add to `conflict_set` what rules out the others."""
+        writes, after, before = self._find_candidates(goal, conflict_set)
         tried = set()
         for write in writes:
             if write.ceiling < after:
                 continue
             if write.position is not None:  # it is used elsewhere
-                blame.add(write)
+                conflict_set.add(write)
                 continue
             placements = self._list_placements(write, after, before, may_be_idle=write is goal)
             for placement in self._put_easy_first(placements):
@@ -418,15 +422,15 @@ class StoreSearch:
                 if signature in tried:
                     continue
                 rivals = self._list_rivals(placement)
-                blame.update(rivals)
+                conflict_set.update(rivals)
                 if not rivals:
                     tried.add(signature)
                     yield placement
 
-    def _find_candidates(self, goal: Goal, blame: set[Write]) -> tuple[Iterable[Write], Position, Position]:
+    def _find_candidates(self, goal: Goal, conflict_set: set[Write]) -> tuple[Iterable[Write], Position, Position]:
         """Return the writes that could reach a goal, and the positions between which one must lie.
 
-        The placed writes that created the goal are added to `blame`.
+        The placed writes that created the goal are added to `conflict_set`.
         """
         if isinstance(goal, Write):
             return [goal], FIRST, LAST
@@ -435,7 +439,7 @@ class StoreSearch:
             version = timeline.find_version_before(goal.position)
             for source in (goal.source, version.source):
                 if isinstance(source, Write) and source in self._floating_set:
-                    blame.add(source)
+                    conflict_set.add(source)
             allows_several_states = goal.state in (PRESENT, None)
             candidates = timeline.floating if allows_several_states else self._candidates[goal.key, goal.state]
             in_time = candidates.list_between(version.position, goal.position)
@@ -489,7 +493,7 @@ class StoreSearch:
         revision = cut + 1
         if revision in self._fixed_revisions or write.revision not in (None, revision):
             return []
-        if write.found_nothing or self.find_misfit(write, revision) is not None:
+        if write.found_nothing or self.find_incompatibility(write, revision) is not None:
             return []
         if revision in self._known:
             return [_Placement(write, (revision, AT))]
@@ -551,8 +555,8 @@ class StoreSearch:
         """The revisions after which something changes for a floating write. All between two cuts are alike."""
         cuts = {-1, NEVER, *self._bounds}
         cuts.update(write.floor for write in self._floating)
-        answered = [write.revision for write in self._writes if write.revision is not None]
-        for revision in (*self._known, *answered):
+        acknowledged_revisions = [write.revision for write in self._writes if write.revision is not None]
+        for revision in (*self._known, *acknowledged_revisions):
             cuts.update((revision - 1, revision))
         return sorted(cut for cut in cuts if cut >= -1)
 

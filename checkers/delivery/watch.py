@@ -1,15 +1,15 @@
-"""Checks etcd-style watch streams: the writes form a possible store, and a stream delivers its changes once, in order.
+"""Checks etcd-style watches: the writes have a valid execution, and streams deliver its changes once, in order.
 
     put a → revision 2, put a → 3, put a → 4, a stream delivers 2 and 4        the event of 3 is lost
 
-The guarantees come from etcd's documentation. The true changes are taken from the answers to writes and from all
+The guarantees come from etcd's documentation. The actual changes are inferred from the responses to writes and from all
 streams together, so no access to disks is needed. This module compares each stream with them. If all agree, `store`
 searches for an execution of the writes, which is the certificate of a valid verdict.
 
 Cost: O(n log n) for each stream, plus that search.
 
-Limits: the store begins empty, and every change comes from a write of the history, not from an expired lease. Each
-kind of anomaly is reported at most once for each stream, and the search reports one anomaly.
+Limitations: the store begins empty, and every change comes from a write of the history, not from an expired lease. Each
+type of anomaly is reported at most once for each stream, and the search reports one anomaly.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ _revision: Final = attrgetter("revision")
 KINDS: Final = (
     AnomalyKind(
         name="vanished-key",
-        headline="A key vanished that nobody had deleted",
+        headline="Lost key",
         one="key vanished",
         many="keys vanished",
         severity=73,
@@ -72,7 +72,7 @@ KINDS: Final = (
     ),
     AnomalyKind(
         name="resurrected-key",
-        headline="A delete found a key that should not have existed",
+        headline="Resurrected key",
         one="deletion found a key that could not have existed",
         many="deletions found a key that could not have existed",
         severity=72,
@@ -80,7 +80,7 @@ KINDS: Final = (
     ),
     AnomalyKind(
         name="revision-goes-back",
-        headline="The store's revision went back",
+        headline="Non-monotonic revisions",
         one="write got a revision that the store had passed",
         many="writes got a revision that the store had passed",
         severity=71,
@@ -88,7 +88,7 @@ KINDS: Final = (
     ),
     AnomalyKind(
         name="missing-event",
-        headline="A write happened, but a watch stream lacks its event",
+        headline="Missing watch event",
         one="event is missing",
         many="events are missing",
         severity=68,
@@ -104,7 +104,7 @@ KINDS: Final = (
     ),
     AnomalyKind(
         name="divergent-event",
-        headline="Clients disagree about a revision",
+        headline="Divergent events at one revision",
         one="conflict about a revision",
         many="conflicts about revisions",
         severity=69,
@@ -159,9 +159,9 @@ KINDS: Final = (
     ),
     AnomalyKind(
         name="wrong-filter",
-        headline="A watch stream delivered events that were not asked for",
-        one="stream delivered events that were not asked for",
-        many="streams delivered events that were not asked for",
+        headline="A watch stream delivered events outside its filter",
+        one="stream delivered unrequested events",
+        many="streams delivered unrequested events",
         severity=62,
     ),
     AnomalyKind(
@@ -182,7 +182,7 @@ KINDS: Final = (
     ),
     AnomalyKind(
         name="wrong-old-value",
-        headline="A read of an old revision returned a wrong value",
+        headline="Wrong value at a past revision",
         one="read of an old revision is wrong",
         many="reads of old revisions are wrong",
         severity=60,
@@ -193,7 +193,7 @@ KINDS: Final = (
 
 @dataclass(frozen=True)
 class WatchConsistency:
-    """The writes form a possible store, and watch streams deliver its changes once, in order, and nothing else."""
+    """Checks that the writes have a valid execution, and that streams deliver exactly its changes, in order."""
 
     info = CheckerInfo(
         name="watch-consistency",
@@ -214,10 +214,10 @@ class WatchConsistency:
         counts = {"streams": stream_count, "events": event_count, "changes": sum(map(len, analysis.known.values()))}
         summary = (
             f"{format_count(stream_count, 'stream')} delivered {format_count(event_count, 'event')}; "
-            "none was lost, repeated or out of order, and one order of the writes explains them all."
+            "none was lost, duplicated or reordered, and one order of the writes explains them all."
         )
         if analysis.old_reads:
-            summary += f" It also explains {format_count(len(analysis.old_reads), 'read')} of the past."
+            summary += f" It also explains {format_count(len(analysis.old_reads), 'historical read')}."
         why_inconclusive = analysis.describe_lag()
         if not why_inconclusive and not event_count:
             why_inconclusive = "no stream delivered an event."
@@ -234,7 +234,7 @@ class _RevisionSeen(NamedTuple):
 
 @dataclass
 class _StreamState:
-    """What one stream asked for, and what it delivered.
+    """What one stream watches, and what it delivered.
 
     Attributes:
         watch: The call that opened it.
@@ -284,7 +284,7 @@ class _WatchAnalysis:
 
     Attributes:
         anomalies: By name, and by the invocation of the stream or write that they are about.
-        known: The changes in the answers to writes and in streams, by revision and key.
+        known: The changes in the responses to writes and in streams, by revision and key.
         old_reads: What the reads of old revisions found.
         execution: The certificate, if there is no anomaly.
     """
@@ -302,7 +302,7 @@ class _WatchAnalysis:
         self._write_at: dict[int, Write] = {}  # by revision, the write that was acknowledged with it
         self._revisions_seen: list[_RevisionSeen] = []
         self._records: list[_RevisionSeen] = []  # each new highest revision, by completion
-        self._facts: dict[tuple[Change, Token], Fact] = {}  # what events tell of the state before them, once each
+        self._facts: dict[tuple[Change, Token], Fact] = {}  # what events report about the state before them, once each
         self.old_reads: list[Fact] = []
         self._changes_by_key: defaultdict[str | None, list[Change]] = defaultdict(list)  # in order; None has them all
         self._watchers_by_key: dict[str, list[tuple[int, _StreamState]]] = {}  # a cache of `_list_watchers`
@@ -323,7 +323,7 @@ class _WatchAnalysis:
             self._search()
 
     def describe_lag(self) -> str:
-        """Name a client that watched during the final reads of a run and did not catch up; "" if there is none."""
+        """Identify a client that watched during the final reads of a run and did not catch up; "" if there is none."""
         for process, stream in self._final_streams.items():
             if stream is None:
                 return f"{process_name(process)} could not open a stream after the faults had ended."
@@ -346,7 +346,7 @@ class _WatchAnalysis:
         others: Iterable[Call | None] = (),
         stream: _StreamState | None = None,
     ) -> None:
-        """Note an anomaly, once for each stream or write. The culprit's process is the subject of the sentence."""
+        """Record an anomaly, once for each stream or write. The culprit's process is the subject of the sentence."""
         origin = stream.watch if stream else culprit
         if (name, origin.invoke) not in self.anomalies:
             sentence = f"{process_name(culprit.process)} {sentence}."
@@ -361,12 +361,12 @@ class _WatchAnalysis:
         others: Iterable[Call | None],
         stream: _StreamState | None = None,
     ) -> None:
-        """Note an anomaly whose culprit is the call that revealed a change."""
+        """Record an anomaly whose culprit is the call that revealed a change."""
         self._report(
             name, change.call, sentence, key=change.key, revision=change.revision, others=others, stream=stream
         )
 
-    # ── which changes there were ─────────────────────────────────────────────────────────────────────────────────────
+    # ── collecting the changes ─────────────────────────────────────────────────────────────────────────────────────
 
     def _read_calls(self) -> None:
         open_streams: dict[Any, _StreamState] = {}  # by process
@@ -386,7 +386,7 @@ class _WatchAnalysis:
                     self._final_streams[call.process] = open_streams.get(call.process)
 
     def _note_old_read(self, call: Call) -> None:
-        """Note that the store had reached the revision, and what the key held once that revision was made."""
+        """Record that the store had reached the revision, and what the key held once that revision was made."""
         if not isinstance(call.key, str):
             raise HistoryError(f"the read-at of event {call.invoke} needs a string as its key.")
         revision = call.argument
@@ -413,7 +413,7 @@ class _WatchAnalysis:
             open_streams[call.process].batches.append(call)
 
     def _note_write(self, call: Call, revision: int | None) -> None:
-        """Note a write. If its answer tells its position, fix it there."""
+        """Record a write. If its response determines its position, fix it there."""
         if call.status == FAIL:
             self._failed_writes.append(call)
             return
@@ -425,7 +425,7 @@ class _WatchAnalysis:
                 values[key] = rest[0]
             elif call.ok and rest and key not in effects:
                 effects[key] = KeyEffect(ABSENT, existed=rest[0])
-            else:  # no answer, or one about an earlier step of this transaction
+            else:  # no response, or one about an earlier step of this transaction
                 effects[key] = KeyEffect(ABSENT)
         write = Write(call, effects, revision)
         self._writes.append(write)
@@ -454,11 +454,11 @@ class _WatchAnalysis:
             if known.state != change.state:
                 self._report_divergence(change, known, stream)
             return known
-        # The answer to this revision's write tells all its changes, except for deletes that have no answer.
+        # The response to this revision's write reports all its changes, except for deletes that have no response.
         write = self._write_at.get(change.revision)
         if write is not None:
-            is_unanswered_delete = change.state is ABSENT and write.effects.get(change.key) == KeyEffect(ABSENT)
-            if not is_unanswered_delete:
+            is_unreported_delete = change.state is ABSENT and write.effects.get(change.key) == KeyEffect(ABSENT)
+            if not is_unreported_delete:
                 self._report_divergence(change, self._get_any_change(change.revision), stream)
         changes[change.key] = change
         return change
@@ -516,9 +516,9 @@ class _WatchAnalysis:
                     revision = change.revision
                     known = self._learn(stream, change)
                     if revision < stream.start or not wants(change.key):
-                        report("wrong-filter", change, "which it had not asked for", call)
+                        report("wrong-filter", change, "which it was not watching", call)
                     elif known in stream.delivered:
-                        report("repeated-event", change, "which it had got before", stream.delivered[known])
+                        report("repeated-event", change, "which it had already received", stream.delivered[known])
                     elif revision <= bookmark.revision:
                         problem = f"after a bookmark at revision {bookmark.revision}"
                         report("bad-bookmark", change, problem, bookmark.call)
@@ -558,7 +558,7 @@ class _WatchAnalysis:
             )
 
     def _list_missing(self, stream: _StreamState, first: int, last: int) -> list[Change]:
-        """Return the known changes from revision `first` to `last` that a stream asked for and did not deliver."""
+        """Return the known changes from revision `first` to `last` that a stream watches and did not deliver."""
         changes = self._changes_by_key[stream.watch.argument.get("key")]  # all of them, if it watches a prefix
         start = bisect_left(changes, first, key=_revision)
         stop = bisect_right(changes, last, key=_revision)
@@ -610,7 +610,7 @@ class _WatchAnalysis:
             watchers.append((stream.start, furthest))
         return watchers
 
-    # ── whether the writes form a store ──────────────────────────────────────────────────────────────────────────────
+    # ── whether the writes have a valid execution ─────────────────────────────────────────────────────────────────────
 
     def _search(self) -> None:
         bounds = [bound for stream in self.streams for bound in (stream.start - 1, stream.reached)]
@@ -633,7 +633,7 @@ class _WatchAnalysis:
             self._report_revision(dead_end.goal, dead_end, store)
 
     def _report_revision(self, revision: int, dead_end: DeadEnd, store: StoreSearch) -> None:
-        """Say why no write can have got the revision of an event."""
+        """Describe why no write can have received the revision of an event."""
         changes = self.known[revision]
         change = self._get_any_change(revision)
         if dead_end.rivals:
@@ -645,7 +645,7 @@ class _WatchAnalysis:
         for write in store.list_candidates(change):
             if write.call.invoke >= change.call.response:
                 continue
-            key = store.find_misfit(write, revision)
+            key = store.find_incompatibility(write, revision)
             if key is not None and key not in changes:
                 self._report_partial(write, key, change)
                 return
@@ -658,11 +658,11 @@ class _WatchAnalysis:
                 self._report_going_back(write, revision, change.call, f"got {change}, from a write")
                 return
 
-        # Otherwise every write that asks for the change has another revision, began too late, or failed.
+        # Otherwise every write that requests the change has another revision, began too late, or failed.
         matching = [write.call for write in self._writes if _asks_for(write.call, change)]
         begun = [call for call in matching if call.invoke < change.call.response]
         if begun:
-            sentence = f"got {change}, but the answer to every such write rules out that revision"
+            sentence = f"got {change}, but the response to every such write rules out that revision"
             self._report_change("divergent-event", change, sentence, begun[-1:])
             return
         failed = [call for call in self._failed_writes if _asks_for(call, change)]
@@ -689,7 +689,7 @@ class _WatchAnalysis:
         )
 
     def _report_write(self, write: Write, dead_end: DeadEnd) -> None:
-        """Report an acknowledged write that has no place."""
+        """Report an acknowledged write that fits no revision."""
         sentence = "had a write acknowledged, but the streams and the other writes leave no revision for it"
         key = next(iter(write.effects), None)
         others = _list_rivals(dead_end)
@@ -765,7 +765,7 @@ def _parse_event(event: list[Any], call: Call) -> Change:
 
 
 def _asks_for(call: Call, change: Change) -> bool:
-    """Whether a write asks for this change."""
+    """Whether a write requests this change."""
     for kind, key, *rest in _list_steps(call):
         state = to_token(rest[0]) if kind == "put" else ABSENT
         if key == change.key and state == change.state:

@@ -1,1 +1,1 @@
-"""Checks that no acknowledged write is lost for good."""
+"""Checks that no acknowledged write is permanently lost."""

@@ -1,4 +1,4 @@
-"""Checks durability: no acknowledged write is lost for good. It compares each key's writes with its final reads.
+"""Checks durability: no acknowledged write is permanently lost. It compares each key's writes with its final reads.
 
 An acknowledged write is lost if every final read of its key returns a value that certainly came before it. Two things
 show which value came first:
@@ -6,10 +6,10 @@ show which value came first:
     real time     some completed operation had written or read the value before the write was invoked
     versions      the value has a smaller version, for keys whose versions are consistent and agree with real time
 
-Final reads are those that were invoked after the last fault was healed and the last write or cas had ended. Our runs
-mark them, after a quiet period. In other histories they must cover every key with an acknowledged write. The end of a
-truncated history does not count. A key without a successful final read is undecided, unless the time for the final
-reads ran out before its turn: then its writes are merely not verified.
+Final reads are those that were invoked after the last fault was healed and the last write or cas had ended.
+splitbrain's runs mark them, after a quiet period. In other histories they must cover every key with an acknowledged
+write. The end of a truncated history does not count. A key without a successful final read is undecided, unless the
+final reads timed out before they reached it; its writes are then only unverified.
 
     write 17 → ok (1.9)   …   final reads: 12 (1.4), 12 (1.4)      17 is lost
     write 17 → ok (1.9)   …   final reads: 12 (1.4), 17 (1.9)      17 is there
@@ -23,25 +23,25 @@ If a value was written twice, a write counts as lost only if that holds whicheve
 A write is verified if a final read returns it. An overwritten write is neither verified nor lost, so the number of lost
 writes is then a lower bound.
 
-A write is missed if a later read returned an older value, nobody saw it after that, and another write covered it. It
-may have been lost, so durability is not shown. But a store with follower reads misses writes all the time and loses
-none. So a read does not count if the history shows that it lagged:
+A write is missed if a later read returned an older value, it was never observed after that, and another write overwrote
+it. It may have been lost, so the result is "unknown". But a store with follower reads misses writes all the time and
+loses none. So a read does not count if the history shows that it lagged:
 
 - it also missed a write that was seen later; or
-- its node did not lead, and either the write had been seen before, or some read is known to have lagged: in that way,
-  or by what its node said it had applied.
+- its node was not the leader, and either the write had been seen before, or some read is known to have lagged: in that
+  way, or by the applied version that its node reported.
 
     write 17 → ok   read on n2: 12   read on n1: 17   write 23 → ok          n2 lagged: 17 was seen later
-    write 17 → ok   read on the leader: 12            write 23 → ok          17 is missed: nobody saw it again
+    write 17 → ok   read on the leader: 12            write 23 → ok          17 is missed: it is never read again
 
-A node leads if it has acknowledged a write, and since that began no other node has acknowledged one, and no fault has
-begun or ended. A read that names no node is taken for one of the leader. But where followers pass writes on, an
-acknowledgement shows no leader. That is assumed if, outside faults, the acknowledging node changed at least ten times,
-and at every fifth write or more.
+A node counts as the leader if it has acknowledged a write, and since that began no other node has acknowledged one, and
+no fault has begun or ended. A read that names no node counts as a read from the leader. But if followers forward
+writes, an acknowledgement does not identify the leader. That is assumed if, outside faults, the acknowledging node
+changed at least ten times, and at every fifth write or more.
 
 The check takes O(n log n). `missed_writes` implements the search for missed writes.
 
-Limits: a system that is still catching up after the quiet period looks like one that lost writes.
+Limitations: a system that is still catching up after the quiet period looks like one that lost writes.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ from splitbrain.checkers.core.examples import EXAMPLES_MAX, group_by_name
 from splitbrain.checkers.core.json_values import Token, to_token
 from splitbrain.checkers.core.protocol import REGISTER_MODELS, Budget, CheckerInfo
 from splitbrain.checkers.core.wording import format_key, format_plain, format_version
-from splitbrain.checkers.durability.missed_writes import KeyAccess, MissedWrite, MissedWrites, Rank, Sighting
+from splitbrain.checkers.durability.missed_writes import KeyAccess, MissedWrite, MissedWrites, Observation, Rank
 from splitbrain.history import History, Operations
 from splitbrain.history.faults import fault_windows
 from splitbrain.history.op import FINAL_READS, OBSERVATIONS, READS_CUT, Version
@@ -74,10 +74,10 @@ Garbage = Literal["none", "some", "all"]
 
 
 class LostWrite(NamedTuple):
-    """A lost write, the kind of evidence ("versions" or "real-time"), and the newest final read.
+    """A lost write, the type of evidence ("versions" or "real-time"), and the newest final read.
 
     Attributes:
-        garbage: How many of the key's final reads returned values that nobody wrote.
+        garbage: How many of the key's final reads returned values that no operation wrote.
     """
 
     write: KeyAccess
@@ -88,7 +88,7 @@ class LostWrite(NamedTuple):
 
 @dataclass(frozen=True)
 class Durability:
-    """Acknowledged writes survive every fault."""
+    """Checks that acknowledged writes survive every fault, by comparing them with the final reads."""
 
     info = CheckerInfo(
         name="durability",
@@ -144,7 +144,7 @@ class _KeyHistory:
             return _get_version(read)
         return (0, self.written_by.get(read.token, NEVER))
 
-    def list_sightings(self) -> list[Sighting]:
+    def list_observations(self) -> list[Observation]:
         """List what reads returned, and what successful compare-and-sets replaced."""
         newest_version_of: dict[Token, Version] = {}
         if self.is_versioned:
@@ -152,17 +152,17 @@ class _KeyHistory:
                 if access.status == OK:
                     version = _get_version(access)
                     newest_version_of[access.token] = max(version, newest_version_of.get(access.token, version))
-        sightings = []
+        observations = []
         for access in self.accesses:
             if access.reads:
-                sightings.append(Sighting(access, access.token, self.rank_read(access)))
+                observations.append(Observation(access, access.token, self.rank_read(access)))
             for token in access.before:
                 if self.is_versioned:
                     rank = newest_version_of.get(token, (NEVER, NEVER))
                 else:
                     rank = (0, self.written_by.get(token, NEVER))
-                sightings.append(Sighting(access, token, rank))
-        return sightings
+                observations.append(Observation(access, token, rank))
+        return observations
 
     def drop_garbage(self, reads: Sequence[KeyAccess]) -> list[KeyAccess]:
         """Leave out the reads of values that no operation tried to write."""
@@ -187,7 +187,7 @@ class _LossFinder:
         name: The name of the checker.
         keys: By code, the accesses of each key that has an acknowledged write.
         certificate: One entry for each decided key.
-        undecided: The keys without a successful final read, apart from those that the time was too short for.
+        undecided: The keys without a successful final read, except those that the final reads did not reach in time.
         unread: The number of acknowledged writes of all keys without a successful final read.
     """
 
@@ -221,7 +221,7 @@ class _LossFinder:
                 if code in keys_tried_at_end or not were_reads_cut_short:
                     self.undecided.append(operations.keys[code])
             other_writes = [(write, key.rank_write(write)) for write in key.writes if write.invoke not in lost]
-            search.add_key(other_writes, key.list_sightings())
+            search.add_key(other_writes, key.list_observations())
         self.missed = search.list_missed()
         return self._build_verdict()
 
@@ -258,7 +258,7 @@ class _LossFinder:
         if self.lost:
             return self._report_losses(counts)
         if self.missed:
-            summary = "Durability is not shown."
+            summary = "Durability could not be confirmed."
             reason = _describe_missed(self.history.operations, self.missed)
             return Verdict(checker=self.name, answer="unknown", summary=summary, counts=counts, reason=reason)
         if timeout or self.undecided or (self.unread and not self.verified):
@@ -268,7 +268,7 @@ class _LossFinder:
             return Verdict(checker=self.name, answer="unknown", summary=summary, counts=counts, reason=reason)
         summary = f"No loss found; {self.verified:,} of {counts['acknowledged_writes']:,} writes were verified."
         if self.unread:
-            summary += f" The time was too short to read back {self.unread:,}."
+            summary += f" There was no time to read back {self.unread:,}."
         certificate = {"keys": self.certificate}
         return Verdict(checker=self.name, answer="valid", summary=summary, counts=counts, certificate=certificate)
 
@@ -293,7 +293,7 @@ class _LossFinder:
 
     def _describe_undecided(self) -> str:
         if not self.undecided:
-            return "the time for the final reads ran out before any write was verified"
+            return "the final reads timed out before any write was verified"
         names = ", ".join(map(format_key, self.undecided[:KEYS_NAMED_MAX]))
         if len(self.undecided) > KEYS_NAMED_MAX:
             names += f" and {len(self.undecided) - KEYS_NAMED_MAX} more"
@@ -343,10 +343,10 @@ def _parse_accesses(history: History) -> dict[int, list[KeyAccess]]:
 def _find_final_reads(history: History) -> tuple[int, str]:
     """Return (the event from which on reads are final, ""), or (0, why there are no final reads)."""
     if history.truncated:
-        return 0, "the history was cut off, so its final reads are not all there."
-    unlifted = [window.id for window in fault_windows(history.fault_events) if window.stop_index is None]
-    if unlifted:
-        return 0, f"the fault {unlifted[0]} was never healed, so no read is final."
+        return 0, "the history is truncated, so its final reads are incomplete."
+    unhealed = [window.id for window in fault_windows(history.fault_events) if window.stop_index is None]
+    if unhealed:
+        return 0, f"the fault {unhealed[0]} was never healed, so no read is final."
 
     operations = history.operations
     read_code = operations.fs.index("read") if "read" in operations.fs else -1
@@ -483,7 +483,9 @@ def _describe_loss(operations: Operations, loss: LostWrite) -> Anomaly:
     change = "deletion of" if write.value is None else f"write of {_format_versioned(write)} to"
     sentence = f"p{process}'s {change} {format_key(key)} was acknowledged{at_time}, then lost. "
     if loss.garbage == "all":
-        sentence += f"The final reads return values that nobody wrote, such as {_format_versioned(final)}{from_node}."
+        sentence += (
+            f"The final reads return values that were never written, such as {_format_versioned(final)}{from_node}."
+        )
     else:
         values = "older values" if loss.garbage == "none" else "garbage or older values"
         sentence += f"All later reads return {values}, at best {_format_versioned(final)}{from_node}."
@@ -510,7 +512,7 @@ def _describe_missed(operations: Operations, missed: Sequence[MissedWrite]) -> s
     return (
         f"{subject} missed, never seen again and then overwritten, which may hide a loss. For example, p{writer} wrote "
         f"{format_plain(write.value)} to {format_key(key)} (event {write.invoke}), and p{reader} later found an older "
-        f"value{at_node} (event {read.invoke}). Write-once keys settle this: --workload register --write-once 1."
+        f"value{at_node} (event {read.invoke}). To rule this out, use --workload register --write-once 1."
     )
 
 

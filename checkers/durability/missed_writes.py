@@ -21,7 +21,7 @@ from splitbrain.history.operations import OK
 Rank = tuple[int, int]
 """Orders the values and writes of one key: a value came before every write with a higher rank."""
 Leadership = tuple[int, int]
-"""(the code of the leading node, the invocation of the latest write that shows that it leads)."""
+"""(the code of the leader, the invocation of the latest write that identifies it as the leader)."""
 NO_LEADER: Final[Leadership] = (-1, -1)
 CHANGES_MIN: Final = 10
 CHANGES_SHARE_MIN: Final = 0.2
@@ -51,7 +51,7 @@ class KeyAccess(NamedTuple):
     before: tuple[Token, ...] = ()
 
 
-class Sighting(NamedTuple):
+class Observation(NamedTuple):
     """A value that a read returned, or that a successful compare-and-set replaced."""
 
     access: KeyAccess
@@ -76,22 +76,24 @@ class MissedWrites:
         self._missed_by_leader: list[MissedWrite] = []
         self._missed_by_others: list[MissedWrite] = []
 
-    def add_key(self, writes: Sequence[tuple[KeyAccess, Rank]], sightings: Sequence[Sighting]) -> None:
+    def add_key(self, writes: Sequence[tuple[KeyAccess, Rank]], observations: Sequence[Observation]) -> None:
         """Search one key.
 
         Args:
             writes: Its acknowledged writes that are not known to be lost, with their ranks.
-            sightings: In the order of their invocations.
+            observations: In the order of their invocations.
         """
         last_seen: dict[Token, int] = {}
-        for sighting in sightings:
-            last_seen[sighting.token] = max(last_seen.get(sighting.token, -1), sighting.access.response)
-        stale = self._find_unexplained_stale(writes, sightings, last_seen)
+        for observation in observations:
+            last_seen[observation.token] = max(last_seen.get(observation.token, -1), observation.access.response)
+        stale = self._find_unexplained_stale(writes, observations, last_seen)
         if not stale:
             return
 
-        stale_anywhere = _OldestSightings(stale)
-        stale_on_leader = _OldestSightings([sighting for sighting in stale if self._is_by_leader(sighting.access)])
+        stale_anywhere = _OldestObservations(stale)
+        stale_on_leader = _OldestObservations(
+            [observation for observation in stale if self._is_by_leader(observation.access)]
+        )
         for write, rank in writes:
             seen_until = last_seen.get(write.token, -1)
             was_never_seen = seen_until < write.invoke
@@ -111,17 +113,17 @@ class MissedWrites:
         return sorted(missed, key=lambda miss: miss.write.invoke)
 
     def _find_unexplained_stale(
-        self, writes: Sequence[tuple[KeyAccess, Rank]], sightings: Sequence[Sighting], last_seen: dict[Token, int]
-    ) -> list[Sighting]:
+        self, writes: Sequence[tuple[KeyAccess, Rank]], observations: Sequence[Observation], last_seen: dict[Token, int]
+    ) -> list[Observation]:
         """Find the stale reads that lag cannot explain. A read lagged if a write that it missed was seen later."""
         by_response = deque(sorted(writes, key=lambda pair: pair[0].response))
-        # Invariant, over the writes that were acknowledged before the current sighting began: `newest` is their highest
-        # rank, and the top of the heap is the highest of those that are seen again later.
+        # Invariant, over the writes that were acknowledged before the current observation began: `newest` is their
+        # highest rank, and the top of the heap is the highest of those that are seen again later.
         newest: Rank = (-1, -1)
         heap: list[tuple[Rank, int]] = []  # (negated rank, the event at which the write was last seen)
         unexplained = []
-        for sighting in sightings:
-            now = sighting.access.invoke
+        for observation in observations:
+            now = observation.access.invoke
             if now >= self._start:
                 break
             while by_response and by_response[0][0].response < now:
@@ -131,15 +133,15 @@ class MissedWrites:
             while heap and heap[0][1] < now:
                 heapq.heappop(heap)
 
-            missed_a_write_seen_later = heap and _negate(heap[0][0]) > sighting.rank
+            missed_a_write_seen_later = heap and _negate(heap[0][0]) > observation.rank
             if missed_a_write_seen_later:
                 self._reads_lag = True
-            elif newest > sighting.rank:
-                unexplained.append(sighting)
+            elif newest > observation.rank:
+                unexplained.append(observation)
         return unexplained
 
     def _admits_lag(self, read: KeyAccess, write: KeyAccess) -> bool:
-        """Whether the node said in its answer that it had not applied the log as far as the write."""
+        """Whether the node reported that it had not applied the log as far as the write."""
         applied = self._history.events[read.response].applied
         return applied is not None and write.version is not None and applied < write.version
 
@@ -187,9 +189,9 @@ class MissedWrites:
 
     @cached_property
     def _leaders_after_writes(self) -> tuple[list[int], list[Leadership]]:
-        """The events that acknowledge a write, ascending, and for each of them who leads after it.
+        """The events that acknowledge a write, ascending, and the leader after each of them.
 
-        A write shows that its node leads if it began after all acknowledgements of other nodes.
+        A write identifies its node as the leader if it began after all acknowledgements of other nodes.
         """
         operations = self._history.operations
         columns = (operations.response, operations.invoke, operations.node)
@@ -211,18 +213,18 @@ class MissedWrites:
         return [response for response, _, _ in writes], leaderships
 
 
-class _OldestSightings:
-    """Finds the oldest value that was sighted after an event, in O(log n). The sightings are in order of invocation."""
+class _OldestObservations:
+    """Finds the oldest value that was observed after an event, in O(log n). The input is in invocation order."""
 
-    def __init__(self, sightings: Sequence[Sighting]) -> None:
-        self._invocations = [sighting.access.invoke for sighting in sightings]
-        self._oldest_from = list(sightings)  # entry i has the lowest rank among sightings[i:]
-        for index in reversed(range(len(sightings) - 1)):
+    def __init__(self, observations: Sequence[Observation]) -> None:
+        self._invocations = [observation.access.invoke for observation in observations]
+        self._oldest_from = list(observations)  # entry i has the lowest rank among observations[i:]
+        for index in reversed(range(len(observations) - 1)):
             if self._oldest_from[index + 1].rank < self._oldest_from[index].rank:
                 self._oldest_from[index] = self._oldest_from[index + 1]
 
-    def find_below(self, rank: Rank, *, after: int) -> Sighting | None:
-        """Find the oldest sighting that began after an event, if its rank is below this one."""
+    def find_below(self, rank: Rank, *, after: int) -> Observation | None:
+        """Find the oldest observation that began after an event, if its rank is below this one."""
         index = bisect_right(self._invocations, after)
         if index < len(self._invocations) and self._oldest_from[index].rank < rank:
             return self._oldest_from[index]

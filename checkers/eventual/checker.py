@@ -3,11 +3,11 @@
     add 1 → ok, read → [], final read at n1 → [1], final read at n2 → [1]         valid; the first read lagged
     add 1 → ok, read → [], final read at n1 → [1], final read at n2 → []          n2 did not converge
 
-The time to converge is the longest time from the acknowledgement of a change to the beginning of a read that lacks it.
+The convergence time is the longest time from the acknowledgement of a change to the beginning of a read that lacks it.
 Reads only sample the nodes, so the true time may be longer.
 
-The answer is "unknown" if an object has no final read after its last acknowledged change, or if a final read got no
-answer. Where the history marks its final reads, every node needs one.
+The result is "unknown" if an object has no final read after its last acknowledged change, or if a final read got no
+response. Where the history marks its final reads, every node needs one.
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ from splitbrain.checkers.core.verdict_builders import build_verdict
 from splitbrain.checkers.core.wording import format_name
 from splitbrain.checkers.eventual import counters, sets
 from splitbrain.checkers.eventual.final_reads import (
-    describe_unanswered_repetition,
+    describe_failed_retry,
     describe_unread,
-    find_unanswered,
+    find_unsuccessful_read,
     select_final,
     select_repeated,
 )
@@ -43,7 +43,7 @@ _COUNTERS: Final = ("counter", "counter-bounds", "eventual-counter")
 KINDS: Final = (
     AnomalyKind(
         name="missing-element",
-        headline="The nodes did not converge",
+        headline="Eventual consistency violated: the nodes did not converge",
         one="element is missing from a final read",
         many="elements are missing from a final read",
         severity=97,
@@ -66,7 +66,7 @@ KINDS: Final = (
 
 @dataclass(frozen=True)
 class Eventual:
-    """Sets and counters whose reads may lag: the final reads are complete on every node."""
+    """Checks that sets and counters converge: reads may lag, but the final reads are complete on every node."""
 
     info = CheckerInfo(
         name="eventual",
@@ -105,7 +105,7 @@ class Eventual:
             final_reads=sorted(analysis.final_reads),
         )
         if analysis.repeated_s and any(anomaly.name != "invented-element" for anomaly in analysis.anomalies):
-            repetition = f"The final reads were repeated for {analysis.repeated_s:.0f} s"
+            repetition = f"The final reads were retried for {analysis.repeated_s:.0f} s"
             advice = f"{repetition}: if reads may lag longer, raise --recovery-limit."
             return msgspec.structs.replace(verdict, advice=advice)
         if verdict.answer != "valid" or convergence_s is None:
@@ -147,7 +147,7 @@ class _ConvergenceAnalysis:
         self.final_reads += [read.invoke for read in final_reads]
         self.acknowledged_count += sum(add.ok for add in adds)
         reason = (
-            describe_unanswered_repetition(history, repeated, final_reads)
+            describe_failed_retry(history, repeated, final_reads)
             or _explain_inconclusive(history, adds, final_attempts)
             or describe_unread(history, calls, final_reads)
         )
@@ -193,7 +193,7 @@ class _ConvergenceAnalysis:
     def summarize(self, convergence_s: float | None) -> str:
         """Write the summary of a valid verdict."""
         reads = format_count(len(self.final_reads), "final read")
-        complete = f"{reads} had every acknowledged change ({self.acknowledged_count:,})."
+        complete = f"{reads} reflected every acknowledged update ({self.acknowledged_count:,})."
         if not self.lagging:
             return f"No read lagged. {complete}"
         if self.are_counters:
@@ -202,7 +202,7 @@ class _ConvergenceAnalysis:
             lag = f"{format_count(len(self.lagging), 'element')} came late"
         if convergence_s is None:
             return f"{lag}. {complete}"
-        return f"Time to converge: at least {convergence_s:.3f} s; {lag}. {complete}"
+        return f"Convergence time: at least {convergence_s:.3f} s; {lag}. {complete}"
 
 
 def _has_counters(model: str, calls: Sequence[Call]) -> bool:
@@ -213,21 +213,23 @@ def _has_counters(model: str, calls: Sequence[Call]) -> bool:
 
 
 def _explain_inconclusive(history: History, adds: Sequence[Call], final_attempts: Sequence[Call]) -> str:
-    """Say why an object's final reads, of any outcome, cannot show that it converged. Return "" if they can."""
-    unanswered = find_unanswered(history, final_attempts)
+    """Describe why an object's final reads, of any outcome, cannot show that it converged. Return "" if they can."""
+    unanswered = find_unsuccessful_read(history, final_attempts)
     if unanswered is not None:
-        return f"the final read by {process_name(unanswered.process)} did not succeed, so its node may lack something"
+        return (
+            f"the final read by {process_name(unanswered.process)} did not succeed, so its node may be missing updates"
+        )
     last_end = max((read.response for read in final_attempts if read.ok), default=-1)
     unread = [add for add in adds if add.ok and add.invoke > last_end]
     if not unread:
         return ""
     changes = format_count(len(unread), "acknowledged change")
     of_key = "" if unread[0].key is None else f" of{format_name(unread[0].key)}"
-    return f'no final read follows {changes}{of_key}: the run was cut off, or its last reads lack "final?"'
+    return f'no final read follows {changes}{of_key}: the run was interrupted, or its last reads lack "final?"'
 
 
 def _measure_convergence(history: History, lagging: Sequence[tuple[Call, Call]]) -> float | None:
-    """Return the longest time from a change to a read that lacks it, in seconds; None if the history has no times."""
+    """Return the longest time from a change to a read that lacks it, in seconds; None without timestamps."""
     if not history.last_ns:
         return None
     longest_ns = 0

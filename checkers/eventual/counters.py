@@ -7,7 +7,8 @@ that are indeterminate or overlap it. Other reads may return anything.
 
 Cost: a pass over the additions for each final read, plus listing the sums of all subsets of the optional ones.
 
-Limits: subset sum is hard in general. With more than SUMS_MAX possible sums, or with fractions, nothing is decided.
+Limitations: subset sum is hard in general. With more than SUMS_MAX possible sums, or with fractions, nothing is
+decided.
 """
 
 from __future__ import annotations
@@ -31,19 +32,19 @@ SUMS_MAX: Final = 1_000_000
 
 
 class UnlistableSumsError(Exception):
-    """The sums of a counter cannot be listed. The message says why."""
+    """The sums of a counter cannot be listed. The message gives the reason."""
 
 
 def find_anomalies(history: History, adds: Sequence[Call], final_reads: Sequence[Call]) -> Iterator[Anomaly]:
     """Check the final reads of one counter that succeeded. A read of null counts as 0.
 
     Raises:
-        UnlistableSumsError: An amount is not a whole number, or there are more than SUMS_MAX possible sums.
+        UnlistableSumsError: An amount is not an integer, or there are more than SUMS_MAX possible sums.
     """
     initial = history.header.initial or 0
     possible = [add for add in adds if add.ok or add.indeterminate]
     if any(type(amount) is not int for amount in (initial, *(add.argument for add in possible))):
-        raise UnlistableSumsError("a counter has amounts that are not whole numbers")
+        raise UnlistableSumsError("a counter has non-integer amounts")
     # Usually all final reads have the same optional amounts, so their sums are kept from one read to the next.
     summed_amounts: list[int] = []
     sums = {0}
@@ -63,7 +64,7 @@ def find_anomalies(history: History, adds: Sequence[Call], final_reads: Sequence
             f" {format_count(len(certain), 'acknowledged addition')} the sum is {total:,}."
         )
         if optional:
-            sentence += f" No choice among the {len(optional):,} that may also have happened gives the difference."
+            sentence += f" No subset of the {len(optional):,} that may also have been applied explains the difference."
         yield record_anomaly("wrong-final-sum", "eventual:sum", certain[-1:], read, sentence)
 
 

@@ -1,7 +1,7 @@
-"""Finds the final reads: those marked `final?`, and in our own runs all after the event FINAL_READS.
+"""Finds the final reads: those marked `final?`, and in splitbrain's runs all after the event FINAL_READS.
 
-Our runs repeat a final read that is incomplete. It then counts as an ordinary read, even if the repetition gets no
-answer: the node may have caught up since.
+The harness retries a final read that is incomplete. It then counts as an ordinary read, even if the retry gets no
+response: the node may have caught up since.
 """
 
 from __future__ import annotations
@@ -22,34 +22,34 @@ def select_final(history: History, reads: Iterable[Call]) -> list[Call]:
 
 
 def select_repeated(history: History, final_reads: Sequence[Call]) -> list[Call]:
-    """Return those unmarked final reads of one object after which the same node was asked again, with any outcome."""
+    """Return those unmarked final reads of one object after which the same node was queried again, with any outcome."""
     nodes = {read.invoke: history.events[read.invoke].node for read in final_reads}
     last_starts = {nodes[read.invoke]: read.invoke for read in final_reads if nodes[read.invoke]}
     unmarked = [read for read in final_reads if not is_marked_final(history, read)]
     return [read for read in unmarked if read.ok and read.response < last_starts.get(nodes[read.invoke], -1)]
 
 
-def describe_unanswered_repetition(history: History, repeated: Sequence[Call], final_reads: Sequence[Call]) -> str:
-    """Name a node that has repeated reads of an object, but no final read that succeeded; "" if there is none."""
-    answering = {history.events[read.invoke].node for read in final_reads}
+def describe_failed_retry(history: History, repeated: Sequence[Call], final_reads: Sequence[Call]) -> str:
+    """Identify a node that has repeated reads of an object, but no final read that succeeded; "" if there is none."""
+    responding = {history.events[read.invoke].node for read in final_reads}
     for read in repeated:
-        if (node := history.events[read.invoke].node) not in answering:
-            return f"{node} did not answer when its final read was repeated, so it may lack something"
+        if (node := history.events[read.invoke].node) not in responding:
+            return f"{node} did not respond when its final read was retried, so it may be missing updates"
     return ""
 
 
-def find_unanswered(history: History, final_reads: Sequence[Call]) -> Call | None:
+def find_unsuccessful_read(history: History, final_reads: Sequence[Call]) -> Call | None:
     """Find a marked read that did not succeed, and that no other final read at the same place replaced.
 
-    Our own runs mark no reads. For them, `harness/health/evidence.py` checks that every node answered.
+    splitbrain's runs mark no reads. For them, `harness/health/evidence.py` checks that every node responded.
     """
-    answered = {_describe_place(history, read) for read in final_reads if read.ok}
+    completed = {_describe_place(history, read) for read in final_reads if read.ok}
     marked = (read for read in final_reads if is_marked_final(history, read))
-    return next((read for read in marked if _describe_place(history, read) not in answered), None)
+    return next((read for read in marked if _describe_place(history, read) not in completed), None)
 
 
 def describe_unread(history: History, calls: Sequence[Call], final_reads: Sequence[Call]) -> str:
-    """Name a node that has no marked read after the last acknowledged change of an object; "" if there is none.
+    """Identify a node that has no marked read after the last acknowledged change of an object; "" if there is none.
 
     Args:
         calls, final_reads: All calls of the object, and its final reads that succeeded.
@@ -63,7 +63,7 @@ def describe_unread(history: History, calls: Sequence[Call], final_reads: Sequen
     for call in (*marked, *calls_with_node):
         place = _describe_place(history, call)
         if place not in places_read:
-            return f"no final read {place} follows the last acknowledged change, so it may lack something"
+            return f"no final read {place} follows the last acknowledged update, so it may be missing updates"
     return ""
 
 
@@ -74,13 +74,13 @@ def _find_node(history: History, call: Call) -> str | None:
 
 
 def _describe_place(history: History, call: Call) -> str:
-    """Say where a call was served: "at n1". If the history names no node, its process stands for one."""
+    """Describe where a call was served: "at n1". If the history names no node, its process stands for one."""
     node = _find_node(history, call)
     return f"by {process_name(call.process)}" if node is None else f"at {node}"
 
 
 def describe_read(history: History, read: Call, noun: str) -> str:
-    """Name a final read that succeeded, as in "The final read of set k1 by p2 at n3"."""
+    """Identify a final read that succeeded, as in "The final read of set k1 by p2 at n3"."""
     node = history.events[read.response].node
     of_key = "" if read.key is None else f" of {noun}{format_name(read.key)}"
     at_node = "" if node is None else f" at {node}"

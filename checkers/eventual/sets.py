@@ -1,8 +1,8 @@
 """Decides whether a set converged, and finds the elements that came late.
 
 A final read must show every element that was known to be there when it began: its add was acknowledged, or an earlier
-read that is not final showed it. No read may show an element that nobody can have added by then. An indeterminate add
-may take effect at any time, so final reads may differ about it. Order and repetition within a read mean nothing.
+read that is not final showed it. No read may show an element that no client can have added by then. An indeterminate
+add may take effect at any time, so final reads may differ about it. Order and repetition within a read mean nothing.
 
 Cost: one pass over the elements of all reads, and a lookup for each element and final read.
 """
@@ -27,7 +27,7 @@ from splitbrain.verdicts.verdict import Anomaly
 def find_anomalies(
     history: History, adds: Sequence[Call], reads: Sequence[Call], final_reads: Sequence[Call]
 ) -> Iterator[Anomaly]:
-    """Check one set, with at most one anomaly of each kind per element.
+    """Check one set, with at most one anomaly of each type per element.
 
     Args:
         adds: All adds, in order of invocation.
@@ -77,7 +77,7 @@ def pair_lagging(adds: Sequence[Call], reads: Sequence[Call]) -> Iterator[tuple[
     waiting = _find_acknowledgements(adds)
     for read in with_checkpoints(reads[::-1]):
         for token in waiting.keys() - _index_elements(read.result).keys():
-            add = waiting.pop(token)  # the remaining reads began earlier, so they tell nothing more
+            add = waiting.pop(token)  # the remaining reads began earlier, so they add nothing
             if add.response < read.invoke:
                 yield add, read
 

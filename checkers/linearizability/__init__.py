@@ -1,4 +1,4 @@
-"""Linearizability: is there one order of the operations that respects real time and explains every answer?
+"""Linearizability: the operations have a total order that respects real time and explains every response.
 
 The definition is from Herlihy and Wing, "Linearizability: A Correctness Condition for Concurrent Objects", TOPLAS
 1990. Start reading at `checker`, which gives each object to the cheapest method that can decide it:
@@ -10,9 +10,9 @@ The definition is from Herlihy and Wing, "Linearizability: A Correctness Conditi
 | an object of another model | `by_object`: the model's fast rule, else `by_model`: `search` | exponential at worst |
 
 `register`, `objects` and `batches` turn operations into the numbered `steps` that the searches work on. `search` lets
-`depth_first` (with `limits` and `visits`), `frontier` and `segments` take turns. A violation is made small by `witness`
-and put into words by `wording` and `prior_states`. `tally` builds the verdict. `partial_orders` computes the orders
-that a report draws.
+`depth_first` (with `limits` and `visits`), `frontier` and `segments` run in alternation. A violation is minimized by
+`witness` and described by `wording` and `prior_states`. `tally` builds the verdict. `partial_orders` computes the
+orders that a report displays.
 """
 
 from typing import TYPE_CHECKING

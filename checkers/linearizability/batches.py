@@ -20,7 +20,7 @@ definite take returned are interchangeable, and indeterminate puts of them are l
 
 Cost: a transition takes time linear in the number of elements in the state. The searches compute each one once.
 
-Limits: raises TooManyStatesError, like other models, if the states together hold more than ELEMENTS.
+Limitations: raises TooManyStatesError, like other models, if the states together hold more than ELEMENTS.
 """
 
 from __future__ import annotations
@@ -119,7 +119,7 @@ class BatchTransitions(Transitions):
         kind, value = self.kinds[action]
         if kind == PUT:
             if self.indeterminate[action] and not self.taken[value]:
-                return NOWHERE  # not needed: only an indeterminate take can have got it
+                return NOWHERE  # not needed: only an indeterminate take can have received it
             return self._put(state, self._canonical(value))
         if kind == EMPTY:
             _, batches = self.states[state]

@@ -29,8 +29,8 @@ OTHERS_NAMED: Final = 5
 def decide_object(target: ModelObject, spent: Callable[[], bool]) -> Iterator[list[int] | Anomaly | Undecided]:
     """Yield a legal order of the object's steps, an anomaly, or how far the search got.
 
-    A violation is yielded twice: at once with the whole history as its witness, then with a small witness, which can
-    take longer to find than the budget allows.
+    A violation is yielded twice: immediately with the whole history as its witness, then with a small witness, which
+    can take longer to find than the budget allows.
     """
     result = search(target.reduced, spent)
     if isinstance(result, Dead):
@@ -47,7 +47,7 @@ def _find_witness(target: ModelObject, step: int, spent: Callable[[], bool]) -> 
     cuts = Cuts(steps, until=steps.response[step], spent=spent)
 
     def beginning(since: int) -> tuple[int, tuple[int, ...]]:
-        """The last cut at or before an event, and the states that were possible there."""
+        """The last quiescent point at or before an event, and the states that were possible there."""
         index = bisect_right(cuts.moments, since) - 1
         return cuts.moments[index], cuts.states[index]
 
@@ -92,13 +92,13 @@ def _sentence(target: ModelObject, proof: WindowProof, states: str) -> str:
         first = "the first of them" if proof.shown or others else "it"
         start = f" The state could only be {states} when {first} began."
     if proof.shown:
-        beside = ", or beside it," if others else ""
-        return f"{culprit}, and no order of what happened before it{beside} allows that.{start}"
+        beside = ", or concurrent with it," if others else ""
+        return f"{culprit}, and no linearization of the operations before it{beside} allows that.{start}"
     if not others:
-        return f"{culprit}, which nothing explains.{start}"
+        return f"{culprit}, which no linearization explains.{start}"
     named = ", ".join(_describe_step(target, step) for step in others[:OTHERS_NAMED])
     more = " and more" if len(others) > OTHERS_NAMED else ""
-    return f"{culprit}, which no order of this and the following explains: {named}{more}.{start}"
+    return f"{culprit}, which cannot be linearized with these operations: {named}{more}.{start}"
 
 
 def _describe_step(target: ModelObject, step: int) -> str:

@@ -1,4 +1,4 @@
-"""Checks the objects of a history one by one, until the budget is spent.
+"""Checks the objects of a history one by one, until the time limit.
 
     tally = check_keys(history, LIST, rule, budget)
     tally.build_verdict(...)
@@ -50,7 +50,7 @@ def check_objects(
     """Apply the rule to every object, and then search those that it leaves open.
 
     Raises:
-        HistoryError: The model cannot make sense of a call.
+        HistoryError: The model cannot interpret a call.
     """
     tally = ObjectTally(total=len(objects), objects=objects, model=model, header=header)
     with suppress(TimeIsUp), deadline_after(budget.limit_s(SEARCH_ENDS)):
@@ -108,7 +108,7 @@ class ObjectTally(Tally):
         self.unknowable = self.unknowable or why
 
     def search(self, number: int, by_rule: Decision, budget: Budget) -> None:
-        """Decide an object by search. A violation is recorded at once, and replaced when a better witness is found."""
+        """Decide an object by search. Record a violation immediately, and replace it if a smaller witness is found."""
         recorded = self.objects[number]
         target = prepare_object(recorded, self.model, self.header)
         if why := self.model.explain_undecidable(target.initial, target.calls):

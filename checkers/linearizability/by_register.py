@@ -1,7 +1,7 @@
 """Decides registers that the zone rules cannot: with values written twice, or rejections that do not return the state.
 
 This is NP-complete (Gibbons and Korach, "Testing Shared Memories", SIAM J. Comput. 1997). So `stale` goes first, which
-refutes most broken registers in O(n log n), and only the rest is left to `search`.
+refutes most non-linearizable registers in O(n log n), and only the rest is left to `search`.
 """
 
 from __future__ import annotations

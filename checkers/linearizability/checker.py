@@ -1,15 +1,15 @@
-"""Checks linearizability: checks each object of a history by the rules of its model if there are any, else by search.
+"""Checks each object of a history for linearizability, by its model's fast rule if there is one, else by search.
 
     Linearizability().check(history, Budget(seconds=60)).answer
 
-A valid verdict is certified by a legal order of the operations of every key, an anomaly by the rule that it breaks.
+A valid verdict is certified by a legal order of the operations of every key, an anomaly by the rule that it violates.
 `Linearizability.verify` checks both against the raw events.
 
-Registers have zones: see `zones`. Other models may have a fast rule, which `by_object` applies. Everything else needs a
-search.
+Registers use the zone algorithm of Gibbons and Korach: see `zones`. Other models may have a fast rule, which
+`by_object` applies. Everything else needs a search.
 
-Limits: a search can take arbitrarily long. The budget ends it, and the verdict says how far it got. Objects that were
-decided by then stay decided.
+Limitations: a search can take arbitrarily long. It stops at the time limit, and the verdict reports how far it got.
+Objects that were decided by then stay decided.
 """
 
 from __future__ import annotations
@@ -64,7 +64,12 @@ _INFO: Final = CheckerInfo(
 
 @dataclass(frozen=True)
 class Linearizability:
-    """Checks that every object behaves as if operations took effect one at a time, between call and answer.
+    """Checks that every object behaves as if operations took effect atomically, between invocation and response.
+
+    The definition is from Herlihy and Wing (TOPLAS 1990). Each key is checked independently. Registers with unique
+    values take O(n log n) (Gibbons and Korach, 1997). Where no fast rule applies, the checker runs the search of Wing
+    and Gong (1993) with the improvements of Lowe (2017), which is exponential in the concurrency at worst. If the time
+    limit is reached before a violation is found, the result is "unknown".
 
     Attributes:
         model: A model or its name. None uses the model in the history's header.
@@ -86,7 +91,7 @@ class Linearizability:
         """Check every object.
 
         Raises:
-            HistoryError: the history has an operation that the model does not have.
+            HistoryError: The history has an operation that the model does not define.
         """
         wanted = self.model or history.header.model or "cas-register"
         if isinstance(wanted, str) and wanted in MODELS and not history.header.initial_unknown:
@@ -95,7 +100,7 @@ class Linearizability:
         if declared is None:
             known = ", ".join(name for name in registry.names("models") if _find_sequential_model(name))
             name = wanted if isinstance(wanted, str) else wanted.name
-            reason = f"This checker knows the models {known}; the history is of a {name}."
+            reason = f"This checker supports the models {known}; the history's model is {name}."
             return Verdict(self.info.name, answer="unknown", summary=reason, reason=reason)
         declared = declared.choose_start(history.header)
         verdict = self._build_verdict(history, _check_model(history, declared, budget, self.may_search), budget)
@@ -133,7 +138,7 @@ class Linearizability:
         if declared is None:
             return True
         if not models.is_built_in(declared):
-            return declared.key is get_key  # a function of its own may join several keys into one object
+            return declared.key is get_key  # a custom key function may join several keys into one object
 
         def object_for(key: str) -> object:
             call = Call(
@@ -148,13 +153,13 @@ class Linearizability:
         return _select_shown(anomalies)
 
     def summarize(self, answer: Answer, counts: Mapping[str, int]) -> str:
-        """One sentence from the counts of a verdict."""
+        """Return the verdict's summary, given its counts."""
         undecided = counts["keys"] - counts["keys_decided"]
         return _summary(keys=counts["keys"], broken=counts["anomalies"], undecided=undecided)
 
 
 def _find_sequential_model(wanted: Model | str) -> Model | None:
-    """Look up a model. Returns None if there is none, or if it does not say how its object behaves."""
+    """Look up a model. Returns None if there is none, or if it has no sequential specification."""
     if isinstance(wanted, str):
         if not models.is_model(wanted):
             return None
@@ -166,10 +171,10 @@ def _find_sequential_model(wanted: Model | str) -> Model | None:
 
 
 def _check_registers(history: History, name: str, budget: Budget) -> Tally:
-    """Check registers until all are decided or the time is up.
+    """Check registers until all are decided or the time limit is reached.
 
     Raises:
-        TimeIsUp: The time was up before the registers had been counted.
+        TimeIsUp: The time limit was reached before the registers had been counted.
     """
     tally = Tally()
     try:
@@ -199,7 +204,7 @@ def _decide_registers(history: History, name: str, budget: Budget, tally: Tally)
             tally.broken[number] = (anomaly,)
             continue
         register = columns.register(columns.rows(number))
-        tally.record(number, register, Undecided(until=0))  # stands if the time ends before there is a decision
+        tally.record(number, register, Undecided(until=0))  # remains if the search times out
         decision = None if budget.spent() else decide(register)
         if decision is None:
             pending[number] = register
@@ -247,7 +252,7 @@ def _check_model(history: History, declared: Model, budget: Budget, may_search: 
     def rule(calls: Sequence[Call]) -> Decision:
         decision = _apply_fast_rule(declared, history.header, calls)
         if decision.inapplicable and not may_search:
-            return Decision(unknowable=f"{decision.inapplicable}, which takes a search")
+            return Decision(unknowable=f"{decision.inapplicable}, which requires a search")
         return decision
 
     return check_objects(split_into_objects(history, declared), declared, history.header, rule, budget)
@@ -294,12 +299,11 @@ def _summary(keys: int, broken: int, undecided: int) -> str:
         if broken:
             return "The history is not linearizable."
         if undecided:
-            return "It could not be decided whether the history is linearizable."
+            return "Linearizability could not be decided."
         return "The history is linearizable."
     if broken:
         verb = "is" if broken == 1 else "are"
         return f"{broken} of {keys} keys {verb} not linearizable."
     if undecided:
-        verb = "is" if undecided == 1 else "are"
-        return f"It could not be decided whether {undecided} of {keys} keys {verb} linearizable."
+        return f"Linearizability could not be decided for {undecided} of {keys} keys."
     return f"All {keys} keys are linearizable."

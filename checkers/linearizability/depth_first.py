@@ -1,11 +1,11 @@
 """Searches depth-first for a legal order. Fast if there is one.
 
-After Wing and Gong, "Testing and Verifying Concurrent Objects", JPDC 1993, with the memory of visited configurations
-from Lowe, "Testing for Linearizability", CCPE 2017. A step may come next if it was invoked before the earliest response
-among the definite steps that are not placed yet. That response is the limit, and its step is due. These rules keep the
-search short (`search` lists R1 to R6):
+After Wing and Gong, "Testing and Verifying Concurrent Objects", JPDC 1993, with the memoization of visited
+configurations from Lowe, "Testing for Linearizability", CCPE 2017. A step may come next if it was invoked before the
+earliest response among the definite steps that are not placed yet. That response is the limit, and its step is due.
+These rules keep the search short (`search` lists R1 to R6):
 
-- A read-only step that fits the state is placed at once: it changes nothing, so this is never wrong (R1).
+- A read-only step that fits the state is placed immediately: it changes nothing, so this is never wrong (R1).
 - Of open steps with the same action, only the one with the earliest response is tried (R2).
 - Indeterminate steps are tried last, in one fixed order, and only if they change the state. Those that enable the due
   step come first (R3).
@@ -14,15 +14,16 @@ search short (`search` lists R1 to R6):
 - Before a write overwrites a register, the open compare-and-sets that expect its value are tried. The write erases what
   they did, and the value may not come back in time.
 - A search of a register that stays stuck restarts some way back, more or less eager to try such compare-and-sets
-  (Gomes, Selman and Kautz, AAAI 1998). One bad choice then costs little. It keeps its memory, so it still ends.
+  (Gomes, Selman and Kautz, AAAI 1998). One bad choice then costs little. It keeps its memoized failures, so it still
+  terminates.
 - When it is stuck, the search compares how often each state is still needed and can still occur: see `visits`.
-- If no open step can lead to a state in which the due step is possible, the search returns at once to the choice that
-  caused it.
-- Configurations that led nowhere are remembered as (limit, placed open steps, state), with the number of indeterminate
-  steps used. With as many or more of each, they lead nowhere again (R4).
+- If no open step can lead to a state in which the due step is possible, the search returns immediately to the choice
+  that caused it.
+- Failed configurations are memoized as (limit, placed open steps, state), with the number of indeterminate
+  steps used. With as many or more of each, they fail again (R4).
 
-A hasty search either finds an order or gives up. It uses an indeterminate step only if that enables the due step and
-nothing else does, a few choices back, and compares how many are used in total, not for each action. With many
+A heuristic search either finds an order or gives up. It uses an indeterminate step only if that enables the due step
+and nothing else does, a few choices back, and compares how many are used in total, not for each action. With many
 indeterminate steps, this is often ten times faster.
 
     search_depth_first(steps)        a generator that pauses after every PAUSE placements and yields the event up to
@@ -34,7 +35,7 @@ in every state, with each of the 2^w sets of placed open steps and every count o
 
 The inner loops run millions of times. That is why they use plain tuples and copy attributes into local names.
 
-Limits: it gives up after MEMORY remembered configurations.
+Limitations: it gives up after MEMORY remembered configurations.
 """
 
 from __future__ import annotations
@@ -53,7 +54,7 @@ PAUSE: Final = 2_000
 MEMORY: Final = 2_000_000
 WINDOW: Final = 8
 PATIENCE: Final = 20
-"""How far and how often a hasty search backtracks before it uses another indeterminate step."""
+"""How far and how often a heuristic search backtracks before it uses another indeterminate step."""
 EASY: Final = 20
 """The number of dead ends after which the search also counts visits to states."""
 RESTART: Final = 50
@@ -113,11 +114,11 @@ class _DepthFirst:
         eagerness: The current one of EAGERNESS.
     """
 
-    def __init__(self, steps: Steps, hasty: bool) -> None:
+    def __init__(self, steps: Steps, heuristic: bool) -> None:
         self.steps = steps
         self.at = Limits(steps)
         self.indeterminate = Indeterminate(steps)
-        self.hasty = hasty
+        self.heuristic = heuristic
 
         # The current path, and what has failed.
         self.placed: list[tuple[int, int]] = []
@@ -127,7 +128,7 @@ class _DepthFirst:
         self.dead: dict[int, list[int]] = {}
         self.dead_count = 0
 
-        # The choices that a hasty search postpones.
+        # The choices that a heuristic search postpones.
         self.waiting = False
         self.patience = 0
         self.base = 0
@@ -205,7 +206,7 @@ class _DepthFirst:
                     continue
                 resumed = self._backtrack()
                 if resumed is None:
-                    if self.hasty and self.indeterminate.actions:
+                    if self.heuristic and self.indeterminate.actions:
                         return None  # it has not tried every use of the indeterminate steps
                     return False
                 step, number, state, mask, used = resumed
@@ -328,11 +329,11 @@ class _DepthFirst:
         self._start_backtracking()
 
     def _start_backtracking(self) -> None:
-        """Begin to count dead ends. A hasty search now starts to postpone indeterminate steps."""
+        """Begin to count dead ends. A heuristic search now starts to postpone indeterminate steps."""
         self.hard = self.dead_count + EASY
         self.postponed.clear()
         self.seen.clear()
-        self.waiting = self.hasty and bool(self.indeterminate.actions)
+        self.waiting = self.heuristic and bool(self.indeterminate.actions)
         self.patience = PATIENCE
         self.base = max(0, len(self.choices) - WINDOW) if self.waiting else 0
         self.floor = self.base
@@ -374,7 +375,7 @@ class _DepthFirst:
         return self.indeterminate.next_steps(self.leading[state, due], used, self.at.limits[number])
 
     def _rank_leads(self, state: int, row: TransitionRow, due: int) -> list[Lead]:
-        """The kinds of indeterminate steps that change a state, best last."""
+        """The types of indeterminate steps that change a state, best last."""
         rows = self.steps.rows
         leads: list[Lead] = []
         for shift, action, steps in self.indeterminate.actions:
@@ -387,7 +388,7 @@ class _DepthFirst:
             after = lead[3]
             if rows[after][due] != NOWHERE:
                 enabling.append(lead)
-            elif not self.hasty:
+            elif not self.heuristic:
                 others.append(lead)
         return others[::-1] + enabling[::-1]
 
@@ -531,7 +532,7 @@ class _DepthFirst:
             if self.visits is None or self.dead_count < self.hard:
                 return False
             return self.visits.lacking(number, state, mask, used, self.furthest)
-        if self.hasty:
+        if self.heuristic:
             return known[0] <= used % Indeterminate.ONES
         guards = self.indeterminate.guards
         # Subtract all packed counts at once: a guard bit survives exactly if its count in `used` is at least that in
@@ -544,10 +545,10 @@ class _DepthFirst:
         return (state << 32 | number) << self.at.width | mask
 
     def _mark_dead(self, number: int, state: int, mask: int, used: int) -> None:
-        """Remember that a configuration led nowhere."""
+        """Memoize a failed configuration."""
         self.dead_count += 1
         known = self.dead.setdefault(self._key(number, state, mask), [])
-        if self.hasty:
+        if self.heuristic:
             known[:] = [used % Indeterminate.ONES]  # the sum of the packed counts, just as 123 % 9 is 1 + 2 + 3
             return
         guards = self.indeterminate.guards
@@ -556,9 +557,9 @@ class _DepthFirst:
         known.append(used)
 
 
-def search_depth_first(steps: Steps, hasty: bool = False) -> Generator[int, None, list[int] | Dead | None]:
+def search_depth_first(steps: Steps, heuristic: bool = False) -> Generator[int, None, list[int] | Dead | None]:
     """Search for a legal order; the module docstring describes what this generator yields and returns."""
-    search = _DepthFirst(steps, hasty)
+    search = _DepthFirst(steps, heuristic)
     succeeded = yield from search.run()
     if succeeded:
         return insert_observers(steps, search.placed)

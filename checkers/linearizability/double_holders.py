@@ -1,12 +1,12 @@
-"""Finds locks that two clients held at once, from the clients' point of view.
+"""Finds locks that two clients held concurrently, from the clients' point of view.
 
-A client holds a lock from the answer that gives it the lock until it asks to release it:
+A client holds a lock from the response that grants it until it invokes the release:
 
-    p1 gets k2 with token 7                                    p1 asks to release 7
+    p1 gets k2 with token 7                                    p1 invokes release 7
                                p2 gets k2 with token 9         both hold it here
 
-A checker of fencing tokens also reports locks that were given out in an order that contradicts their tokens. That is
-wrong too, but does not mean that two clients held the lock at once.
+A checker of fencing tokens also reports locks that were granted in an order that contradicts their tokens. That is
+wrong too, but does not mean that two clients held the lock concurrently.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _RULES_OF_TOKENS: Final = ("lock-order", "lock-unreleased")
 
 
 class _Hold(NamedTuple):
-    """A grant, and the index of the event at which its client asked to release the lock; NEVER if it did not."""
+    """A grant, and the index of the event at which its client invoked the release; NEVER if it did not."""
 
     grant: Call
     until: int
@@ -66,7 +66,7 @@ def find_double_holders(history: History, verdict: Verdict) -> list[Symptom]:
 def _find_overlaps(history: History, calls: list[Call]) -> Iterator[SymptomCase]:
     release_index_by_token: dict[Any, int] = {}
     for call in calls:
-        if call.f == "release":  # the hold ends with the request, whatever its answer
+        if call.f == "release":  # the hold ends with the request, whatever its response
             release_index_by_token.setdefault(Interner.token(call.argument), call.invoke)
     by_answer = sorted((call for call in calls if call.ok), key=lambda call: call.response)
     releases = [call for call in by_answer if call.f == "release"]
@@ -86,7 +86,7 @@ def _find_overlaps(history: History, calls: list[Call]) -> Iterator[SymptomCase]
 
 
 def _find_release_between(history: History, holder: Call, grant: Call, releases: Sequence[Call]) -> int | None:
-    """Return the invocation of somebody else's release that may have freed the lock between the two grants."""
+    """Return the invocation of another client's release that may have freed the lock between the two grants."""
     first = bisect_right(releases, holder.response, key=lambda release: release.response)
     for release in releases[first : first + HOLDERS_MAX]:
         if _may_free(history, release, holder, grant):

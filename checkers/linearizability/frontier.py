@@ -1,4 +1,4 @@
-"""Follows all configurations at once, event by event. The first response that none survives is the earliest violation.
+"""Tracks all configurations, event by event. The first response that none survives is the earliest violation.
 
 Just-in-time linearization (Lowe, "Testing for Linearizability", CCPE 2017): no step is placed before a response needs
 it. A configuration is a state and the set of open steps that are placed. Indeterminate steps are counted by action. A
@@ -19,7 +19,7 @@ is open, configurations are plain states, so a window can start there (R6).
 Cost: with w open steps and s states, up to s 2^w configurations at each response, times their minimal counts. That is
 linear in the length of the history, whether or not there is an order.
 
-Limits: it gives up with more than MEMORY configurations at one response.
+Limitations: it gives up with more than MEMORY configurations at one response.
 """
 
 from __future__ import annotations
@@ -394,7 +394,7 @@ def _count_used(entry: _Route) -> int:
 
 
 class Cuts:
-    """The moments at which nothing definite was open, and the states that were possible then.
+    """The quiescent points, at which no definite operation was open, and the states that were possible then.
 
     Attributes:
         moments: The events at which a window may start.
@@ -415,6 +415,6 @@ class Cuts:
                 break
 
     def add(self, moment: int, states: set[int]) -> None:
-        """Note that after an event nothing is open."""
+        """Record that after an event nothing is open."""
         self.moments.append(moment + 1)
         self.states.append(tuple(sorted(states)))

@@ -1,7 +1,7 @@
-"""An object of any model, as the searches see it: numbered states and actions.
+"""Encodes an object of any model for the searches, as numbered states and actions.
 
-Calls with the same function, argument and result are one action. States are numbered as they come up. So the searches
-work with small numbers, and call the model's `step` once for each pair of state and action.
+Calls with the same function, argument and result are one action. States are numbered as they are discovered. So the
+searches work with small numbers, and call the model's `step` once for each pair of state and action.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from splitbrain.checkers.models.declaration import get_key
 from splitbrain.history import Header, History
 
 STATES_NAMED: Final = 4
-"""The maximum number of states that a sentence lists."""
+"""The maximum number of states that a message lists."""
 STATES: Final = 2_000_000
 ELEMENTS: Final = 40_000_000
 """A search gives up after this many states of one object, or this many elements in all its states."""
@@ -119,7 +119,7 @@ class _ModelTransitions(Transitions):
     Attributes:
         calls: A call of each action.
         states, numbers: The state with each number, and the number of each state.
-        altered: The states that `canonicalize` had changed when they first came up.
+        altered: The states that `canonicalize` had changed when they were discovered.
         size: The size of all states together, see ELEMENTS.
     """
 
@@ -174,7 +174,7 @@ def split_into_objects(history: History, model: Model) -> list[RecordedObject]:
     """Divide the calls of a history among its objects, in order of the first call on each.
 
     Raises:
-        HistoryError: A call of a function that the model does not have, or one that it cannot make sense of.
+        HistoryError: A call of a function that the model does not have, or one that it cannot interpret.
     """
     reject_unknown_functions(history.operations, model.name, model.fs)
     if model.key is get_key:
@@ -193,7 +193,7 @@ def prepare_object(recorded: RecordedObject, model: Model, header: Header) -> Mo
     """Convert the calls on an object to the form that the model's `step` expects.
 
     Raises:
-        HistoryError: The model cannot make sense of a call.
+        HistoryError: The model cannot interpret a call.
     """
     target = ModelObject(model=model, key=recorded.key, initial=model.initial_state(header))
     for call in recorded.calls:
@@ -216,7 +216,7 @@ def _describe_bad_value(call: Call, model: Model, error: Exception) -> HistoryEr
     if isinstance(error, RecursionError):
         return HistoryError(f"Event {call.invoke}: the value of {call.f} is nested too deeply.")
     values = f"{format_value(call.argument)} → {format_value(call.result)}"
-    return HistoryError(f"Event {call.invoke}: the model {model.name} cannot make sense of {call.f} {values}: {error}.")
+    return HistoryError(f"Event {call.invoke}: the model {model.name} cannot interpret {call.f} {values}: {error}.")
 
 
 def join_states(words: Sequence[str]) -> str:

@@ -1,20 +1,20 @@
-"""Computes a linearization of an object for reports, and marks the answers that fit no linearization.
+"""Computes a linearization of an object for reports, and marks the responses that fit no linearization.
 
     step 812 of k8    p5 write 1543    1541 → 1543
     step 813 of k8    p5 read nothing  impossible: k8 could only be 1543
 
 This is just-in-time linearization (Lowe, "Testing for Linearizability", CCPE 2017): an operation takes effect only when
-an answer needs it, and all configurations are kept. An answer that no configuration allows is impossible. `frontier`
-stops there. This search continues, both without the answer and from an earlier state that allows it, so one lost write
-does not make all later answers impossible. No verdict depends on it.
+a response needs it, and all configurations are kept. A response that no configuration allows is impossible. `frontier`
+stops there. This search continues, both without the response and from an earlier state that allows it, so one lost
+write does not make all later responses impossible. No verdict depends on it.
 
-At an impossible answer, a longest partial linearization is kept for each operation up to there that has one, as
-Porcupine does. The next begins after that answer.
+At an impossible response, a longest partial linearization is kept for each operation up to there that has one, as
+Porcupine does. The next begins after that response.
 
-Cost: linear in the number of calls, times the configurations at each answer, which are at most WAYS_MAX.
+Cost: linear in the number of calls, times the configurations at each response, which are at most CONFIGURATIONS_MAX.
 
-Limits: the search for partial linearizations visits `Linearizer.tries` configurations, and goes back at most
-ANSWERS_MAX answers.
+Limitations: the search for partial linearizations visits `Linearizer.tries` configurations, and goes back at most
+RESPONSES_MAX responses.
 """
 
 from __future__ import annotations
@@ -30,14 +30,14 @@ from splitbrain.checkers.linearizability.objects import ModelObject
 from splitbrain.checkers.linearizability.steps import NOWHERE, TooManyStatesError
 from splitbrain.history.operations import NEVER
 
-WAYS_MAX: Final = 400
-PARTIAL_WAYS_MAX: Final = 10 * WAYS_MAX
-"""The most configurations at one answer: in the search for the order, and in that for partial linearizations."""
-ANSWERS_MAX: Final = 64
+CONFIGURATIONS_MAX: Final = 400
+PARTIAL_WAYS_MAX: Final = 10 * CONFIGURATIONS_MAX
+"""The most configurations at one response: in the search for the order, and in that for partial linearizations."""
+RESPONSES_MAX: Final = 64
 NAMED_MAX: Final = 4
 """How many of the possible states are listed."""
 _EARLIER: Final = -1
-"""Stands for all steps that were answered before the remembered answers."""
+"""Stands for all steps that completed before the remembered responses."""
 
 
 class PlacedCall(NamedTuple):
@@ -46,7 +46,7 @@ class PlacedCall(NamedTuple):
     Attributes:
         invoke: The index of its invocation.
         state: The object's state after it, as text.
-        possible: For an impossible answer, the states that the object could have had; else "".
+        possible: For an impossible response, the states that the object could have had; else "".
     """
 
     invoke: int
@@ -59,9 +59,9 @@ class PartialOrder(NamedTuple):
 
     Attributes:
         first, fork: It begins with this part of the object's order, `fork` excluded. Where `first` is an impossible
-            answer, it continues from there.
+            response, it continues from there.
         rest: The operations after those.
-        next: The position in the object's order of the answer that does not fit after it.
+        next: The position in the object's order of the response that does not fit after it.
     """
 
     first: int
@@ -70,7 +70,7 @@ class PartialOrder(NamedTuple):
     next: int
 
     def begins_behind(self, placed: Sequence[PlacedCall], begin: int = 0) -> bool:
-        """Whether its first step is an impossible answer. The object's order begins at `begin` of `placed`."""
+        """Whether its first step is an impossible response. The object's order begins at `begin` of `placed`."""
         steps = placed[begin + self.first : begin + self.fork] or self.rest
         return bool(steps and steps[0].possible)
 
@@ -99,8 +99,8 @@ _Way = tuple[_Configuration, _PathNode | None]
 _Ways = dict[_Configuration, _PathNode | None]
 
 
-class _AnsweredStep(NamedTuple):
-    """A step, with the configurations and the open steps just before its answer."""
+class _CompletedStep(NamedTuple):
+    """A step, with the configurations and the open steps just before its response."""
 
     step: int
     ways: _Ways
@@ -108,7 +108,7 @@ class _AnsweredStep(NamedTuple):
 
 
 class _PartialPath(NamedTuple):
-    """A partial linearization, with the steps that it contains and the step whose answer does not fit after it."""
+    """A partial linearization, with the steps that it contains and the step whose response does not fit after it."""
 
     path: _PathNode | None
     length: int
@@ -131,23 +131,23 @@ class Linearizer:
         self._open: set[int] = set()
         self._ways: _Ways = {}
         self._seen: dict[int, None] = {}  # the states that the object had, in order
-        self._answers: deque[_AnsweredStep] = deque(maxlen=ANSWERS_MAX)  # those since the last impossible one
+        self._responses: deque[_CompletedStep] = deque(maxlen=RESPONSES_MAX)  # those since the last impossible one
         self._longest: list[_PartialPath] = []
 
     def order(self) -> ObjectOrder:
         """Return the path of the first surviving configuration. Steps that never took effect on it are omitted.
 
         Raises:
-            TooManyStatesError: There were more than WAYS_MAX configurations at one answer.
+            TooManyStatesError: There were more than CONFIGURATIONS_MAX configurations at one response.
         """
         steps = self.target.steps
         self._ways = {(steps.initial, frozenset()): None}
         self._seen = {steps.initial: None}
-        # Invariant: there is at least one configuration, and the path of each holds every step answered so far.
-        for _, step, is_answer in sorted(self._events()):
+        # Invariant: there is at least one configuration, and the path of each holds every step completed so far.
+        for _, step, is_response in sorted(self._events()):
             checkpoint()
-            if is_answer:
-                self._answer(step)
+            if is_response:
+                self._respond(step)
             else:
                 self._invoke(step)
         first_path = next(iter(self._ways.values()))
@@ -161,7 +161,7 @@ class Linearizer:
         return ObjectOrder(placed=self._describe_path(nodes), partials=partials)
 
     def _events(self) -> Iterator[tuple[int, int, bool]]:
-        """Yield (event, step, whether the event is its answer)."""
+        """Yield (event, step, whether the event is its response)."""
         steps = self.target.steps
         for step, (invoke, response) in enumerate(zip(steps.invoke, steps.response, strict=True)):
             yield invoke, step, False
@@ -174,16 +174,16 @@ class Linearizer:
         if steps.observes[steps.action[step]]:
             self._ways = dict(self._apply_open_reads(way, self._open) for way in self._ways.items())
 
-    def _answer(self, step: int) -> None:
+    def _respond(self, step: int) -> None:
         """Keep the configurations in which this step has taken effect, after any open steps that it needs."""
-        self._answers.append(_AnsweredStep(step=step, ways=self._ways, opened=frozenset(self._open)))
+        self._responses.append(_CompletedStep(step=step, ways=self._ways, opened=frozenset(self._open)))
         survivors: _Ways = {}
-        for (state, done), path in self._explore(self._ways, self._open, WAYS_MAX, last=step):
+        for (state, done), path in self._explore(self._ways, self._open, CONFIGURATIONS_MAX, last=step):
             if step in done:
                 survivors.setdefault((state, done - {step}), path)
         if not survivors:
             self._keep_longest()
-            self._answers.clear()
+            self._responses.clear()
             survivors = self._recover_from(step)
         self._ways = survivors
         self._open.discard(step)
@@ -226,7 +226,7 @@ class Linearizer:
                 raise TooManyStatesError
 
     def _keep_longest(self) -> None:
-        """Keep a longest partial linearization for each operation up to an impossible answer that has one."""
+        """Keep a longest partial linearization for each operation up to an impossible response that has one."""
         try:
             candidates = self._partial_paths()
         except TooManyStatesError:
@@ -241,32 +241,32 @@ class Linearizer:
     def _partial_paths(self) -> list[_PartialPath]:
         """Find the partial linearizations that were the longest for some step when they were found.
 
-        A linearization that omits an answered operation contains nothing invoked after that answer. So we find all of
-        them by going back answer by answer, and extending the configurations before each with open operations. Lengths
-        are relative: two answers back with three open steps linearized gives 3 - 2 = 1.
+        A linearization that omits a completed operation contains nothing invoked after that response. So we find all of
+        them by going back one response at a time, and extending the configurations before each with open operations.
+        Lengths are relative: two responses back with three open steps linearized gives 3 - 2 = 1.
         """
         candidates = []
         best_length: dict[int, int] = {}
-        answered = frozenset({_EARLIER, *(answer.step for answer in self._answers)})
+        completed = frozenset({_EARLIER, *(response.step for response in self._responses)})
         # Invariant: `best_length` has, for each step, the length of the longest candidate that contains it.
-        for back, answer in enumerate(reversed(self._answers)):
-            answered -= {answer.step}
-            at_most = len(answer.opened) - back
-            if all(best_length.get(step, -ANSWERS_MAX) >= at_most for step in answered | answer.opened):
+        for back, response in enumerate(reversed(self._responses)):
+            completed -= {response.step}
+            at_most = len(response.opened) - back
+            if all(best_length.get(step, -RESPONSES_MAX) >= at_most for step in completed | response.opened):
                 continue  # even all open steps would not make it longer
-            reached = list(self._explore(answer.ways, answer.opened, min(self.tries, PARTIAL_WAYS_MAX)))
+            reached = list(self._explore(response.ways, response.opened, min(self.tries, PARTIAL_WAYS_MAX)))
             self.tries -= len(reached)
             for (_, done), path in sorted(reached, key=_count_done, reverse=True):
                 length = len(done) - back
-                contained = answered | done
+                contained = completed | done
                 better = [step for step in contained if step not in best_length or length > best_length[step]]
                 if better:
                     best_length.update(dict.fromkeys(better, length))
-                    candidates.append(_PartialPath(path=path, length=length, contained=contained, misfit=answer.step))
+                    candidates.append(_PartialPath(path=path, length=length, contained=contained, misfit=response.step))
         return candidates
 
     def _recover_from(self, step: int) -> _Ways:
-        """Continue after an impossible answer, both from the latest state that allows it and as if it never came."""
+        """Continue after an impossible response, both from the latest state that allows it and as if it never came."""
         steps = self.target.steps
         texts = list(dict.fromkeys(self._describe_state(state) for state, _ in self._ways))
         possible = " or ".join(texts[:NAMED_MAX])
@@ -293,7 +293,7 @@ class Linearizer:
         for node in _walk_back(path):
             if node in positions:
                 fork = positions[node] + 1
-                # The shared part goes back to the last impossible answer.
+                # The shared part goes back to the last impossible response.
                 first = fork - 1
                 while first > 0 and not nodes[first].possible:
                     first -= 1

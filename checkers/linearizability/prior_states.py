@@ -4,13 +4,13 @@
     add_prior_states(anomalies, calls, QUEUE, header)    the same anomalies, each with its states
 
 A state is possible if some legal order of the earlier calls ends in it: one with all calls that had ended by then, and
-any of those that were open or indeterminate. If there is no such order, the history was broken before.
+any of those that were open or indeterminate. If there is no such order, the history has an earlier violation.
 
-The frontier computes the states, from the beginning or from a moment at which nothing was open. This is exact and can
+The frontier computes the states, from the beginning or from a point at which nothing was open. This is exact and can
 be expensive, so it runs only for violations and is bounded.
 
-Limits: a checker looks at CALLS operations and WORK configurations in all, and reads through LOOKED calls to find them.
-Beyond that, no states are given. A long queue or stack can be in very many states, since concurrent puts can take
+Limitations: a checker looks at CALLS operations and WORK configurations in all, and reads through LOOKED calls to find
+them. Beyond that, no states are given. A long queue or stack can be in very many states, since concurrent puts can take
 effect in any order. Then the text only says that the elements of the witness were not in it yet.
 """
 
@@ -94,7 +94,7 @@ class PriorStateFinder:
         return calls[:count] if self.looked >= 0 else None
 
     def describe_without(self, calls: Sequence[Call], ops: Collection[int]) -> str:
-        """Describe the states of an initially empty object as "any without 7"; "" if 7 may have been put in earlier."""
+        """Describe the states of an initially empty object as "any without 7"; "" if 7 may already be in it."""
         named = [calls[_position(calls, op)] for op in sorted(ops)]
         puts = [call for call in named if call.f in PUTS]
         if not puts:

@@ -5,7 +5,7 @@ double-cas       (step, step)          two compare-and-sets replaced the same va
 cas-cycle        (steps)               compare-and-sets that each need another of them to come first
 chain-order      (first, then)         `first` must precede `then`, but began after that had ended
 blocks           (a, b, c, d)          a ended before b began, c before d; a and d are in one chain, b and c in another
-search           (steps)               these steps have no legal order, whatever else happened
+search           (steps)               these steps have no legal order, regardless of other operations
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from splitbrain.checkers.linearizability.register import RegisterSteps
 
 @dataclass(frozen=True)
 class RegisterRefutation:
-    """A broken rule and its steps.
+    """A violated rule and its steps.
 
     Attributes:
         rule: One of the names in the module docstring.

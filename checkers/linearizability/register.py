@@ -1,11 +1,11 @@
 """The operations of a history as steps on registers, in columns of numbers.
 
-A history is linearizable exactly if the part of each object is (Herlihy and Wing, 1990), so every key is checked by
-itself. Reads without an answer, and failures that reveal nothing about the state, are left out. Four kinds of steps
-remain:
+A history is linearizable exactly if the part of each object is (Herlihy and Wing, 1990), so every key is checked
+independently. Reads without a response, and failures that reveal nothing about the state, are left out. Four types of
+steps remain:
 
     READ  the state was `expected`                    definite
-    NOT   the state was something else                definite (a refused compare-and-set)
+    NOT   the state was something else                definite (a failed compare-and-set)
     WRITE the state becomes `produced`                definite or indeterminate
     CAS   it was `expected` and becomes `produced`    definite or indeterminate
 """
@@ -35,7 +35,7 @@ NOT: Final = 1
 WRITE: Final = 2
 CAS: Final = 3
 NO_STEP: Final = -1
-"""The kind of an operation that is left out."""
+"""The type of an operation that is left out."""
 NO_VALUE: Final = -1
 """In `expected` and `produced`: none. A READ that expects it can never be right."""
 MODELS: Final = (REGISTER.name, *REGISTER.synonyms)
@@ -264,14 +264,14 @@ class RegisterColumns:
             if argument not in pairs:
                 value = operations.values[argument]
                 if not isinstance(value, list | tuple) or len(value) < 2:
-                    raise HistoryError(f"Event {operations.invoke[row]}: a cas wants [old, new], found {value!r}.")
+                    raise HistoryError(f"Event {operations.invoke[row]}: a cas needs [old, new], found {value!r}.")
                 pairs[argument] = (code(value[0]), code(value[1]))
             self.expected[row], self.produced[row] = pairs[argument]
 
     def _parse_rejection(self, row: int, completion: Op, header: Header) -> None:
         """Interpret a failed compare-and-set as the header says."""
         if not header.is_mismatch(completion.error):
-            return  # the failure says nothing about the state
+            return  # the failure reveals nothing about the state
         value = completion.value
         if header.fail_cas == "returned" and isinstance(value, list | tuple) and len(value) == 3:
             current = self.codes.code(value[2])

@@ -1,20 +1,21 @@
-"""Decides whether an object is linearizable if no faster rule does, with two searches that take turns.
+"""Decides whether an object is linearizable if no faster rule does, by interleaving two searches.
 
 1. Try the orders that many short valid histories have: by invocation, by the middle of each step, and by response. If
    counting shows a step that no order gets past (`Transitions.excess`), search only what comes before it.
-2. Search depth-first, hastily: fast if there is an order.
-3. After a while, take turns with an exhaustive depth-first search and with the frontier. The frontier first keeps few
+2. Run a heuristic depth-first search: fast if there is an order.
+3. After a while, interleave it with an exhaustive depth-first search and with the frontier. The frontier first keeps
+few
    counts of indeterminate steps per configuration, which can only confirm, then all that matter. Without indeterminate
    steps, the first frontier is already exact.
 
 The modules refer to the rules that keep searches short by these names:
 
-    R1  eager reads: a read-only step that fits the state is placed at once
+    R1  eager reads: a read-only step that fits the state is placed immediately
     R2  earliest deadline first: of open steps that do the same, only the one with the earliest response is tried
     R3  indeterminate steps last: in one order, and only if they change the state
     R4  dominance: a configuration that used fewer indeterminate steps makes those that used more superfluous
-    R5  parts: every object is checked by itself, before any search (`checker`)
-    R6  cuts: where nothing is open, only the possible states matter. Objects are searched piece by piece between cuts
+    R5  parts: every object is checked independently, before any search (`checker`)
+    R6 cuts: at a quiescent point, only the possible states matter. Objects are searched piece by piece between cuts
         (`segments`), and proofs of violations start at one (`frontier.Cuts`)
 
 For queues and stacks, the order of concurrent puts stays open (`batches`). For other objects, states that no remaining
@@ -25,7 +26,7 @@ refute, and makes more steps concurrent: 30 operations of a priority queue by 8 
 than a second with the last three bounds.
 
 Both searches are exponential in the number of concurrent operations at worst, as the problem is NP-complete (Gibbons
-and Korach, 1997). The budget limits them.
+and Korach, 1997). The time limit bounds them.
 """
 
 from __future__ import annotations
@@ -147,10 +148,10 @@ def _take_turn(current: Turns, searches: list[Turns]) -> int | SearchResult:
 
 
 def _search_whole(steps: Steps) -> Turns:
-    """Give the hasty search a head start, then let the other searches share every second turn."""
+    """Give the heuristic search a head start, then let the other searches share every second turn."""
     head_start = (100_000 + 60 * len(steps)) // PAUSE  # in turns, of PAUSE placements each
-    searches: list[Turns] = [search_depth_first(steps, hasty=True), _frontiers(steps)]
-    if NEVER in steps.response:  # otherwise the hasty search is exhaustive already
+    searches: list[Turns] = [search_depth_first(steps, heuristic=True), _frontiers(steps)]
+    if NEVER in steps.response:  # otherwise the heuristic search is exhaustive already
         searches.insert(1, search_depth_first(steps))
     turn = 0
     while searches:

@@ -1,4 +1,4 @@
-"""Cuts a history where no operation is open, and searches one piece after the other (R6).
+"""Splits a history at quiescent points, where no operation is open, and searches the pieces in order (R6).
 
 A piece depends on those before it only through the state in which it begins. So each piece is searched from a state in
 which some order of the previous piece ended. If that fails, the frontier lists the other states in which the previous
@@ -15,7 +15,7 @@ A search of the whole history would go back through every configuration of all p
 
 Cost: one search for each piece if the first end state of each is right; at worst, one for each piece and start state.
 
-Limits: a piece has at least BLOCK steps. Everything after the first indeterminate step is one piece.
+Limitations: a piece has at least BLOCK steps. Everything after the first indeterminate step is one piece.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ StepRange = tuple[int, int]
 
 
 def split_into_blocks(steps: Steps) -> list[StepRange]:
-    """Cut the steps into pieces where no operation is open."""
+    """Split the steps into pieces where no operation is open."""
     begins = [0]
     latest = -1  # the latest response of the steps so far
     for step, (invoke, response) in enumerate(zip(steps.invoke, steps.response, strict=True)):

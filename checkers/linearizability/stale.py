@@ -8,8 +8,8 @@ X of another value follows entirely before c. With
 
 P < Q refutes it: all those writes of v had ended before X began, and X had ended before the step began. (If X wrote v
 itself, P is at least its response.) The same argument limits the states that are possible at an event. It holds for any
-number of indeterminate steps, takes O(n log n), and decides most broken histories at once. If it does not refute a
-history, nothing follows.
+number of indeterminate steps, takes O(n log n), and decides most invalid histories immediately. A history that it does
+not refute may still be invalid.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from splitbrain.checkers.linearizability.register import CAS, NO_STEP, NO_VALUE,
 from splitbrain.history.operations import NEVER
 
 _BEFORE_ALL = -2
-"""P of a value that nobody has written. It is below -1, the event at which the write of the initial value ends."""
+"""P of a value that was never written. It is below -1, the event at which the write of the initial value ends."""
 Numbers = NDArray[np.int64]
 
 

@@ -1,6 +1,6 @@
-"""What the searches know of an object: numbered steps, and the effect of each action on each state.
+"""The input of the searches: an object's numbered steps, and the effect of each action on each state.
 
-The searches know nothing of registers or queues. An object gives them `Steps`: when each step was invoked and answered,
+The searches are independent of the model. An object gives them `Steps`: when each step was invoked and completed,
 and which action it is; and `rows`, which say where an action leads. Steps with the same action are interchangeable.
 
     after = steps.rows[state][action]      the next state; NOWHERE if the action is impossible in this state
@@ -35,7 +35,7 @@ class Undecided:
 
 
 class TooManyStatesError(Exception):
-    """The states that came up in a search outgrew its memory."""
+    """A search exceeded its memory limit for states."""
 
 
 StepPath = Any
@@ -55,7 +55,7 @@ class Transitions(dict[int, "TransitionRow"], ABC):
         """The state after an action, or NOWHERE."""
 
     def state(self, number: int) -> Any:
-        """The state with a number, as the object knows it, or ALTERED."""
+        """The state with a number, in the model's representation, or ALTERED."""
         return number
 
     def closed(self, state: int) -> int:
@@ -163,7 +163,7 @@ def insert_observers(steps: Steps, placed: Sequence[tuple[int, int]]) -> list[in
     action = steps.action
     invoke = steps.invoke
     rows = steps.rows
-    # Replay the movers. State i comes about through mover i - 1, and lasts from `begins[i]` to `ends[i]`.
+    # Replay the movers. State i results from mover i - 1, and lasts from `begins[i]` to `ends[i]`.
     states = [steps.initial]
     begins = [-1]
     for step, moment in placed:

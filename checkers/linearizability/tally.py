@@ -43,7 +43,7 @@ class PerKeyChecker:
 
 
 def choose_summary(answer: Answer, *, invalid: str, valid: str) -> str:
-    """Return the summary that fits the answer."""
+    """Return the summary for the verdict's result."""
     summaries = {"invalid": invalid, "unknown": "Not every object could be decided.", "valid": valid}
     return summaries[answer]
 
@@ -100,7 +100,7 @@ class Tally:
 
     @property
     def answer(self) -> Answer:
-        """The answer for the whole history."""
+        """The result for the whole history."""
         if self.broken:
             return "invalid"
         if self._is_incomplete():
@@ -164,9 +164,9 @@ class Tally:
             cause = self.unknowable
         elif budget.spent():
             digits = 1 if budget.seconds > 1 else 3
-            cause = f"The budget of {round(budget.seconds, digits):g} s was spent"
+            cause = f"The time limit of {round(budget.seconds, digits):g} s was reached"
         else:
-            cause = "The search outgrew its memory"
+            cause = "The search exceeded its memory limit"
         if self.total == 0:
             return f"{cause}."
         shortest_first = sorted(self.undecided.values(), key=lambda item: len(item[0]))
@@ -181,6 +181,6 @@ class Tally:
 
 
 def _describe_undecided(target: CheckedObject, until: int) -> str:
-    proven = f", an order of what happened before event {until} was found" if until else ""
+    proven = f", linearizable before event {until}" if until else ""
     operations = f"{len(target)} operations, {target.indeterminate} of them indeterminate"
     return f"{describe_key(target.key)} ({operations}{proven})"

@@ -17,7 +17,7 @@ steps that are open there, and each check counts a few bits.
 
 Cost: the needs of a limit take O(HORIZON + open steps) to collect. A check counts bits twice for each need.
 
-Limits: only for objects whose actions each need one state, or any, and lead to one (`Steps.moves`).
+Limitations: only for objects whose actions each need one state, or any, and lead to one (`Steps.moves`).
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ Needs = list[tuple[int, int, int, list[Need]]]
 """For each scarce state: (state, bits of the open steps that enter it, indeterminate steps that enter it, its needs).
 
 For example, (5, 0b001, 0, [(0, 0b110)]): two open steps leave state 5, and only one open step enters it. If the state
-is not 5 now, and none of the three is placed, the search is lost.
+is not 5 now, and none of the three is placed, the search must fail.
 """
 
 
@@ -76,7 +76,7 @@ class Visits:
         self._needs: dict[int, tuple[int, Needs]] = {}
 
     def lacking(self, number: int, state: int, mask: int, used: int, until: int) -> bool:
-        """Check whether some state is needed more often than it can come about.
+        """Check whether some state is needed more often than it can occur.
 
         Args:
             number: The current limit.

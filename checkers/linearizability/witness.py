@@ -1,8 +1,8 @@
 """Finds a small proof that an object is not linearizable, once it is known at which response it fails.
 
-A proof is a window and a few steps that certainly happened in it. Everything else is conceded to the system: read-only
+A proof is a window and a few steps that certainly happened in it. Everything else is relaxed: read-only
 steps are ignored, other steps may have happened or not, and the window may start in any state that was possible. If
-even so there is no legal order, there is none at all. Conceding more can only make an order possible, so
+even so there is no legal order, there is none at all. Relaxing more can only make an order possible, so
 
 - the start of the window moves back from the failing response until the proof holds;
 - then steps are removed as long as it holds. One pass leaves a set from which no step can be removed.
@@ -13,9 +13,9 @@ steps that were open together with the failing one, and the states that were pos
 Cost: each attempt is one frontier search on the window. Removing steps in halves, quarters and so on is the idea of
 delta debugging (Zeller and Hildebrandt, IEEE TSE 2002), and takes O(n) attempts for a window of n steps.
 
-Limits: EFFORT pauses of the frontier per attempt, ATTEMPTS attempts, windows of WIDEST steps, and SHORTENING_S in all,
-because a user waits. What is left by then is a valid proof, but perhaps not the smallest. A single attempt can still
-take long, so callers end the search at a deadline and show `build_whole_proof`.
+Limitations: EFFORT pauses of the frontier per attempt, ATTEMPTS attempts, windows of WIDEST steps, and SHORTENING_S in
+total. What is left by then is a valid proof, but perhaps not the smallest. A single attempt can still take long, so
+callers end the search at a deadline and show `build_whole_proof`.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ Beginning = Callable[[int], tuple[int, tuple[int, ...]]]
 
 @dataclass(frozen=True)
 class WindowProof:
-    """These steps have no legal order between two events, whatever else happened.
+    """These steps have no legal order between two events, regardless of other operations.
 
     Attributes:
         steps: The steps that certainly happened.
@@ -138,7 +138,7 @@ class _ProofSearch:
         self.scope = [*indeterminate, *reversed(open_before), *range(first, self.end)]
 
     def holds(self, since: int, must: Sequence[int]) -> bool:
-        """Whether these steps alone have no legal order, whatever else happened. False if that is too hard to tell."""
+        """Whether these steps alone have no legal order, whatever the others did. False if the search gives up."""
         self._set_scope(since)
         if len(self.scope) > WIDEST:
             return False

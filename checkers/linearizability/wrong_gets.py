@@ -1,10 +1,10 @@
-"""Says more exactly why a get of the model `kv` is not linearizable, where a few operations show it.
+"""Explains why a get of the model `kv` is not linearizable, where a few operations show it.
 
     put x → ok, then delete → ok, then get → x        a deleted value came back
-    put x → ok, then put y → ok, then get → x         a finished write was missed
-    get → x, and nobody put x                         a value appeared that was never written
+    put x → ok, then put y → ok, then get → x         a stale read
+    get → x, and x was never put                         a value appeared that was never written
 
-Limits: keys with appends are not explained, since a value may then have many writers.
+Limitations: keys with appends are not explained, since a value may then have many writers.
 """
 
 from __future__ import annotations
@@ -23,18 +23,18 @@ from splitbrain.verdicts.verdict import AnomalyKind, Symptom, SymptomCase, Verdi
 
 UNDELETED: Final = AnomalyKind(
     name="undeleted",
-    headline="Deleted values came back",
-    single="A deleted value came back",
+    headline="Resurrected values",
+    single="Resurrected value",
     one="read shows a deleted value",
     many="reads show a deleted value",
     cause="stale read",
 )
 MISSED_PUT: Final = AnomalyKind(
     name="missed-put",
-    headline="Finished writes were missed",
-    single="A finished write was missed",
-    one="answer missed a finished write",
-    many="answers missed a finished write",
+    headline="Stale reads",
+    single="Stale read",
+    one="stale read",
+    many="stale reads",
     cause="stale read",
 )
 
@@ -44,7 +44,7 @@ _SUMMARIES: Final = {
     UNDELETED: f"$earlier_client's deletion of $key was acknowledged. $delay {_GET}.",
     MISSED_PUT: f"$earlier_client's write of $value to $key was acknowledged. $delay {_GET}.",
     ABORTED_READ: f"{_GET}, but that change had been rejected.",
-    GARBAGE_READ: f"{_GET}, but nobody had written that.",
+    GARBAGE_READ: f"{_GET}, but that value was never written.",
 }
 _ENDINGS: Final = {UNDELETED: ": $answer, the deleted value."}
 
@@ -91,7 +91,7 @@ def _explain_get(get: Call, calls: Sequence[Call], header: Header) -> tuple[Anom
             return ABORTED_READ, replace(case, earlier=attempts[-1].invoke)
         return GARBAGE_READ, case
 
-    # The get missed the last finished change if every write of its value was over before that change began.
+    # The get missed the last completed change if every write of its value completed before that change began.
     finished = [change for change in changes if change.ok and change.response < get.invoke]
     if not finished or any(writer.response > finished[-1].invoke for writer in writers):
         return None

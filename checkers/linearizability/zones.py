@@ -1,7 +1,8 @@
 """Decides a register whose written values are all different, and finds the smallest witness of a violation.
 
-If every value is written once, each read names its write, and no other operation may come between the operations on one
-value. A successful compare-and-set joins its new value to its old one: a chain. Only two events of a chain matter:
+If every value is written once, each read identifies its write, and no other operation may come between the operations
+on one value. A successful compare-and-set joins its new value to its old one: a chain. Only two events of a chain
+matter:
 
     finished   the earliest response: the register certainly held a value of the chain by then
     starting   the latest invocation: the register will certainly hold one after that
@@ -15,7 +16,7 @@ it to this module to explain conflicts.
 
 Cost: O(n log n) for n steps, to sort the chains.
 
-Limits: returns None if a compare-and-set was rejected without returning the state.
+Limitations: returns None if a compare-and-set was rejected without returning the state.
 """
 
 from __future__ import annotations
@@ -196,7 +197,7 @@ class _ZoneRules:
         chain.order += steps
 
     def _culprit(self, first: int, then: int) -> int:
-        """Of two misordered steps, blame the one that saw a value too early, or else the stale read."""
+        """Of two misordered steps, the culprit is the one that saw a value too early, or else the stale read."""
         return then if self.register.produced[first] != NO_VALUE else first
 
     def _cycle(self, step: int) -> tuple[int, ...]:

@@ -17,7 +17,7 @@ from splitbrain.base.errors import PlanError
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import frozen
 from splitbrain.checkers.core.wording import format_value
-from splitbrain.checkers.models.decision import Decision, blame_calls
+from splitbrain.checkers.models.decision import Decision, build_anomaly_from_calls
 from splitbrain.checkers.models.declaration import IMPOSSIBLE, UNKNOWN, Model, observation
 
 __all__ = [
@@ -26,7 +26,7 @@ __all__ = [
     "Call",
     "Decision",
     "Model",
-    "blame_calls",
+    "build_anomaly_from_calls",
     "format_value",
     "frozen",
     "is_built_in",
@@ -59,7 +59,7 @@ def model(name: str) -> Model:
     """
     declared = _find_built_in(name) or registry.load("models", name)
     if not isinstance(declared, Model):
-        raise PlanError(f"What is registered as the model {name!r} is not a Model.")
+        raise PlanError(f"The object registered as the model {name!r} is not a Model.")
     return declared
 
 

@@ -20,7 +20,7 @@ from splitbrain.history.operations import FAIL
 
 
 def _step_take(state: tuple[Any, ...], call: Call, end: int) -> Any:
-    """Remove the element at `end`, which is 0 or -1. A result of null means "empty", even if a null was put in."""
+    """Remove the element at `end`, which is 0 or -1. A result of null means "empty", even if a null was inserted."""
     if call.result is None:
         return IMPOSSIBLE if state else state
     if not state:
@@ -59,14 +59,14 @@ def _declare_sequence(name: str, *, put: str, take: str, removes: str, summary: 
         interpret=interpret,
         describe_state=lambda state: format_value(state) if state else "empty",
         removes=removes,
-        summary=f"{summary}: {put}, {take} (null, or error empty: nothing there)",
+        summary=f"{summary}: {put}, {take} (null, or the error empty, if it is empty)",
         has_stateless_processes=True,
         **fields,
     )
 
 
 def _choose_queue_checkers(header: Header, _: Collection[str]) -> list[Checker]:
-    """Our workloads drain their queues, so lost elements can be found. Other histories are only checked for order."""
+    """Built-in workloads drain their queues, which reveals losses. Other histories are only checked for order."""
     checkers = [create_linearizability(header)]
     if header.workload:
         checkers.append(create_checker("datatypes:ExactlyOnce"))
@@ -98,7 +98,7 @@ TOTAL_QUEUE: Final = Model(
     name="total-queue",
     fs=("enqueue", "dequeue", "drain"),
     checkers=import_checkers("datatypes:AtLeastOnce"),
-    summary="what was enqueued comes out at least once, in any order: enqueue, dequeue, drain (a list)",
+    summary="at-least-once delivery, in any order: enqueue, dequeue, drain (a list)",
     begins_empty=True,
     has_stateless_processes=True,
 )
@@ -116,7 +116,7 @@ def _step_set(present: bool, call: Call) -> Any:
 
 
 def _choose_set_checkers(header: Header, functions: Collection[str]) -> list[Checker]:
-    """A set that only grows, and is read as a whole, is checked as a `set-full`."""
+    """A grow-only set that is read as a whole is checked as a `set-full`."""
     if set(functions) <= {"add", "read"}:
         return [create_checker("datatypes:SetFull")]
     return [create_linearizability(header)]
@@ -209,7 +209,7 @@ SET_FULL: Final = Model(
     canonicalize=_canonicalize_sets,
     fast_rule=import_rule("datatypes.grow_only:decide_set"),
     checkers=import_checkers("datatypes:SetFull"),
-    summary="a growing set whose every read shows all that is there: add, read",
+    summary="a grow-only set; every read must be complete: add, read",
     synonyms=("grow-set",),
     has_stateless_processes=True,
 )
@@ -217,7 +217,7 @@ SET_FINAL: Final = Model(
     name="set-final",
     fs=SET_FULL.fs,
     checkers=import_checkers("datatypes.final_set:FinalSet"),
-    summary="a growing set of which only the final reads, or else the last one, are checked: add, read",
+    summary="a grow-only set; only the final reads, or else the last read, are checked: add, read",
     begins_empty=True,
     has_stateless_processes=True,
 )
@@ -225,7 +225,7 @@ EVENTUAL_SET: Final = Model(
     name="eventual-set",
     fs=SET_FULL.fs,
     checkers=import_checkers("eventual.checker:Eventual"),
-    summary="a growing set whose reads may lag, and whose final reads are complete on every node: add, read",
+    summary="an eventually consistent grow-only set; final reads must be complete on every node: add, read",
     has_stateless_processes=True,
 )
 LIST: Final = Model(
@@ -237,7 +237,7 @@ LIST: Final = Model(
     canonicalize=_canonicalize_logs,
     fast_rule=import_rule("datatypes.grow_only:decide_list"),
     checkers=import_checkers("datatypes:AppendOnly"),
-    summary="elements are appended at the end, and the whole is read: append, read",
+    summary="an append-only list, read as a whole: append, read",
     synonyms=("log",),
     has_stateless_processes=True,
 )
@@ -268,7 +268,7 @@ def _explain_fractions(initial: Any, calls: Sequence[Call]) -> str:
 
 
 def _choose_counter_checkers(header: Header, functions: Collection[str]) -> list[Checker]:
-    """The checker `counter` is made for increments, and speaks of them."""
+    """The checker `counter` is specific to increments."""
     if "add" in functions:
         return [create_linearizability(header)]
     return [create_checker("datatypes:LinearizableCounter")]
@@ -284,7 +284,7 @@ COUNTER: Final = Model(
     explain_undecidable=_explain_fractions,
     fast_rule=import_rule("datatypes.counter:decide"),
     checkers=_choose_counter_checkers,
-    summary="a number: increment (returns it), add any amount, read",
+    summary="a counter: increment (returns the new value), add (any amount), read",
     cost="O(n log k) for adds of one amount; else search",
     source="credits; Lee, Mathur 2025",
     has_stateless_processes=True,
@@ -294,7 +294,7 @@ COUNTER_BOUNDS: Final = Model(
     fs=COUNTER.fs,
     untouched=0,
     checkers=import_checkers("datatypes.counter:CounterBounds"),
-    summary="a counter whose reads lie between the least and the most that it can be: add, read",
+    summary="a counter; reads must lie within its lower and upper bounds: add, read",
     has_stateless_processes=True,
 )
 EVENTUAL_COUNTER: Final = Model(
@@ -302,14 +302,14 @@ EVENTUAL_COUNTER: Final = Model(
     fs=COUNTER.fs,
     untouched=0,
     checkers=import_checkers("eventual.checker:Eventual"),
-    summary="a counter whose reads may lag, and whose final reads have the sum: add, read",
+    summary="an eventually consistent counter; final reads must return the sum: add, read",
     has_stateless_processes=True,
 )
 UNIQUE_IDS: Final = Model(
     name="unique-ids",
     fs=("generate",),
     checkers=import_checkers("datatypes.unique_ids:UniqueIds"),
-    summary="ids are given out, each once: generate",
+    summary="a generator of unique IDs: generate",
     begins_empty=True,
     has_stateless_processes=True,
 )

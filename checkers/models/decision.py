@@ -1,10 +1,10 @@
-"""What a rule answers for one object. A rule decides without a search, usually in nearly linear time.
+"""The result of a fast rule for one object. A rule decides without a search, usually in nearly linear time.
 
     Decision(order=[0, 4, 2])                            the object is linearizable, in this order
-    Decision(anomalies=[blame_calls(...)])               it is not, and these operations show it
-    Decision(inapplicable="a value was put in twice")    the search has to decide
+    Decision(anomalies=[build_anomaly_from_calls(...)])               it is not, and these operations show it
+    Decision(inapplicable="a value was inserted twice")    the search has to decide
 
-Linearizability is NP-complete in general. For many objects it is easy if every value is put in only once, which tests
+Linearizability is NP-complete in general. For many objects it is easy if every value is inserted only once, which tests
 usually arrange. `checkers.certificates.objects` checks orders and anomalies against the raw events.
 """
 
@@ -22,13 +22,13 @@ Order = list[int]
 
 
 class Decision(NamedTuple):
-    """The answer of a rule for one object. Anomalies count whatever the other fields say.
+    """The result of a fast rule for one object. Anomalies take precedence over the other fields.
 
     Attributes:
         anomalies: The violations that the rule found.
         order: If the other fields are empty: the invocations of the calls that happened, in a legal order.
         inapplicable: Why the rule does not apply; a search may still decide.
-        unknowable: Why no checker can call the object valid, whatever order it finds.
+        unknowable: Why the object cannot be reported as valid, even if a search finds an order.
     """
 
     anomalies: Sequence[Anomaly] = ()
@@ -37,10 +37,10 @@ class Decision(NamedTuple):
     unknowable: str = ""
 
 
-def blame_calls(
+def build_anomaly_from_calls(
     name: str, calls: Iterable[Call | None], culprit: Call, sentence: str, *, rule: str = "", **certificate: Any
 ) -> Anomaly:
-    """Build an anomaly from calls that no order explains.
+    """Build a linearizability anomaly from calls that have no linearization, for a model's `fast_rule`.
 
     Args:
         name: The name of the anomaly, such as "fifo-inversion".

@@ -1,6 +1,6 @@
-"""Defines a model: one kind of object, with its functions, its behaviour, its fast rule and its checkers.
+"""Defines a model: a data type with its functions, sequential specification, fast rule and checkers.
 
-Most models are a sequential specification. They say how the object behaves if operations take effect one at a time;
+Most models are a sequential specification. They define how the object behaves if operations take effect one at a time;
 the checker `linearizability` then decides whether a concurrent history can be explained that way.
 
     def step(state: int, call: Call) -> Any:
@@ -72,7 +72,7 @@ def get_key(call: Call) -> Any:
 
 
 def _reject_step(_: Any, call: Call) -> Any:
-    raise NotImplementedError(f"the model does not say what {call.f} does")
+    raise NotImplementedError(f"the model does not define {call.f}")
 
 
 FastRule = Callable[[Sequence[Call], Any], Decision]
@@ -81,7 +81,7 @@ CheckerChoice = Callable[[Header, Collection[str]], Sequence[Checker]]
 
 @dataclass(frozen=True)
 class Model:
-    """One kind of object: what its operations mean, and how its histories are checked.
+    """A data type: what its operations mean, and how its histories are checked.
 
     `name`, `fs` and `step` define the object, together with `initial`. `key`, `is_read_only`, `removes`, `canonicalize`
     and `fast_rule` only make checks faster, and must be right: a wrong one can hide a violation or report a false one.
@@ -97,31 +97,31 @@ class Model:
             result in that state. States must be hashable, and `step` must return a new one instead of changing the old.
             There can be only one next state. If `call.result` is UNKNOWN, accept any result.
         initial: The state before the first call, or a function that computes it from the header's `initial`.
-        key: The part of the object that a call is about; by default the key of the operation. Each part is checked by
-            itself, so calls on one part must never affect another. A set, for example, can be checked element by
+        key: The part of the object that a call is about; by default the key of the operation. Each part is checked
+            independently, so calls on one part must never affect another. A set, for example, can be checked element by
             element, but not if it has a function that reads the whole set. It gets the call as it was recorded.
         is_read_only: Whether a call, given its result, leaves every possible state as it is. A write of the value that
             happens to be there already is not read-only.
-        interpret: Given a call and the header, returns the call as `step` should see it, or None if it says nothing
-            about the state. By default, failed calls say nothing. A failed dequeue with the error "empty" does, though:
-            return `observation(call, None)` for it.
+        interpret: Given a call and the header, returns the call as `step` should see it, or None if it reveals nothing
+            about the state. By default, failed calls are dropped. A dequeue that failed with "empty" does reveal the
+            state: return `observation(call, None)` for it.
         describe_call: Describes a call, as in "write 5".
         describe_state: Describes a state, as in "[1, 2]".
         removes: For unbounded queues and stacks whose `fs` are (put, take): which element a take removes, "oldest" or
             "newest". Allows a much faster search.
         canonicalize: Given all calls on an object, returns a function that maps each state to a representative which
-            none of these calls can distinguish from it. For a log, all states that begin no result of a read can become
-            one, as no read can ever match them. Fewer states make a smaller search.
+            none of these calls can distinguish from it. For a log, all states that are not a prefix of any read can be
+            merged, as no read can ever match them. This shrinks the search.
         explain_undecidable: Given the initial state and all calls on an object, returns why no checker can check it, or
             "". The sum of 0.1 and 0.2, for example, depends on how the system rounds.
         fast_rule: Given all calls on an object as they were recorded, failed ones too, and the header's `initial`,
             returns a `Decision`. The checker `linearizability` searches only where this does not apply.
-        kinds: The kinds of the anomalies that `fast_rule` reports, unless they are in `checkers.core.kinds`.
+        kinds: The anomaly types that `fast_rule` reports, unless they are in `checkers.core.kinds`.
         checkers: Given the header of a history and the functions that occur in it, creates its checkers. By default
             that is `linearizability`.
         summary: One line for `splitbrain list models`.
         cost, source: The running time of a check, and where its algorithm comes from; "" for its first checker's.
-        synonyms: Other names for the same model, as other tools call it. Register it under each of them.
+        synonyms: Other names for the same model, as used by other tools. Register it under each of them.
         is_transactional: Whether its operations are transactions, which `--check` may check at any isolation level.
         levels: The isolation levels of a model that has only a few, the strongest first. Its checkers know them by
             these names only.
@@ -130,7 +130,7 @@ class Model:
             history whose reads return nothing else has not shown that any write arrived.
         begins_full: Whether its objects hold data from the beginning, as a bank does.
         has_stateless_processes: Whether no process holds anything between its operations, such as a stream or a lock.
-            Then a history with many equal times can be proven wrong without trying every order of them.
+            Then a history with many equal times can be proven invalid without trying every order of them.
         from_unknown: The same model with an `initial` that stands for any state, if it has such a form. It checks a
             history whose header says `initial_unknown`.
     """
@@ -165,7 +165,7 @@ class Model:
 
     def __post_init__(self) -> None:
         if not self.is_sequential and self.checkers is None:
-            raise ValueError(f"nothing can check the model {self.name}: give it a step, or checkers")
+            raise ValueError(f"the model {self.name} cannot be checked: give it a step or checkers")
 
     @property
     def is_sequential(self) -> bool:
@@ -186,7 +186,7 @@ class Model:
         """Convert a recorded call to the form that `step` expects.
 
         Returns:
-            The call, or None if it says nothing about the state: `interpret` dropped it, or it only reads and its
+            The call, or None if it reveals nothing about the state: `interpret` dropped it, or it only reads and its
             result is unknown.
         """
         indeterminate = call.status == INFO

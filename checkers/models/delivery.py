@@ -22,7 +22,7 @@ KAFKA: Final = Model(
     name="kafka",
     fs=("send", "poll", "txn", "assign", "subscribe", "drain", "commit", "committed"),
     checkers=_choose_kafka_checkers,
-    summary="logs by key: send, poll, txn, assign, subscribe, drain, commit, committed",
+    summary="one log per key: send, poll, txn, assign, subscribe, drain, commit, committed",
     levels=("read-committed", "read-uncommitted"),
     begins_empty=True,
 )
@@ -30,6 +30,6 @@ WATCH: Final = Model(
     name="watch",
     fs=("put", "delete", "txn", "compact", "read-at", "watch", "events"),
     checkers=import_checkers("delivery.watch:WatchConsistency"),
-    summary="changes with revisions, and streams of them: put, delete, txn, compact, read-at, watch, events",
+    summary="a key-value store with revisions and watch streams: put, delete, txn, compact, read-at, watch, events",
     begins_empty=True,
 )

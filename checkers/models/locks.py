@@ -43,7 +43,7 @@ MUTEX: Final = Model(
     fast_rule=import_rule("datatypes.mutex:decide"),
     summary="a lock without tokens: acquire (error held: another client has it), release",
     cost="O(n log n)",
-    source="acquires and releases alternate, each as late as it can be",
+    source="greedy: acquires and releases alternate, each as late as possible",
     has_stateless_processes=True,
 )
 
@@ -60,7 +60,7 @@ def _step_fenced_lock(state: Any, call: Call) -> Any:
     if call.status == FAIL:
         if call.f == "acquire":
             return state if is_held else IMPOSSIBLE
-        return state if token != call.argument else IMPOSSIBLE  # the holder's own release is never refused
+        return state if token != call.argument else IMPOSSIBLE  # the holder's own release is never rejected
     if call.f == "release":
         if is_held and token == call.argument:
             return (None, greatest)
@@ -99,6 +99,6 @@ LOCK: Final = Model(
     interpret=_interpret_lock_failure,
     describe_state=_describe_lock,
     checkers=import_checkers("datatypes:FencedLock"),
-    summary="a lock whose fencing tokens must grow: acquire (returns the token), release (gives it back)",
+    summary="a lock whose fencing tokens must increase: acquire (returns the token), release (takes the token)",
     synonyms=("fenced-lock",),
 )

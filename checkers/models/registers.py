@@ -21,8 +21,8 @@ from splitbrain.history.header import Header
 from splitbrain.history.operations import FAIL
 
 _READS: Final = ("read", "r")
-ANSWERS_MAX: Final = 16
-"""With more mutually contradictory answers than this, canonicalizing costs too much and is skipped."""
+RESPONSES_MAX: Final = 16
+"""With more mutually contradictory responses than this, canonicalizing costs too much and is skipped."""
 
 
 def _step_register(state: Any, call: Call) -> Any:
@@ -34,7 +34,7 @@ def _step_register(state: Any, call: Call) -> Any:
     if call.status != FAIL:
         return new if expected == state else IMPOSSIBLE
 
-    # A refused compare-and-set saw another value than it expected. Its result is () or (expected, new, value seen).
+    # A failed compare-and-set saw another value than it expected. Its result is () or (expected, new, value seen).
     if expected == state:
         return IMPOSSIBLE
     if len(call.result) >= 3 and call.result[2] != state:
@@ -62,13 +62,13 @@ def _describe_register_call(call: Call) -> str:
         return f"read {format_value(call.result)}"
     if call.f == "write":
         return f"wrote {format_value(call.argument)}"
-    verb = "was rejected a change from" if call.status == FAIL else "changed"
+    verb = "failed to change" if call.status == FAIL else "changed"
     return f"{verb} {format_value(call.argument[0])} into {format_value(call.argument[1])}"
 
 
 @dataclass(frozen=True)
 class _Unread:
-    """A first value that no call has seen yet. It may be any that ends with `suffix`, and that is not `excluded`."""
+    """An initial value that no call has observed yet: any that ends with `suffix` and is not `excluded`."""
 
     suffix: str = ""
     excluded: frozenset[Any] = frozenset()
@@ -90,7 +90,7 @@ def _allow_unknown_start(known: Model) -> Model:
             return known.step(state, call)
         if call.f == "append":
             return state.append(call.argument)
-        if call.status == FAIL and not call.result:  # a refused compare-and-set that does not say what it saw
+        if call.status == FAIL and not call.result:  # a failed compare-and-set that does not say what it saw
             return replace(state, excluded=state.excluded | {call.argument[0]})
         if call.f == "cas":
             seen = call.result[2] if call.status == FAIL else call.argument[0]
@@ -135,7 +135,7 @@ REGISTER: Final = _allow_unknown_start(
         interpret=_interpret_failure,
         describe_call=_describe_register_call,
         checkers=_choose_register_checkers,
-        summary="one value by key: read, write, cas; a failed cas can be an observation (--fail-cas)",
+        summary="one value per key: read, write, cas; a failed cas can be an observation (--fail-cas)",
         cost="O(n log n) for unambiguous values; else search",
         source="Gibbons, Korach, SIAM J. Comput. 1997; Lowe, CCPE 2017",
         synonyms=("cas-register",),
@@ -146,7 +146,7 @@ SESSION: Final = Model(
     name="session",
     fs=REGISTER.fs,
     checkers=import_checkers("sessions:Sessions"),
-    summary="one value by key, checked for the four session guarantees (--sessions): read, write, cas",
+    summary="one value per key, checked for the four session guarantees (--sessions): read, write, cas",
     has_stateless_processes=True,
 )
 
@@ -232,7 +232,7 @@ def _step_kv(state: Any, call: Call) -> Any:
 
 def _interpret_kv(call: Call, header: Header) -> Call | None:
     if call.f == "append" and not isinstance(call.argument, str):
-        raise ValueError("wanted a string to add at the end")
+        raise ValueError("expected a string to append")
     kept = _interpret_failure(call, header)
     if kept is None or kept.f != "cas":
         return kept
@@ -243,7 +243,7 @@ def _interpret_kv(call: Call, header: Header) -> Call | None:
 
 def _describe_kv_call(call: Call) -> str:
     if call.status == FAIL:
-        return f"refused cas {format_value(call.argument)}"
+        return f"failed cas {format_value(call.argument)}"
     return describe_call(call)
 
 
@@ -252,15 +252,15 @@ def _null_to_empty(value: Any) -> Any:
 
 
 def _canonicalize_strings(calls: Sequence[Call]) -> Callable[[Any], Any]:
-    """Merge all strings that are not a prefix of any answer, since no call can match them after any append."""
+    """Merge all strings that are not a prefix of any response, since no call can match them after any append."""
     answers = {_null_to_empty(call.result) for call in calls if call.f == "get"}
     answers.update(call.argument[0] for call in calls if call.f == "cas")
     answers.update(call.result[2] for call in calls if call.status == FAIL and call.result)
     strings = (answer for answer in answers if isinstance(answer, str))
     longest = keep_maximal(strings, lambda answer, other: other.startswith(answer))
-    if len(longest) > ANSWERS_MAX:
+    if len(longest) > RESPONSES_MAX:
         return lambda state: state
-    unseen = "?" * (1 + max(map(len, longest), default=0))  # longer than every answer, so a prefix of none
+    unseen = "?" * (1 + max(map(len, longest), default=0))  # longer than every response, so a prefix of none
 
     def canonicalize(state: Any) -> Any:
         if not isinstance(state, str) or any(answer.startswith(state) for answer in longest):
@@ -280,8 +280,8 @@ KV: Final = _allow_unknown_start(
         is_read_only=lambda call: call.f == "get" or call.status == FAIL,
         describe_call=_describe_kv_call,
         canonicalize=_canonicalize_strings,
-        summary="values by key: get, put, delete, cas, and append for strings",
-        cost="key by key; search",
+        summary="a key-value store: get, put, delete, cas, and append for strings",
+        cost="per key; search",
         source="Horn, Kroening, FORTE 2015; Lowe, CCPE 2017",
         has_stateless_processes=True,
     )

@@ -20,7 +20,7 @@ BANK: Final = Model(
     name="bank",
     fs=("transfer", "read"),
     checkers=import_checkers("transactions.bank:Bank"),
-    summary="accounts whose balances keep their total: transfer, and read of all balances",
+    summary="accounts with a constant total balance: transfer, and read of all balances",
     begins_full=True,
     has_stateless_processes=True,
 )
@@ -28,7 +28,7 @@ COMMENTS: Final = Model(
     name="comments",
     fs=("write", "read"),
     checkers=import_checkers("transactions.comments:Comments"),
-    summary="elements are written one by one, a read shows all of them: write, read",
+    summary="inserts of single elements, and reads of all of them: write, read",
     begins_empty=True,
 )
 LONG_FORK: Final = Model(

@@ -7,7 +7,7 @@ The session guarantees, PRAM and causal consistency:
     trace                      which write each read returned
     likely_order               the fast path, which decides most histories
     exact, arrange             the exact decision: what each read has to see, and an order of writes that allows it
-    paths, explain, kinds      violations, in words and as certificates
+    paths, explain, kinds      messages and certificates of violations
 
 Sequential consistency:
 

@@ -4,10 +4,10 @@
     lists.until(group, moment)                     (start, stop): the part of a list before a moment
     arrange(conditions, writes, rank, spent)       an order, or writes that wait for one another in a cycle
 
-The search starts with a likely order and changes it only where conditions are broken. There, it takes the writes one by
-one. Each waits for the last write in its lists that is not placed yet, and is looked at again when that one is. This is
-Kahn's topological sort (1962), but a condition on n writes costs one entry instead of n edges. That is why it does not
-use `checkers.core.graphs.walk_topologically`.
+The search starts with a likely order and changes it only where conditions are violated. There, it takes the writes one
+by one. Each waits for the last write in its lists that is not placed yet, and is looked at again when that one is. This
+is Kahn's topological sort (1962), but a condition on n writes costs one entry instead of n edges. That is why it does
+not use `checkers.core.graphs.walk_topologically`.
 
 Cost: O(n log n) in NumPy if the likely order holds. Otherwise, a write waits at most once for each write in its lists.
 """
@@ -76,7 +76,7 @@ class Wait(NamedTuple):
 
 @dataclass(frozen=True)
 class OrderConditions:
-    """Conditions of one kind: the write `after` comes after all others of lists.items[start:stop].
+    """Conditions of one type: the write `after` comes after all others of lists.items[start:stop].
 
     The arrays are int64, of the shape (conditions,). The row after=7, start=0, stop=2, read=9 says that write 7 follows
     the first two items, because of read 9. `read` is None if the rule is not about reads.
@@ -122,10 +122,10 @@ def arrange(
     Args:
         writes: The numbers of the writes.
         rank: For each write, its position in a likely order, from 0.
-        spent: Says whether the budget is spent.
+        spent: Returns whether the time limit is reached.
 
     Returns:
-        The order; or writes that have to wait for one another in a cycle; or None when the time was spent.
+        The order; or writes that have to wait for one another in a cycle; or None on timeout.
     """
     order = writes[np.argsort(rank[writes])]
     # A violated condition spans a range of ranks. For each rank, count the ranges that begin there less those that end.

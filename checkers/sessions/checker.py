@@ -2,16 +2,16 @@
 
     read-your-writes, monotonic-reads, monotonic-writes, writes-follow-reads
                          see `checkers.sessions.definition`; any of them together share one order of writes
-    pram                 the first three, where each session may see the writes in an order of its own
+    pram                 the first three, where each session may see the writes in a different order
     causal-convergent    all four, with one order of writes for all sessions, whatever their real time (CCv)
     causal               no session reads a value that it knows to be overwritten, and no write is its own cause (CC)
 
-An operation names its session; otherwise its process is its session. Only finished writes count. An indeterminate write
-counts once it was read. A successful compare-and-set is a write; the value that it read is ignored.
+An operation names its session; otherwise its process is its session. Only acknowledged writes count. An indeterminate
+write counts once it was read. A successful compare-and-set is a write; the value that it read is ignored.
 
-If guarantees do not hold together, the verdict names the smallest sets of them that are broken: single guarantees if
-one is broken by itself, else pairs, and so on. `parts` then has a verdict for each such set and for each guarantee,
-which is broken if it is in one of the sets.
+If guarantees do not hold together, the verdict names the smallest violated subsets: single guarantees if one is
+violated on its own, else pairs, and so on. `parts` then has a verdict for each such set and for each guarantee, which
+is violated if it is in one of the sets.
 
 `likely_order` is the fast path: it tries one order of the writes in O(n log n). `exact` decides everything else in
 O(n s), for n operations and s sessions.
@@ -79,7 +79,7 @@ _INFO: Final = CheckerInfo(
 
 @dataclass(frozen=True)
 class Sessions:
-    """Any of the four session guarantees, in one order of writes.
+    """Checks any subset of the four session guarantees (Terry et al., PDIS 1994) against one order of writes.
 
     Attributes:
         guarantees: A subset of `GUARANTEES`.
@@ -107,7 +107,7 @@ def _describe_one_guarantee(name: str, source: str) -> CheckerInfo:
 
 @dataclass(frozen=True)
 class ReadYourWrites(Sessions):
-    """A session sees what it wrote."""
+    """Checks that each read reflects the earlier writes of its session."""
 
     guarantees: tuple[str, ...] = (RYW,)
     info = _describe_one_guarantee(RYW, source="Terry et al., PDIS 1994")
@@ -115,7 +115,7 @@ class ReadYourWrites(Sessions):
 
 @dataclass(frozen=True)
 class MonotonicReads(Sessions):
-    """A session never goes back in time."""
+    """Checks that each read reflects all writes that earlier reads of its session observed."""
 
     guarantees: tuple[str, ...] = (MR,)
     info = _describe_one_guarantee(MR, source="Terry et al., PDIS 1994; Viotti, Vukolić, CSUR 2016")
@@ -123,7 +123,7 @@ class MonotonicReads(Sessions):
 
 @dataclass(frozen=True)
 class MonotonicWrites(Sessions):
-    """A session's writes take effect in its order."""
+    """Checks that a session's writes take effect in session order."""
 
     guarantees: tuple[str, ...] = (MW,)
     info = _describe_one_guarantee(MW, source="Terry et al., PDIS 1994")
@@ -131,7 +131,7 @@ class MonotonicWrites(Sessions):
 
 @dataclass(frozen=True)
 class WritesFollowReads(Sessions):
-    """A write takes effect after what its session had read."""
+    """Checks that a write is ordered after the writes that its session had read."""
 
     guarantees: tuple[str, ...] = (WFR,)
     info = _describe_one_guarantee(WFR, source="Terry et al., PDIS 1994")
@@ -139,7 +139,7 @@ class WritesFollowReads(Sessions):
 
 @dataclass(frozen=True)
 class Pram(Sessions):
-    """Read-your-writes, monotonic reads and monotonic writes, with an order of writes for each session."""
+    """Checks PRAM: read-your-writes, monotonic reads and monotonic writes, with one order of writes per session."""
 
     guarantees: tuple[str, ...] = (RYW, MR, MW)
     definition: Definition = WEAK
@@ -159,7 +159,7 @@ class Pram(Sessions):
 
 @dataclass(frozen=True)
 class CausalConvergent(Sessions):
-    """Causal consistency with one order of writes for all sessions (CCv): all four session guarantees."""
+    """Checks causal consistency with one order of writes for all sessions (CCv): all four session guarantees."""
 
     definition: Definition = CONVERGENT
     info = CheckerInfo(
@@ -178,7 +178,7 @@ class CausalConvergent(Sessions):
 
 @dataclass(frozen=True)
 class Causal:
-    """Causal consistency (CC): no session reads a value that it knows to be overwritten."""
+    """Checks causal consistency (CC): no session reads a value that it knows to be overwritten."""
 
     info = CheckerInfo(
         name="causal",
@@ -215,7 +215,7 @@ class _SessionCheck:
         self.info = info
         self.rules = rules
         self.spent = spent
-        self.trace = trace.each_key_apart() if rules.definition.per_key else trace
+        self.trace = trace.split_by_key() if rules.definition.per_key else trace
         self.counts = {"reads": int(trace.reads.sum()), "writes": len(trace.writes), "keys": len(trace.keys)}
         self.part_names: list[str] = []
         if len(rules.guarantees) > 1:
@@ -245,7 +245,7 @@ class _SessionCheck:
             return self._verdict("unknown", "Not every read could be checked.", reason=reason)
         summary = self._describe_valid(findings.obliged)
         caveat = ""
-        if RYW not in self.rules and MR not in self.rules:  # only these two oblige a read to see a write
+        if RYW not in self.rules and MR not in self.rules:  # only these two require a read to see a write
             summary += " Add monotonic-reads to check the order in which other sessions see the writes."
             caveat = "no reads were checked"
         return self._verdict("valid", summary, certificate=certificate, caveat=caveat)
@@ -256,13 +256,13 @@ class _SessionCheck:
     def _describe_valid(self, obliged: int) -> str:
         order = str(self.rules.definition)
         if not obliged:
-            return f"No violation, but no read had to see an earlier write; checked by {order}."
-        return f"{order[0].upper()}{order[1:]} explains all {obliged:,} reads that had to see an earlier write."
+            return f"No violation, but no read depended on an earlier write; checked by {order}."
+        return f"{order[0].upper()}{order[1:]} explains all {obliged:,} reads that depend on an earlier write."
 
     def _verdict(
         self, answer: Answer, summary: str, reason: str = "", parts: tuple[Verdict, ...] | None = None, **more: Any
     ) -> Verdict:
-        """Build the verdict. Unless `parts` is given, every guarantee gets the same answer."""
+        """Build the verdict. Unless `parts` is given, every guarantee gets the same result."""
         if parts is None:
             parts = tuple(build_part_verdict(name, answer, summary=summary, reason=reason) for name in self.part_names)
         of_parts = answers_by_guarantee(parts)
@@ -342,7 +342,7 @@ class _SessionCheck:
         for name in self.part_names:
             if name in by_guarantee:
                 continue
-            # Every guarantee presupposes INTEGRITY and WRITE_ORDER, so it falls with them.
+            # Every guarantee presupposes INTEGRITY and WRITE_ORDER, so it is violated with them.
             broken = [other for other in by_guarantee if other in (INTEGRITY, WRITE_ORDER)]
             combination = next((other for other in by_guarantee if name in other.split("+")), None)
             if broken:
@@ -358,7 +358,7 @@ class _SessionCheck:
         """The findings for each of the smallest violated sets of guarantees."""
         if not findings:
             return {}
-        # Invariant: all smaller sets hold. The empty set is broken if versions contradict real time.
+        # Invariant: all smaller sets hold. The empty set is violated if versions contradict real time.
         for size in range(len(self.rules.guarantees)):
             broken: dict[Rules, Findings] = {}
             for subset in combinations([name for name in GUARANTEES if name in self.rules], size):
@@ -378,7 +378,7 @@ class _SessionCheck:
         return {self.rules: findings}
 
     def _find_stale_reads(self) -> dict[Rules, Findings]:
-        """Find the reads that are stale by their own session alone. One cycle of writes must not hide them all."""
+        """Find the reads that their own session alone proves stale. One cycle of writes must not hide them all."""
         stale = {}
         for guarantee in (RYW, MR):
             rules = Rules.of((guarantee,), self.rules.definition)
@@ -419,21 +419,21 @@ class _CausalCheck(_SessionCheck):
         stale = f"{len(findings.stale):,} of {format_count(self.counts['reads'], 'read')}"
         summary = f"{stale} returned what their session knew to be overwritten."
         if findings.cycle:
-            summary = "A write is among its own causes."
+            summary = "The causal order has a cycle."
         return self._merge_parts(summary, parts)
 
 
 def check(trace: ReadTrace, rules: Rules, spent: Spent) -> tuple[Findings, dict[str, Any]]:
     """Decide whether some order of the writes explains every read.
 
-    The fast path tries one likely order, and looks for reads that are stale by what their own session did. On 50,000
+    The fast path tries one likely order, and looks for reads that their own session proves stale. On 50,000
     operations it takes 0.1 to 0.4 s; `exact` alone takes 1 to 6 s.
 
     Returns:
         What was found, and the certificate if there is an order.
     """
     certificate: dict[str, Any] = {"asked": rules.asked()}
-    has_versions = bool(trace.believed[trace.keys].all())
+    has_versions = bool(trace.trusted[trace.keys].all())
     rank = trace.version if has_versions else likely_order.rank_writes_by_time(trace)
     obliged = likely_order.explains_all_reads(trace, rules, rank)
     if obliged is None:

@@ -1,12 +1,12 @@
 """The four session guarantees, and what "an order of writes" means for them.
 
-    read-your-writes       a read sees the writes that its session had finished
+    read-your-writes       a read sees the writes that its session had completed
     monotonic-reads        a read sees what earlier reads of its session saw
     monotonic-writes       writes are in the order of their session, and a read that sees one sees those before it
     writes-follow-reads    a write comes after what its session had read, and a read that sees the write sees that, too
 
 They hold if the writes can be put into an order, and each read be given a set of writes that it sees, so that the read
-returned the last of its key in that set. All guarantees that are asked for share one order. A `Definition` says what
+returned the last of its key in that set. All requested guarantees share one order. A `Definition` says what
 else that order has to respect; every verdict names it.
 
 Sources: Terry et al., PDIS 1994; Viotti and Vukolić, ACM Computing Surveys 2016.
@@ -42,7 +42,7 @@ class Definition:
     Attributes:
         order: "real-time": all sessions agree on one order, and a write that ended before another began comes first, as
             with a single leader. "convergent": all sessions agree on one order. "weak": each session may see the writes
-            in an order of its own.
+            in a different order.
         per_key: Check each key separately, ignoring what a session did on other keys.
     """
 
@@ -56,12 +56,12 @@ class Definition:
         return self
 
     def named_in(self, verdict: Verdict) -> Verdict:
-        """Return a verdict that says that it was reached by this definition."""
+        """Return the verdict, annotated with this definition."""
         return msgspec.structs.replace(verdict, definition=str(self), shared_order=self.order != "weak")
 
     def __str__(self) -> str:
         if self.per_key:
-            return f"{ORDERS[self.order]}, each key by itself"
+            return f"{ORDERS[self.order]}, each key independently"
         return ORDERS[self.order]
 
 

@@ -4,7 +4,7 @@ The guarantees determine the smallest set of writes that each read must see. It 
 as a vector clock: how much of each timeline (see `checkers.sessions.trace`) is seen. All writes in the set must come
 before the one whose value the read returned. So every read gives conditions "this write comes after all others in the
 first n of this list". Real time, versions and sessions give conditions of the same form. The guarantees hold if some
-order of the writes meets all conditions, which `checkers.sessions.arrange` finds out.
+order of the writes meets all conditions, which `checkers.sessions.arrange` decides.
 
     session 1 writes 1, then 2         by real time, 2 comes after 1
     session 2 reads 2, then 1          the second read must see 2, so 1 comes after 2: there is no order
@@ -37,7 +37,7 @@ Clock = NDArray[np.int32]
 """Shape (width,), or (reads, width) for a block of reads. `_VectorClocks` says what the columns mean."""
 NUMBERS_AT_ONCE: Final = 1 << 21
 """The maximum number of clock entries in one block of reads."""
-TIME_OVER: Final = "the time ran out before every read was looked at."
+TIME_OVER: Final = "the time ran out before every read was checked."
 
 
 @dataclass
@@ -103,7 +103,7 @@ class _VectorClocks:
                 self._iterate_to_fixpoint()
 
     def views(self, spent: Callable[[], bool]) -> Iterator[tuple[Column, Clock]]:
-        """Yield blocks of (reads, their clocks). Stops without setting `complete` if the budget is spent."""
+        """Yield blocks of (reads, their clocks). Stops without setting `complete` if the time limit is reached."""
         block_size = max(1, NUMBERS_AT_ONCE // self.width)
         reads: list[int] = []
         views: list[Clock] = []
@@ -306,7 +306,7 @@ def find_overwritten_reads(trace: ReadTrace, rules: Rules, spent: Callable[[], b
     if not findings and not clocks.complete:
         findings.why_inconclusive = TIME_OVER
     elif not findings and not trace.real_time:
-        # Without real time, writes can be one another's causes. Otherwise they have an order, whatever was read.
+        # Without real time, writes can form a causal cycle. Otherwise they have an order, whatever was read.
         _arrange(trace, rules, [], findings, spent)
     return findings
 

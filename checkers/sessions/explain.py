@@ -1,4 +1,4 @@
-"""Puts broken session guarantees into sentences, and into certificates for `checkers.certificates.sessions`.
+"""Describes violations of session guarantees, and builds certificates for `checkers.certificates.sessions`.
 
 Every violation is a cycle of steps, each of which says that one write comes before another (null: the initial value):
 
@@ -10,7 +10,7 @@ Every violation is a cycle of steps, each of which says that one write comes bef
     {"before": 1, "after": 4, "rule": "read-before", "read": 3}    the session of write 4 had read write 1
     {"before": null, "after": 4, "rule": "initial"}           the initial value precedes every write
 
-Numbers are event indices of invocations. A read that cannot be right has {"read": 9} instead.
+Numbers are event indices of invocations. An impossible read has {"read": 9} instead.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from splitbrain.verdicts.verdict import Anomaly
 INTEGRITY: Final = "read-integrity"
 """The guarantee that an impossible read violates. All session guarantees presuppose it."""
 WRITE_ORDER: Final = "write-order"
-"""The broken guarantee if the writes have no order even without reads: versions contradict real time."""
+"""The violated guarantee if the writes have no order even without reads: versions contradict real time."""
 IMPOSSIBLE: Final = {
     "garbage-read": "a value that was never written",
     "aborted-read": "although the write of that value had failed",
@@ -89,7 +89,7 @@ class SessionExplainer:
         shown = [read, *self._ops_on_path(hops)]
         if why == "real-time":
             sentence += (
-                f" The write of {self._format_value(source)} had ended before the write of "
+                f" The write of {self._format_value(source)} completed before the write of "
                 f"{self._format_value(newer)} began."
             )
             shown += [source, newer]
@@ -129,7 +129,7 @@ class SessionExplainer:
                     shown += [before, after]
                 parts.append(self._describe_order(wait))
             steps.append(step)
-        sentence = f"No order of these writes fits: {'; '.join(parts)}."
+        sentence = f"These writes have no valid order: {'; '.join(parts)}."
         culprit = max(reads or shown, key=self._invoke)
         return self._anomaly(self.guarantee, sentence, shown, culprit, "write-cycle", {"steps": steps})
 
@@ -213,7 +213,7 @@ class SessionExplainer:
             "session": f"{who} wrote {before} before {after}",
             "read-before": f"{who} read {before} before it wrote {after}",
             "version": f"{after} has a newer version than {before}",
-            "real-time": f"the write of {before} had ended before the write of {after} began",
+            "real-time": f"the write of {before} completed before the write of {after} began",
         }[wait.rule]
 
     def _format_value(self, number: int) -> str:
@@ -230,7 +230,7 @@ class SessionExplainer:
         operations = trace.history.operations
         row = int(trace.row[number])
         text = format_plain(trace.value(number))
-        if trace.believed[trace.key[number]] and operations.generation[row] >= 0:
+        if trace.trusted[trace.key[number]] and operations.generation[row] >= 0:
             version = (int(operations.generation[row]), int(operations.log_index[row]))
             text += f" (version {format_version(version)})"
         node = operations.names[operations.node[row]]

@@ -1,4 +1,4 @@
-"""Orders that are worth trying before a search, as most valid histories have one of them.
+"""Heuristic orders to try before a search; one of them explains most valid histories.
 
 Given an order of the writes of each key, everything else follows:
 
@@ -7,13 +7,13 @@ Given an order of the writes of each key, everything else follows:
 
 Any order with these properties explains the history, and one exists unless they form a cycle. Two guesses are tried:
 
-    guess_by_time         the writes of a key by the moments at which each value was certainly the current one
+    guess_by_time         the writes of a key by the points at which each value was certainly the current one
                           (`checkers.linearizability.zones` explains this); correct for every linearizable history
     guess_by_known_edges  as the known edges require, and otherwise in order of completion
 
 Cost: O(n log n) for each guess.
 Source: orders tried before a search, as in Ozkan, Majumdar and Niksic (PPoPP 2019).
-Limits: all written values must be different. A wrong guess proves nothing.
+Limitations: all written values must be different. A wrong guess proves nothing.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The kinds of anomalies that break session guarantees."""
+"""The anomaly types that violate session guarantees."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from splitbrain.verdicts.verdict import AnomalyKind
 
 
 def _list_combined_kinds() -> Iterator[AnomalyKind]:
-    """Yield a kind for each set of guarantees that can fail together, though each holds by itself."""
+    """Yield an anomaly type for each set of guarantees that can fail together, though each holds on its own."""
     for size in range(2, len(GUARANTEES) + 1):
         for guarantees in combinations(GUARANTEES, size):
             names = " with ".join(guarantee.replace("-", " ") for guarantee in guarantees)
             yield AnomalyKind(
                 name="+".join(guarantees),
-                headline="No order of writes explains what clients saw",
+                headline="Session guarantees violated: no consistent write order",
                 one=f"violation of {names}",
                 many=f"violations of {names}",
                 cause="stale read",
@@ -27,8 +27,7 @@ def _list_combined_kinds() -> Iterator[AnomalyKind]:
 KINDS: Final = (
     AnomalyKind(
         name="read-your-writes",
-        headline="Clients missed their own writes",
-        single="A client missed its own write",
+        headline="Read-your-writes violated",
         one="read missed the client's own write",
         many="reads missed the client's own write",
         severity=58,
@@ -36,44 +35,43 @@ KINDS: Final = (
     ),
     AnomalyKind(
         name="monotonic-reads",
-        headline="Clients went back in time",
-        single="A client went back in time",
-        one="read went back in time",
-        many="reads went back in time",
+        headline="Monotonic reads violated",
+        one="read was non-monotonic",
+        many="reads were non-monotonic",
         severity=57,
         cause="stale read",
     ),
     AnomalyKind(
         name="monotonic-writes",
-        headline="A client's writes were seen out of order",
+        headline="Monotonic writes violated",
         one="violation of monotonic writes",
         many="violations of monotonic writes",
         cause="stale read",
     ),
     AnomalyKind(
         name="writes-follow-reads",
-        headline="A write was seen without what its client had read",
+        headline="Writes-follow-reads violated",
         one="violation of writes follow reads",
         many="violations of writes follow reads",
         cause="stale read",
     ),
     AnomalyKind(
         name="causal",
-        headline="An effect was seen without its cause",
+        headline="Causal consistency violated",
         one="violation of causality",
         many="violations of causality",
         cause="stale read",
     ),
     AnomalyKind(
         name="non-sequential",
-        headline="No order of the operations explains what clients saw",
+        headline="Sequential consistency violated",
         one="violation of sequential consistency",
         many="violations of sequential consistency",
         cause="stale read",
     ),
     AnomalyKind(
         name="write-order",
-        headline="No order of writes explains what clients saw",
+        headline="Session guarantees violated: no consistent write order",
         one="cycle of writes",
         many="cycles of writes",
         cause="lost write",

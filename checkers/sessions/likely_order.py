@@ -128,7 +128,7 @@ def find_stale_reads(trace: ReadTrace, rules: Rules) -> Column:
 def _session_and_key(trace: ReadTrace, rules: Rules) -> Column:
     """Give each pair of session and key a number, for every operation."""
     if rules.definition.per_key:
-        return trace.session  # see `ReadTrace.each_key_apart`
+        return trace.session  # see `ReadTrace.split_by_key`
     return pair_codes(trace.session, trace.key)
 
 

@@ -1,4 +1,4 @@
-"""Operations as sequential consistency sees them: the value that each must find, and the value that it leaves.
+"""Models each operation, for sequential consistency, as the value that it must find and the value that it leaves.
 
     read → 5                          finds 5
     write 5                           leaves 5

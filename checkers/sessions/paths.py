@@ -1,12 +1,12 @@
 """Explains why a read had to see a write, in the fewest steps.
 
 returned        the read returned the write
-own-write       the session of the read had finished the write                         read-your-writes
+own-write       the session of the read had completed the write                         read-your-writes
 earlier-read    an earlier read of the session returned it                             monotonic-reads
-earlier-write   the session of the previous write had finished this one                monotonic-writes
+earlier-write   the session of the previous write had completed this one                monotonic-writes
 read-before     the session of the previous write had read this one                    writes-follow-reads
 
-read 9, own-write 4                   the session of read 9 had finished write 4
+read 9, own-write 4                   the session of read 9 had completed write 4
 read 9, earlier-read 1 (by read 5)    read 5 of that session had returned write 1
 
 The search is breadth first. It looks at each operation at most once for each rule, so one explanation costs O(n).
@@ -55,7 +55,7 @@ def find_path(trace: ReadTrace, rules: Rules, start: int, wanted: int | Callable
 
 
 def find_earlier_read(trace: ReadTrace, write: int, source: int) -> int:
-    """Find a read that returned the write `source`, and that the session of `write` had finished before it wrote."""
+    """Find a read that returned the write `source`, and that the session of `write` had completed before it wrote."""
     earlier = _earlier_in_session(trace, write, rule="read-before", since=0, scanned={})
     return next(other for other in earlier if trace.source[other] == source)
 

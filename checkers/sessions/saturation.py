@@ -6,7 +6,7 @@ follows the write it read from. New edges start another round. A cycle, or a rou
 
 Cost: a round takes O((edges + reads × log n) × timelines), and there are at most ROUNDS_MAX.
 Source: Zennou, Bouajjani, Enea and Erradi (CAV 2019).
-Limits: one clock per operation, CLOCKS_BYTES_MAX in all.
+Limitations: one clock per operation, CLOCKS_BYTES_MAX in all.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ class Saturation:
         return [list(edges) for edges in self._edges]
 
     def run(self, spent: Callable[[], bool]) -> str:
-        """Add edges until none is new. Returns a few words about how it ended."""
+        """Add edges until none is new. Returns a short description of the outcome."""
         moves = self.moves
         clocks_bytes = len(moves.moves) * len(moves.timelines) * np.dtype(np.int32).itemsize
         if clocks_bytes > CLOCKS_BYTES_MAX:

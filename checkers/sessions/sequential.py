@@ -1,6 +1,6 @@
-"""Sequential consistency: is there one order of all operations that keeps the order of each session?
+"""Sequential consistency (Lamport, 1979): all operations have a total order that respects each session's order.
 
-This is NP-complete, so three methods are tried. Each is correct if it answers.
+This is NP-complete, so three methods are tried. Each is correct if it reaches a result.
 
 Guesses. Two orders that most valid histories have: see `checkers.sessions.guesses`.
 
@@ -17,7 +17,7 @@ Visited states are remembered, up to STATES_BYTES_MAX.
 Cost: O(n log n) if a guess is right. Saturation is polynomial, and the search exponential in the number of timelines.
 Sources: Gibbons & Korach (SIAM J. Comput. 1997); saturation as in Biswas & Enea (OOPSLA 2019) and Zennou et al.
 (CAV 2019).
-Limits: keys cannot be checked one by one, as the property is not local.
+Limitations: keys cannot be checked one by one, as the property is not local.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ OPS_SHOWN_MAX: Final = 40
 
 @dataclass(frozen=True)
 class Sequential:
-    """One order of all operations, in which each session keeps its own: sequential consistency."""
+    """Checks sequential consistency: all operations have a total order that respects each session's order."""
 
     info = CheckerInfo(
         name="sequential",
@@ -109,9 +109,9 @@ class Sequential:
 
     def _verdict_for_order(self, moves: Moves, order: Sequence[int], counts: dict[str, int]) -> Verdict:
         if moves.silent:
-            reason = f"{moves.silent:,} refused compare-and-sets that do not return the current value were left out."
+            reason = f"{moves.silent:,} failed compare-and-sets that do not return the current value were ignored."
             return self._inconclusive(reason, counts)
-        summary = f"All {len(moves.moves):,} operations have an order that each of the sessions agrees with."
+        summary = f"All {len(moves.moves):,} operations have a total order consistent with every session."
         certificate = {"order": [moves.moves[number].invoke for number in order]}
         return Verdict(self.info.name, "valid", summary, counts=counts, certificate=certificate)
 
@@ -121,7 +121,7 @@ class Sequential:
         )
 
     def _invalid(self, moves: Moves, anomaly: Anomaly, counts: dict[str, int]) -> Verdict:
-        summary = f"{len(moves.moves):,} operations of {len(moves.timelines_of):,} sessions have no order."
+        summary = f"{len(moves.moves):,} operations of {len(moves.timelines_of):,} sessions have no valid total order."
         return Verdict(self.info.name, "invalid", summary, anomalies=(anomaly,), counts=counts | {"anomalies": 1})
 
 
@@ -182,7 +182,7 @@ class OrderSearch:
                 if state in tried:
                     choices[-1] = []
                 elif len(tried) >= states_max:
-                    return f"the search outgrew {states_max:,} states"
+                    return f"the search exceeded {states_max:,} states"
                 tried.add(state)
         self.order = [number for number, _ in placed]
         return "order"
@@ -210,7 +210,7 @@ class OrderSearch:
             self._required += 1
 
     def _choices(self) -> list[int]:
-        """List the moves that may come next, the best last. A read that fits is always safe to take at once."""
+        """List the moves that may come next, the best last. A read that fits is always safe to take immediately."""
         moves = self.moves
         done = self._done
         writes = []
@@ -266,7 +266,7 @@ def _cycle_anomaly(moves: Moves, saturation: Saturation) -> Anomaly:
         "edges": [_certify(moves, edge) for edge in edges],
         "circle": [_certify(moves, edge) for edge in cycle],
     }
-    sentence = f"{'; '.join(parts)}: no order of the operations keeps to all of this."
+    sentence = f"{'; '.join(parts)}: no total order satisfies all of these constraints."
     keys = {moves.moves[number].key for number in shown}
     key = keys.pop() if len(keys) == 1 else None
     ops = [moves.moves[number].invoke for number in shown][:OPS_SHOWN_MAX]
@@ -317,7 +317,7 @@ def _describe_edge(moves: Moves, edge: MoveEdge) -> str:
     reason = {
         "read-from": "whose value it found",
         "initial": "and found the initial value",
-        "overwrites": "since what came after it still found the other",
+        "overwrites": "since a later operation still read the other",
         "overwritten": "which overwrote what it found",
     }[edge.rule]
     return f"{who} {before} before {other} {after}, {reason}"

@@ -4,15 +4,15 @@
     honest      the node returned the newest write of the key up to the version that it claims to have applied
 
 The first trusts the server, the second does not; both are needed. The completion of a read has `token` and `applied`,
-see `history.op`. Writes are known by their versions, from their own answers or from reads.
+see `history.op`. Writes are known by their versions, from their own responses or from reads.
 
     token 1.9, applied 1.8                                          not honoured
     applied 1.9, returned 1.4 although the key was written at 1.7   not honest
 
 Cost: O(n log n): the versions of each key are sorted once, and bisected for each read.
-Limits: versions are positions in one log. If another node served the write in an earlier generation, it may have been
-rolled back, so the anomaly accuses neither node. It counts, although tokens do not guarantee durability. If no
-read carried a token, the answer is "unknown".
+Limitations: versions are positions in one log. If another node served the write in an earlier generation, it may have
+been rolled back, so the anomaly is attributed to neither node. It counts, although tokens do not guarantee durability.
+If no read carried a token, the result is "unknown".
 """
 
 from __future__ import annotations
@@ -35,25 +35,25 @@ from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 KINDS: Final = (
     AnomalyKind(
         name="token-dishonest",
-        headline="A node claimed to be more up to date than it was",
-        one="answer of a node that claimed to be up to date was old",
-        many="answers of nodes that claimed to be up to date were old",
+        headline="Stale read with an up-to-date session token",
+        one="stale response from a node that claimed to be up to date",
+        many="stale responses from nodes that claimed to be up to date",
         severity=84,
         cause="lost write",
     ),
     AnomalyKind(
         name="token-ignored",
-        headline="A node answered before it had caught up",
-        one="answer came from a node that had not caught up with its client",
-        many="answers came from nodes that had not caught up with their client",
+        headline="Session token ignored: a node responded before it caught up",
+        one="response came from a node that had not caught up with its client",
+        many="responses came from nodes that had not caught up with their client",
         severity=83,
         cause="stale read",
     ),
     AnomalyKind(
         name="token-withdrawn",
         headline="A value was served, and is missing in a later generation",
-        one="answer of a later generation lacked a value that another node had served",
-        many="answers of later generations lacked a value that another node had served",
+        one="response in a later generation lacked a value that another node had served",
+        many="responses in later generations lacked a value that another node had served",
         severity=82,
         cause="lost write",
     ),
@@ -62,14 +62,14 @@ KINDS: Final = (
 
 @dataclass(frozen=True)
 class Token:
-    """A node catches up with a read's session token, and holds the data that it claims to hold."""
+    """Checks that a node catches up with a read's session token, and holds the data that it claims to hold."""
 
     info = CheckerInfo(
         name="token",
         kinds=KINDS,
         polls_budget=True,
         cost="O(n log n)",
-        source="what the node had against what the session had seen",
+        source="compares each node's applied version with the session's token",
     )
     verify = staticmethod(verify_token)
 
@@ -83,10 +83,10 @@ class _TokenCheck:
 
     history: History
     writes: dict[Any, dict[Version, int]] = field(default_factory=dict)  # per key: version → invocation that shows it
-    servers: dict[int, str | None] = field(default_factory=dict)  # the node that answered each such invocation
+    servers: dict[int, str | None] = field(default_factory=dict)  # the node that served each such invocation
     anomalies: list[Anomaly] = field(default_factory=list)
     carried: int = 0  # reads with a token and an applied version
-    answered: int = 0  # reads with an applied version
+    reads_with_applied: int = 0  # reads with an applied version
 
     def verdict(self, name: str) -> Verdict:
         """Check every read that reports an applied version."""
@@ -98,16 +98,19 @@ class _TokenCheck:
         counts = {
             "anomalies": len(self.anomalies),
             "reads_with_token": self.carried,
-            "reads_with_applied": self.answered,
+            "reads_with_applied": self.reads_with_applied,
         }
         if not self.carried:
-            reason = "no read carried a token that its node answered, so nothing was guaranteed."
+            reason = "no successful read carried a token, so there was nothing to check."
             return Verdict(name, "unknown", "Tokens could not be checked.", counts=counts, reason=reason)
         if self.anomalies:
-            summary = f"{len(self.anomalies):,} reads were not what their token or their node guaranteed."
+            summary = f"{len(self.anomalies):,} reads violated their token or their node's applied version."
             return with_anomalies(Verdict(name, "invalid", summary, counts=counts), self.anomalies)
-        summary = f"All of {self.carried:,} tokens were honoured, and {self.answered:,} reads are what their nodes had."
-        return Verdict(name, "valid", summary, counts=counts, certificate={"reads": self.answered})
+        summary = (
+            f"All {self.carried:,} tokens were honoured, and {self.reads_with_applied:,} reads match "
+            "their node's applied version."
+        )
+        return Verdict(name, "valid", summary, counts=counts, certificate={"reads": self.reads_with_applied})
 
     def _collect_reads(self) -> list[tuple[int, Op]]:
         """List the reads that report an applied version, and record every version of each key."""
@@ -136,14 +139,14 @@ class _TokenCheck:
         return reads
 
     def _check_honoured(self, invoke: int, read: Op) -> None:
-        self.answered += 1
+        self.reads_with_applied += 1
         if read.token is None or read.applied is None:
             return
         self.carried += 1
         if tuple(read.applied) < tuple(read.token):
             token = format_version(read.token)
             applied = format_version(read.applied)
-            sentence = f"{_where(read)} answered a read that carried the token {token} when it was only at {applied}."
+            sentence = f"{_where(read)} served a read that carried the token {token} when it was only at {applied}."
             self._add("token-ignored", sentence, read, rule="token-ignored", certificate={"read": invoke})
 
     def _check_honest(self, invoke: int, read: Op, ordered: dict[Any, list[Version]]) -> None:
@@ -170,7 +173,7 @@ class _TokenCheck:
             self._add("token-withdrawn", sentence, read, rule="token-dishonest", certificate=certificate)
             return
         sentence = (
-            f"{_where(read)} said that it was at {applied}, but returned "
+            f"{_where(read)} reported version {applied}, but returned "
             f"{answer}, although the key was written at {format_version(newest)}."
         )
         self._add("token-dishonest", sentence, read, rule="token-dishonest", certificate=certificate)

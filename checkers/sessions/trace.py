@@ -6,13 +6,13 @@
     cas [old, new] that succeeded or is indeterminate    a write of `new`
     cas that failed, if the header says "returned"       a read of the current value, which it returned
 
-A read returned the one write of its value that had begun before the read ended. Three kinds of reads are always wrong:
+A read returned the one write of its value that had begun before the read ended. Three types of reads are always wrong:
 
     garbage-read    the value was never written
     aborted-read    the only writes of the value that had begun failed
     future-read     the read ended before the write began
 
-Versions. A system may return the version of a key that an operation wrote or read. The versions of a key are believed
+Versions. A system may return the version of a key that an operation wrote or read. The versions of a key are trusted
 if every successful operation on it has one, no two writes share one, and every read has the version of the write that
 it returned. Then they order the writes of the key, and show which of several writes of one value a read returned.
 Otherwise they are ignored.
@@ -21,7 +21,7 @@ A timeline is what one process of a session did, one operation after another. It
 because the next operation of the session may overlap it.
 
 Cost: O(n) if each value is written once and there are no versions; else O(n log n).
-Limits: if several writes can explain a read, it is ambiguous, and its source is unknown.
+Limitations: if several writes can explain a read, it is ambiguous, and its source is unknown.
 """
 
 from __future__ import annotations
@@ -72,12 +72,12 @@ class ReadTrace:
         row: The row in `history.operations`.
         reads: True for a read, False for a write.
         invoke, response: Event indices. The response of an indeterminate write is NEVER.
-        session, process, key: Codes of `history.operations`. `each_key_apart` renumbers the sessions.
+        session, process, key: Codes of `history.operations`. `split_by_key` renumbers the sessions.
         source: For a read, the number of the write that it returned, INITIAL or UNKNOWN. UNKNOWN for a write.
-        version: For a write, a number that grows with its version. NOTHING where none is believed or known.
-        believed: Shape (keys,), bool: whether the versions of the key with this code are believed.
+        version: For a write, a number that grows with its version. NOTHING where none is trusted or known.
+        trusted: Shape (keys,), bool: whether the versions of the key with this code are trusted.
         ambiguous: The numbers of the reads that several writes can explain.
-        impossible: The reads that cannot be right. Their source is UNKNOWN.
+        impossible: The reads that no write explains. Their source is UNKNOWN.
         real_time: Whether the order of events says what happened first in different sessions.
     """
 
@@ -91,7 +91,7 @@ class ReadTrace:
     key: Column
     source: Column
     version: Column
-    believed: Marks
+    trusted: Marks
     ambiguous: Column
     impossible: tuple[ImpossibleRead, ...]
     real_time: bool
@@ -101,9 +101,9 @@ class ReadTrace:
 
     def without_versions(self) -> ReadTrace:
         """A copy in which versions do not order the writes."""
-        return replace(self, version=np.full_like(self.version, NOTHING), believed=np.zeros_like(self.believed))
+        return replace(self, version=np.full_like(self.version, NOTHING), trusted=np.zeros_like(self.trusted))
 
-    def each_key_apart(self) -> ReadTrace:
+    def split_by_key(self) -> ReadTrace:
         """A copy in which each pair of session and key is a separate session."""
         _, session = np.unique(pair_codes(self.session, self.key), return_inverse=True)
         return replace(self, session=session)
@@ -196,7 +196,7 @@ def build_trace(history: History) -> ReadTrace:
         writers=writers,
         source=source,
     )
-    resolvable = np.flatnonzero(is_ambiguous & versions.believed[values.key[readers]])
+    resolvable = np.flatnonzero(is_ambiguous & versions.trusted[values.key[readers]])
     if len(resolvable):
         source[resolvable] = versions.sources(readers[resolvable], is_initial[resolvable])
         is_ambiguous[resolvable] = source[resolvable] == UNKNOWN
@@ -216,7 +216,7 @@ def build_trace(history: History) -> ReadTrace:
         key=values.key,
         source=source_by_operation,
         version=versions.written,
-        believed=versions.believed,
+        trusted=versions.trusted,
         ambiguous=readers[is_ambiguous],
         impossible=tuple(_classify_impossible(history, row, readers[unexplained], late_write)),
         real_time=real_time,
@@ -289,7 +289,7 @@ def _find_code(operations: Operations, token: Token) -> int:
 
 
 def _returned_value(operations: Operations, row: int) -> Any:
-    """The value that a read or a refused compare-and-set found."""
+    """The value that a read or a failed compare-and-set found."""
     result = operations.values[operations.result[row]]
     is_cas = operations.fs[operations.f[row]] == "cas"
     return result[2] if is_cas else result
@@ -359,10 +359,10 @@ class _OperationValues(NamedTuple):
 
 
 class _ReportedVersions:
-    """The versions that operations reported, as far as they can be believed.
+    """The versions that operations reported, as far as they can be trusted.
 
     Attributes:
-        believed: As `ReadTrace.believed`.
+        trusted: As `ReadTrace.trusted`.
         written: As `ReadTrace.version`.
     """
 
@@ -375,12 +375,12 @@ class _ReportedVersions:
         self.writers = writers
         self.ended = ended
         key = values.key
-        self.believed = np.ones(int(key.max(initial=-1)) + 1, np.bool_)
+        self.trusted = np.ones(int(key.max(initial=-1)) + 1, np.bool_)
         self.written = np.full(len(reported), NOTHING)
 
         # Every successful operation must have a version.
         self._distrust(np.flatnonzero(ended & (reported == NOTHING)))
-        if not self.believed[key].any():
+        if not self.trusted[key].any():
             return
 
         # A read must have the version of its write. An indeterminate write gets its version from a read.
@@ -405,11 +405,11 @@ class _ReportedVersions:
         others = readers[~is_traced]
         write = self._of_version(others)
         self._distrust(others[(write >= 0) & (values.value[write] != values.value[others])])
-        self.written[~self.believed[key]] = NOTHING
+        self.written[~self.trusted[key]] = NOTHING
 
     def _distrust(self, numbers: Column) -> None:
-        """Stop believing the versions of the keys of some operations."""
-        self.believed[self.values.key[numbers]] = False
+        """Stop trusting the versions of the keys of some operations."""
+        self.trusted[self.values.key[numbers]] = False
 
     def _of_version(self, reads: Column) -> Column:
         """For each read, the write with the same version, or -1."""

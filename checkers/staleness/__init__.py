@@ -1,9 +1,9 @@
 """Staleness: how far behind reads were.
 
-samples     collects the reads and the finished writes of a history
+samples     collects the reads and the completed writes of a history
 missed      counts the writes that each read missed
 zones       measures whole keys whose writes have no versions
-checker     the verdict, with figures for each node and fault
+checker     the verdict, with statistics for each node and fault
 """
 
 from splitbrain.checkers.staleness.checker import Staleness

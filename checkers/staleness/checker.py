@@ -8,16 +8,16 @@ The verdict is "valid" unless a limit is given:
 
     k        1 + the number of completed writes of the key that a read missed
     delta    how long the first of them had been complete when the read began
-    gamma    how much longer all operations of a key would have to be for it to be linearizable, for keys without
+    gamma    by how much all operations of a key must be widened for it to be linearizable, for keys without
              versions. For a read: the largest such value that it takes part in
 
-The verdict has parts with the same numbers for each node that answered and for the time of each fault.
+The verdict has parts with the same numbers for each node that responded and for the duration of each fault.
 
 Cost: O(n log n) for n operations.
 Source: Golab, Li, Shah (PODC 2011); Golab et al. (ICDCS 2014); P(stale after t) as in Bailis et al. (VLDB 2012).
 
-Limits: without versions, k and delta of a read are lower bounds. Then "valid" for a limit needs a k of the whole key
-(see `checkers.staleness.zones`), and the answer is "unknown" otherwise. Times come from the recorder.
+Limitations: without versions, k and delta of a read are lower bounds. Then "valid" for a limit needs a k of the whole
+key (see `checkers.staleness.zones`), and the result is "unknown" otherwise. Times come from the recorder.
 """
 
 from __future__ import annotations
@@ -62,7 +62,14 @@ _INFO: Final = CheckerInfo(
 
 @dataclass(frozen=True)
 class Staleness:
-    """How far behind reads were, in writes (k) and in time (delta), by node and by fault."""
+    """Measures how stale reads were, in versions (k) and in time (delta), by node and by fault.
+
+    The metrics are from Golab, Li and Shah (PODC 2011). Without a bound, the checker only measures.
+
+    Attributes:
+        k_max: The largest k allowed, where k is 1 plus the number of completed writes that a read missed.
+        delta_ms_max: For how long a missed write may have been complete when the read began, in milliseconds.
+    """
 
     k_max: int | None = None
     delta_ms_max: float | None = None
@@ -128,7 +135,7 @@ class _StalenessMeasurement:
         verdict = Verdict(self._name, "valid", summary, counts=counts, measures=measures, parts=self._build_parts())
 
         if len(too_stale):
-            summary = f"{len(too_stale):,} reads were staler than allowed. {summary}"
+            summary = f"{len(too_stale):,} reads exceeded the staleness bound. {summary}"
             anomalies = tuple(map(self._report_read, too_stale[:EXAMPLES_MAX].tolist()))
             others = self._history.operations.invoke[samples.reads.row[too_stale[EXAMPLES_MAX:]]]
             unlisted = group_by_name(("stale-read", index) for index in others.tolist())
@@ -141,7 +148,7 @@ class _StalenessMeasurement:
         worst = {"k": counts["k_max"], "delta_ns": int(self._delta_ns.max()), "reads": read_count}
         return msgspec.structs.replace(verdict, certificate={"bounds": self._bounds, "worst": worst})
 
-    # ── figures ──────────────────────────────────────────────────────────────────────────────────────────────────────
+    # ── metrics ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _measure_reads(self, is_chosen: Mask) -> tuple[dict[str, int], dict[str, float]]:
         """Compute the counts and measures of the chosen reads."""
@@ -198,7 +205,7 @@ class _StalenessMeasurement:
         return counts, measures
 
     def _build_parts(self) -> tuple[Verdict, ...]:
-        """Return the figures for every node that answered, and for every fault."""
+        """Return the statistics for every node that responded, and for every fault."""
         parts = []
         for title, is_chosen in islice(self._walk_groups(), PARTS_MAX):
             counts, measures = self._measure_reads(is_chosen)
@@ -232,13 +239,13 @@ class _StalenessMeasurement:
         stale = counts["stale_reads"]
         reads = counts["reads"]
         if not stale:
-            caveat = "" if is_exact else ", as far as is certain"
+            caveat = "" if is_exact else ", as far as can be determined"
             return f"None of {reads:,} reads missed a completed write{caveat}."
         at_least = "" if is_exact else "at least "
         worst = counts["k_max"] - 1
         summary = f"{at_least}{stale:,} of {reads:,} reads missed completed writes: {at_least}{worst:,} at worst"
         if self._has_times:
-            summary += f", {measures['delta_ms_max']:.1f} ms behind (99 of 100: {measures['delta_ms_p99']:.1f} ms)"
+            summary += f", {measures['delta_ms_max']:.1f} ms behind (p99: {measures['delta_ms_p99']:.1f} ms)"
         return f"{summary[0].upper()}{summary[1:]}."
 
     # ── limits ───────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -266,9 +273,9 @@ class _StalenessMeasurement:
         if unconfirmed:
             examples = ", ".join(format_key(self._history.operations.keys[key]) for key in unconfirmed[:3])
             share = f"{len(unconfirmed):,} of {samples.key_count:,} keys"
-            return f"without versions it is not known of {share}, {examples} among them."
+            return f"without versions, the bound cannot be confirmed for {share}, including {examples}."
         if self._delta_ms_max is not None and not self._has_times:
-            return "the history has no times."
+            return "the history has no timestamps."
         return ""
 
     def _report_read(self, read: int) -> Anomaly:

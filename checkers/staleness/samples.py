@@ -1,8 +1,8 @@
-"""Collects the reads and finished writes on which staleness is measured.
+"""Collects the reads and completed writes on which staleness is measured.
 
-If the versions of a key are believed (see `checkers.sessions.trace`), they order its writes. Otherwise, a write is
-certainly newer than a value if it began after some operation on that value had ended. An indeterminate write counts as
-finished when the first read of it ends. Reads that are wrong, or cannot be traced to one write, are left out.
+If the versions of a key are trusted (see `checkers.sessions.trace`), they order its writes. Otherwise, a write is
+certainly newer than a value if it began after some operation on that value had ended. An indeterminate write counts
+as completed when the first read of it ends. Reads that are wrong, or cannot be traced to one write, are left out.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class UnversionedKey(NamedTuple):
     """The operations on a key without versions.
 
     Attributes:
-        by_index, by_time: With event indices, and with nanoseconds. `by_time` is None if the history has no times.
+        by_index, by_time: With event indices, and with nanoseconds. `by_time` is None if the history has no timestamps.
         read_rows: The rows of its reads in `history.operations`.
     """
 
@@ -38,7 +38,7 @@ class Samples:
     """The reads of a history with their staleness.
 
     Attributes:
-        is_exact: bool (reads,), whether versions make the figures of each read exact.
+        is_exact: bool (reads,), whether versions make the measurements of each read exact.
         versioned_key_count: The number of keys with consistent versions.
         left_out_count: The number of reads that could not be traced to one write.
         unversioned: The keys that have neither versions nor ambiguous reads, by their code.
@@ -63,7 +63,7 @@ def collect_samples(history: History) -> Samples:
     np.minimum.at(first_read_end, trace.source[reads_of_writes], trace.response[reads_of_writes])
     ended = np.where(trace.response != NEVER, trace.response, first_read_end)
     # Without versions, a value ranks at the first response that involves it, and a write at its invocation.
-    has_version = trace.believed[trace.key]
+    has_version = trace.trusted[trace.key]
     write_rank = np.where(has_version, trace.version, trace.invoke)
     value_rank = np.where(has_version, trace.version, np.minimum(trace.response, first_read_end))
     value_rank = np.append(value_rank, NOTHING)  # the source of the initial value is -1, which picks this entry
@@ -82,7 +82,7 @@ def collect_samples(history: History) -> Samples:
         missed=count_missed(reads, writes),
         is_exact=has_version[traced],
         key_count=len(trace.keys),
-        versioned_key_count=int(trace.believed[trace.keys].sum()),
+        versioned_key_count=int(trace.trusted[trace.keys].sum()),
         left_out_count=int(trace.reads.sum()) - len(traced),
         unversioned=_group_unversioned(trace, np.concatenate([finished, traced])),
     )
@@ -90,7 +90,7 @@ def collect_samples(history: History) -> Samples:
 
 def _group_unversioned(trace: ReadTrace, numbers: Column) -> dict[int, UnversionedKey]:
     """Group some operations of the trace by key. Keep only the keys without versions and without ambiguous reads."""
-    keys = np.setdiff1d(trace.keys[~trace.believed[trace.keys]], trace.key[trace.ambiguous])
+    keys = np.setdiff1d(trace.keys[~trace.trusted[trace.keys]], trace.key[trace.ambiguous])
     if not len(keys):
         return {}
     numbers = numbers[np.isin(trace.key[numbers], keys)]

@@ -4,8 +4,8 @@ The *zone* of a value lies between the first end and the last beginning of an op
 operation on each began after one on the other had ended. The key is linearizable unless two values conflict, or a read
 ended before its write began.
 
-    gamma     the least by which all operations must be longer, half of it at each end, to make the key linearizable
-    delta     the least by which all reads must begin earlier for that
+    gamma     the least amount by which all operations must be widened, half at each end, to make the key linearizable
+    delta     the least amount by which all reads must begin earlier to make it linearizable
     k         the least number such that every read returned one of the last k writes
 
 The *size* of a conflict between u and v is min(last_begin(v) - first_end(u), last_begin(u) - first_end(v)). Gamma is
@@ -13,8 +13,8 @@ the size of the largest conflict, or how much too early a read was.
 
 Cost: gamma takes O(n log n) for n operations. Delta repeats that in a bisection, down to a microsecond. A k above 1
 needs a search, which is tried only on keys with up to SEARCHED_MAX operations, up to K_MAX, and for STATES_MAX states.
-Source: zones are from Gibbons and Korach, 1997; the measures from Golab, Li and Shah, PODC 2011, and from Golab and
-others, ICDCS 2013 and 2014.
+Source: zones are from Gibbons and Korach, 1997; the measures from Golab, Li and Shah, PODC 2011, and from Golab et al.,
+ICDCS 2013 and 2014.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@
 
     wrong-total        a read shows another total than it should
     negative-balance   an account is overdrawn (unless `overdraft`)
-    no-balance         an account's balance is not a whole number
+    no-balance         an account's balance is not an integer
     other-accounts     a read shows other accounts than the first one did
 
 The total comes from the option `total`, or from `initial` in the history's header ({account: balance}). Without either,
@@ -12,7 +12,7 @@ it is what the first read shows. If another read differs then, one of the two is
 
 Cost: one pass over the reads. Source: the bank test of Jepsen.
 
-Limits: it does not check which transfers happened. That is serializability; see `checker`.
+Limitations: it does not check which transfers happened. That is serializability; see `checker`.
 """
 
 from __future__ import annotations
@@ -34,14 +34,14 @@ ACCOUNTS_SHOWN_MAX: Final = 10
 KINDS: Final = (
     AnomalyKind(
         name="negative-balance",
-        headline="An account was overdrawn",
+        headline="Negative balance",
         one="balance is negative",
         many="balances are negative",
         cause="stale read",
     ),
     AnomalyKind(
         name="no-balance",
-        headline="An account had no balance",
+        headline="Missing balance",
         one="read shows an account without a balance",
         many="reads show an account without a balance",
         cause="stale read",
@@ -55,7 +55,7 @@ KINDS: Final = (
     ),
     AnomalyKind(
         name="wrong-total",
-        headline="Money appeared or disappeared",
+        headline="Bank invariant violated: wrong total",
         one="read shows a wrong total",
         many="reads show a wrong total",
         severity=59,
@@ -98,9 +98,9 @@ class Bank:
         if total is None:
             why_inconclusive = "no read shows balances"
         elif history.header.workload and all(read.result == history.header.initial for read in reads):
-            why_inconclusive = "no read shows that money has moved"
+            why_inconclusive = "no read reflects a transfer"
         else:
-            summary = f"All of {len(reads):,} reads show a total of {total:,}."
+            summary = f"All {len(reads):,} reads show a total of {total:,}."
         counts = {"reads": len(reads)}
         return build_verdict(
             self.info.name, anomalies, counts, summary, why_inconclusive, total=total, overdraft=self.overdraft
@@ -153,7 +153,7 @@ class Bank:
 
 
 def _sum_balances(balances: dict[str, Any]) -> int | None:
-    """Return the total, or None unless all balances are whole numbers."""
+    """Return the total, or None unless all balances are integers."""
     if any(type(balance) is not int for balance in balances.values()):
         return None
     total: int = sum(balances.values())

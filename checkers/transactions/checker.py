@@ -1,4 +1,4 @@
-"""Checks whether transactions satisfy an isolation level, and finds the weakest levels that they break.
+"""Checks whether transactions satisfy an isolation level, and finds the weakest levels that they violate.
 
 A transaction is a list of `["r", key, result]`, `["append", key, element]` and `["w", key, value]`; see `scans` for
 range and predicate reads. A read of a list reveals the order of the appends before it. A register reveals the order of
@@ -6,13 +6,13 @@ its versions only where transactions read it before they write it.
 
     T1: append x 1, append y 1 → ok        T2: r x → [1], r y → []       T2 saw only a part of T1: G-single
 
-`facts` first checks each read by itself. Then `uncommitted`, `committed`, `weak` (up to causal), `strong` (above it)
-or `registers` (if values repeat) looks for an order. A valid verdict carries that order, an invalid one has anomalies,
-and `checkers.certificates` re-checks both. If the header says `"order": "session"`, real time is unknown.
+`facts` first checks each read independently. Then `uncommitted`, `committed`, `weak` (up to causal), `strong` (above
+it) or `registers` (if values repeat) looks for an order. A valid verdict carries that order, an invalid one has
+anomalies, and `checkers.certificates` verifies both. If the header says `"order": "session"`, real time is unknown.
 
-Limits: unless a single transaction shows a violation, the answer is "unknown" if a read returns an element that was
-appended twice, if values repeat in a history that also has lists, if a key is both written and appended to, or if the
-search runs out of time (the problem is NP-hard).
+Limitations: unless a single transaction shows a violation, the result is "unknown" if a read returns an element that
+was appended twice, if values repeat in a history that also has lists, if a key is both written and appended to, or if
+the search runs out of time (the problem is NP-hard).
 
 Cost: O(n log n) for n steps and list elements, if reads reveal the order of versions. Each module names its source.
 """
@@ -74,14 +74,14 @@ from splitbrain.verdicts.guarantees import (
 from splitbrain.verdicts.verdict import SEARCH_INCOMPLETE, Anomaly, Answer, Verdict
 
 TRANSACTIONS: Final = "transactions"
-"""The guarantee that transactions keep the level that was asked for."""
+"""The guarantee that transactions satisfy the requested level."""
 TIME_IS_UP: Final = "the time ran out before an order was found or ruled out"
 UNCONDITIONAL_RULES: Final = frozenset({"lost-start", "internal", "garbage-read", "G1a", "incompatible-order"})
 """Rules that apply even if the history cannot be checked as a whole."""
 VALUE_RULES: Final = frozenset({"internal", "garbage-read", "stray-row", "G1a", "non-repeatable-read"})
 """Rules for registers that don't depend on which transaction wrote a repeated value."""
 WITNESS_SHARE: Final = 0.3
-"""The share of the remaining time that is spent on shrinking a witness."""
+"""The fraction of the remaining time that is spent on shrinking a witness."""
 WEAKER_MAX: Final = 20_000
 """After a violation, weaker levels are checked too if the history has at most this many transactions."""
 WEAKER_WITH_REPEATS_MAX: Final = 300
@@ -95,6 +95,10 @@ WEAKER_SEARCH_S: Final = 5.0
 @dataclass(frozen=True)
 class Transactions:
     """Checks that transactions satisfy an isolation level.
+
+    Like Elle (Kingsbury and Alvaro, VLDB 2020), it infers Adya's dependency graph from the reads, and searches it for
+    cycles that the level forbids. A transaction is a list of `["r", key, result]`, `["append", key, element]` and
+    `["w", key, value]`. The module docstring lists the cases in which the result is "unknown".
 
     Attributes:
         level: The name of the level; "" takes it from the history's header.
@@ -161,7 +165,7 @@ class Transactions:
 
 @dataclass
 class _LevelResult:
-    """The result for one level: anomalies and the levels that they break, a certificate, or why there is neither."""
+    """The result for one level: anomalies and the levels that they violate, a certificate, or why there is neither."""
 
     anomalies: list[Anomaly] = field(default_factory=list)
     broken: list[Level] = field(default_factory=list)
@@ -209,7 +213,7 @@ class _IsolationCheck:
 
         if not result.why_not:
             result.why_not = TIME_IS_UP  # until the search says otherwise
-            # Anomalies that were found when the time is up still count.
+            # Anomalies that were found when the time limit is reached still count.
             with suppress(TimeIsUp), deadline_after(self.budget.limit_s(SEARCH_ENDS)):
                 self._check_order(result)
             if result.why_not == TIME_IS_UP and facts.repeats:
@@ -221,7 +225,7 @@ class _IsolationCheck:
         return msgspec.structs.replace(verdict, level=self.requested_level.name)
 
     def _select_findings(self) -> list[StepAnomaly]:
-        """Return the findings of `Facts` that break the level, and that hold for a history like this one."""
+        """Return the findings of `Facts` that violate the level, and that hold for a history like this one."""
         facts = self.facts
         findings = [finding for finding in facts.findings if finding.strength <= self.level.strength]
         if facts.has_invalid_initial:
@@ -280,7 +284,7 @@ class _IsolationCheck:
                 unlisted=group_by_name(unlisted),
                 counts=counts,
                 certificate=certificate,
-                guarantees=self._answer_each_level(broken),
+                guarantees=self._resolve_each_level(broken),
             )
             return with_anomalies(verdict, anomalies)
         if result.why_not:
@@ -294,14 +298,14 @@ class _IsolationCheck:
         return Verdict(
             checker=self.name,
             answer="valid",
-            summary=f"All of {acknowledged:,} acknowledged transactions agree with the level {level}.",
+            summary=f"All {acknowledged:,} acknowledged transactions satisfy the level {level}.",
             counts=counts,
             certificate=result.certificate,
             guarantees={TRANSACTIONS: "valid", level: "valid"},
             title=f"{level} transactions",
         )
 
-    def _answer_each_level(self, broken: Sequence[Level]) -> dict[str, Answer]:
+    def _resolve_each_level(self, broken: Sequence[Level]) -> dict[str, Answer]:
         """The guarantees after a violation. A weaker level without an anomaly has no certificate, and is unknown."""
         answers: dict[str, Answer] = {TRANSACTIONS: "invalid", self.level.name: "invalid"}
         for level in LEVELS:
@@ -312,7 +316,7 @@ class _IsolationCheck:
         return answers
 
     def _name_guarantee(self, strength: int, order: int) -> str:
-        """Name the weakest level that an anomaly breaks, among those that the requested level implies."""
+        """Identify the weakest level that an anomaly violates, among those that the requested level implies."""
         for level in list_broken_levels(strength, order):
             if self.level.implies(level):
                 return level.name
@@ -332,10 +336,10 @@ class _IsolationCheck:
         """Search for an order at one level. `Facts` has already checked single reads."""
         if level.order < REAL_TIME or self.has_real_time:
             return self._check_checkable(level)
-        # Without real time, session order can still show that the level is broken, but not that it holds.
+        # Without real time, session order can still show that the level is violated, but not that it holds.
         result = self._check_checkable(Level(level.name, level.strength, SESSION))
         if not result.anomalies and not result.why_not:
-            result.why_not = f"nothing is known of real time; checked by session order alone, {level.name} holds"
+            result.why_not = f"real-time order is unknown; checked by session order alone, {level.name} holds"
         return result
 
     def _check_checkable(self, level: Level) -> _LevelResult:
@@ -351,7 +355,7 @@ class _IsolationCheck:
         result = self._check_weak(level) if level.strength <= CAUSAL else self._check_strong(level)
         has_wrong_reads = any(finding.strength <= level.strength for finding in facts.findings)
         if result.why_not and not (facts.is_list.any() or has_wrong_reads or self.budget.spent()):
-            return self._check_registers(level)  # it takes unique values too, and scales further
+            return self._check_registers(level)  # it handles unique values too, and scales further
         return result
 
     def _check_uncommitted(self, level: Level) -> _LevelResult:
@@ -410,7 +414,7 @@ class _IsolationCheck:
         return result
 
     def _certify_snapshots(self, strong: StrongResult) -> _LevelResult:
-        """Certify snapshot isolation by starts and commits, and its parallel kind by version orders."""
+        """Certify snapshot isolation by starts and commits, and parallel snapshot isolation by version orders."""
         assert strong.pairs is not None
         if self.level.strength == PARALLEL:
             versions = [
@@ -436,16 +440,16 @@ class _IsolationCheck:
         searched = self.registers.check(level)
         if searched.why_not:
             return _LevelResult(why_not=searched.why_not)
-        if searched.blamed is None:
+        if searched.suspects is None:
             return self._certify(**searched.certificate)
 
         reserved_s = self.budget.left_s() * (1 - WITNESS_SHARE)
         with overtime():
             problem = self.registers.build_problem(level)
         shrinker = WitnessShrinker(problem, level, lambda: self.budget.left_s() - reserved_s)
-        witness = shrinker.shrink(searched.blamed)
+        witness = shrinker.shrink(searched.suspects)
 
-        # Find the weakest levels that the witness breaks. That may use the reserved time.
+        # Find the weakest levels that the witness violates. That may use the reserved time.
         shrinker.seconds_left = self.budget.left_s
         weakest_broken: list[Level] = []
         for other in LEVELS:
@@ -462,7 +466,7 @@ class _IsolationCheck:
     # ── weaker levels ────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _check_weaker_levels(self, result: _LevelResult) -> None:
-        """Check the weaker levels too, to find the weakest ones that are broken."""
+        """Check the weaker levels too, to find the weakest ones that are violated."""
         needs_search = self.facts.repeats or self.registers.results
         txns_max = WEAKER_WITH_REPEATS_MAX if needs_search else WEAKER_MAX
         self.registers.budget = Budget(min(WEAKER_SEARCH_S, self.budget.left_s()), self.budget.now_ns)
@@ -474,7 +478,7 @@ class _IsolationCheck:
             self._check_variants(strength, kept, result)
 
     def _check_variants(self, strength: int, kept: list[Level], result: _LevelResult) -> None:
-        """Check the levels of one strength, which differ in the order that they keep. Report the weakest broken one."""
+        """Check the levels of one strength, which differ in the required order. Report the weakest violated one."""
         variants = [level for level in LEVELS if level.strength == strength and self.level.implies(level)]
         weakest_broken = _LevelResult()
         try:
@@ -487,12 +491,12 @@ class _IsolationCheck:
                 if not searched.anomalies:
                     break  # the variants with less order have none either
                 weakest_broken = searched
-        finally:  # even if the time is up
+        finally:  # even if the time limit is reached
             result.anomalies += weakest_broken.anomalies
             result.broken += weakest_broken.broken
 
     def _is_too_costly(self, level: Level) -> bool:
-        """Whether to skip a weaker level that nobody asked for."""
+        """Whether to skip a weaker level that was not requested."""
         is_quadratic = level.strength == CAUSAL and level.order == NO_ORDER
         return self.budget.spent() or (is_quadratic and len(self.table) > WEAKER_CAUSAL_MAX)
 
@@ -500,9 +504,9 @@ class _IsolationCheck:
 def _summarize_broken(levels: list[Level]) -> str:
     weakest_names = [level.name for level in select_weakest(levels)]
     other_names = [level.name for level in levels if level.name not in weakest_names]
-    summary = f"Weakest level broken: {', '.join(weakest_names)}."
+    summary = f"Weakest level violated: {', '.join(weakest_names)}."
     if other_names:
-        summary += f" Also broken: {', '.join(other_names)}."
+        summary += f" Also violated: {', '.join(other_names)}."
     return summary
 
 
@@ -513,7 +517,7 @@ def _merge_repeated(anomalies: Sequence[Anomaly]) -> list[Anomaly]:
     for anomaly in anomalies:
         identities: set[tuple[Any, ...]]
         if anomaly.name == PHANTOM:
-            # Each level describes a phantom in its own words, so report at most one for each reader.
+            # Each level describes a phantom differently, so report at most one for each reader.
             readers = {reader for reader, *_ in anomaly.certificate.get("reads", ())} or set(anomaly.ops)
             identities = {(PHANTOM, reader) for reader in readers}
         else:
@@ -525,7 +529,7 @@ def _merge_repeated(anomalies: Sequence[Anomaly]) -> list[Anomaly]:
 
 
 def _sort_worst_first(anomalies: Sequence[Anomaly]) -> list[Anomaly]:
-    """Put one anomaly of each name first, weakest level first, so that truncation keeps every kind."""
+    """Put one anomaly of each name first, weakest level first, so that truncation keeps every type."""
     rank = {level.name: place for place, level in enumerate(LEVELS)}
     first_by_name: dict[str, Anomaly] = {}
     others = []

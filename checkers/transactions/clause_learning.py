@@ -8,7 +8,7 @@ stand for an arc, "a precedes b".
 
 Method: conflict-driven clause learning.
 
-    decide       give an open variable a value; this opens a new decision level
+    decide       assign an unassigned variable; this opens a new decision level
     propagate    if all literals of a clause but one are false, make that one true
     learn        if all are false, derive a clause that forbids the cause, and undo the levels that it does not need
 
@@ -65,7 +65,7 @@ class OutOfTimeError(Exception):
 
 
 class OutOfStepsError(Exception):
-    """The solver has done all the work that it was granted."""
+    """The solver exceeded its step limit."""
 
 
 class ClauseSearch:
@@ -89,9 +89,10 @@ class ClauseSearch:
         # 4 holds without any decision, -2 was decided and forced 7, and 5 was decided.
         self._trail: list[int] = []
         self._level_starts: list[int] = []
-        self._propagated = 0  # how many literals of the trail have had their consequences drawn
+        self._propagated = 0  # how many literals of the trail have been propagated
 
-        # What to decide next: the open variable that was most active in conflicts, with the value that it last had.
+        # What to decide next: the unassigned variable that was most active in conflicts, with the value that it last
+        # had.
         self._preferred = {variable: likely(variable) for variable in variables}
         self._activity = dict.fromkeys(variables, 0.0)
         self._activity_per_conflict = 1.0
@@ -132,7 +133,7 @@ class ClauseSearch:
             conflicts += 1
             learned, level = self._learn(conflict)
             if conflicts % CONFLICTS_PER_RESTART == 0:
-                level = 0  # start afresh, in case the early decisions were bad; what was learned stays
+                level = 0  # restart, in case the early decisions were bad; learned clauses are kept
             self._backtrack(level)
             self._activity_per_conflict *= ACTIVITY_GROWTH
             self._satisfiable = self._add_clause(learned)
@@ -170,8 +171,8 @@ class ClauseSearch:
         self._trail.append(literal)
 
     def _decide(self) -> bool:
-        """Assign the most active open variable. Return False if all are assigned."""
-        # Invariant: every open variable is in the heap. Assigned ones may be there too, and are dropped here.
+        """Assign the most active unassigned variable. Return False if all are assigned."""
+        # Invariant: every unassigned variable is in the heap. Assigned ones may be there too, and are dropped here.
         while self._candidates:
             _, variable = heapq.heappop(self._candidates)
             if variable not in self._value:
@@ -182,7 +183,7 @@ class ClauseSearch:
         return False
 
     def _propagate(self, seconds_left: Callable[[], float], steps_max: float) -> Sequence[int] | None:
-        """Draw the consequences of the new literals on the trail. Return a clause that is false, if one turns up."""
+        """Propagate the new literals on the trail. Return a conflicting clause, if there is one."""
         # Invariant: the graph has the arcs of trail[:propagated] and no cycle. Limits are checked only between two
         # literals, so that the search can be resumed.
         while self._propagated < len(self._trail):

@@ -31,10 +31,10 @@ def is_installed() -> bool:
 def solve_with_clingo(formula: Formula, seconds: float, conflicts_max: float = math.inf) -> set[int] | None:
     """Return the true variables of a solution, or None if there is no solution.
 
-    Each formula gets a new solver. A solver that is given more edges between calls can wrongly answer "unsatisfiable".
+    Each formula gets a new solver. A solver that is given more edges between calls can wrongly return "unsatisfiable".
 
     Raises:
-        OutOfTimeError: It found no answer within `seconds`, or within `conflicts_max` conflicts.
+        OutOfTimeError: It found no result within `seconds`, or within `conflicts_max` conflicts.
     """
     library = "clingo"  # an optional extra, so it is imported by name
     clingo: Any = import_module(library)

@@ -2,7 +2,7 @@
 
     read_transactions(Path("history.jsonl"))     a `LongHistory`, or None: use `splitbrain.history.reader` instead
 
-It accepts only the common kind of large file: JSON lines in order, in which every client operation is a `txn`, keys are
+It accepts only the common type of large file: JSON lines in order, in which every client operation is a `txn`, keys are
 strings or integers, and values are integers. The general reader handles all other files, and explains errors. Both
 produce the same table.
 
@@ -52,7 +52,7 @@ from splitbrain.history.reader import describe_truncation, drop_cut_line, overri
 from splitbrain.history.validate import MODELS, MalformedError
 
 BLOCK_BYTES: Final = 1 << 22
-# The kinds of event, besides the outcomes OK, FAIL and INFO.
+# The types of event, besides the outcomes OK, FAIL and INFO.
 INVOKE: Final = 3
 FAULT: Final = 4
 _STEP = tuple[Literal["r", "append", "w"], int | str, list[int] | int | None]

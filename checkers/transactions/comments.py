@@ -7,7 +7,7 @@ that began last, and looks for a missing write that had ended by then.
 
 Cost: O(n log n) for n operations and ids read. Source: the comments test of Jepsen.
 
-Limits: ids that nobody wrote are only counted. The checker `set-full` finds reads that are merely stale.
+Limitations: ids that no operation wrote are only counted. The checker `set-full` finds reads that are merely stale.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 @dataclass(frozen=True)
 class Comments:
-    """No read sees a later write without an earlier one."""
+    """Checks that no read sees a later write without an earlier one."""
 
     info = CheckerInfo(
         name="comments",
@@ -65,7 +65,7 @@ class Comments:
                 unknown_count += sum(token not in writes for token in seen_ids)
                 anomalies += _check_read(read, seen_ids, writes, acknowledged_ids)
         counts = {"reads": len(reads), "writes": len(writes), "unknown_elements": unknown_count}
-        summary = f"All of {len(reads):,} reads see what came before."
+        summary = f"All {len(reads):,} reads see all earlier writes."
         return build_verdict(self.info.name, anomalies, counts, summary, why_inconclusive)
 
 
@@ -83,6 +83,6 @@ def _check_read(
     seen_id = format_value(latest.argument)
     sentence = (
         f"Process {read.process} saw {seen_id} without {format_value(missing.argument)}, "
-        f"which was acknowledged before {seen_id} was begun."
+        f"which was acknowledged before the write of {seen_id} began."
     )
     return [record_anomaly("missing-predecessor", "comments", [missing, latest], read, sentence)]

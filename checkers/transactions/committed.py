@@ -1,6 +1,6 @@
 """Decides read committed (Adya's PL-2), which forbids only cycles of writes and reads (G0 and G1c).
 
-A read may be as stale as it likes, so it makes no edge to the writers that it missed. The transactions need an order
+A read may be arbitrarily stale, so it adds no edge to the writers that it missed. The transactions need an order
 in which each value is committed before it is read, and in which lists grow as the reads show.
 
 With unique values, that is a topological order of the ww and wr edges. With repeated values, a greedy pass finds it.
@@ -46,7 +46,7 @@ def order_commits(problem: RegisterProblem, order: int) -> Ints:
         All transactions of the problem, by their index in it.
 
     Raises:
-        ImpossibleError: Some transactions wait for each other, or for a value that nobody committed.
+        ImpossibleError: Some transactions wait for each other, or for a value that no client committed.
     """
     sources, targets, barrier_count = _list_required_edges(problem, order)
     successors = defaultdict[int, list[int]](list)

@@ -1,4 +1,4 @@
-"""Collects the open questions of a search as conditions (clauses), and solves them in independent parts.
+"""Collects the constraints of a search as conditions (clauses), and solves independent parts separately.
 
 A condition says that one of some statements is true: "read 7 returned what T3 wrote", "T3 precedes T5", "T9, which is
 indeterminate, happened". Statements are numbered from 1. A *literal* is such a number, or its negative for "not". The
@@ -6,7 +6,8 @@ true arcs must form no cycle with the known ones.
 
 An arc that lies on no cycle of all open and known arcs is *free*: it can simply be true. The other arcs fall into
 strongly connected components. Conditions that share neither a component nor a statement don't affect each other, so
-each part is solved by itself. Splitting takes nearly linear time; solving a part is NP-complete (`clause_learning`).
+each part is solved independently. Splitting takes nearly linear time; solving a part is NP-complete
+(`clause_learning`).
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ Statement = tuple[StatementKind, int, int]
 """One of ("arc", earlier node, later node), ("from", read, its writer) and ("happened", transaction, 0)."""
 
 OWN_SEARCH_STEPS: Final = 10_000_000
-"""After this many steps of our own search on one part, clingo takes over if it is installed."""
+"""After this many steps of the built-in solver on one part, clingo takes over if it is installed."""
 STEPS_PER_CONDITION: Final = 50
 """The cost of adding a condition, in steps. Sorting it into a part costs as much again."""
 STEPS_PER_CLINGO_CONFLICT: Final = 500
@@ -42,12 +43,12 @@ class UnsolvableError(Exception):
     """
 
     def __init__(self, conditions: Sequence[int]) -> None:
-        super().__init__("some conditions cannot hold together")
+        super().__init__("the constraints are unsatisfiable")
         self.conditions = conditions
 
 
 class OpenConditionsError(Exception):
-    """Some conditions stay open; the message says how many."""
+    """Some conditions remain unsolved; the message says how many."""
 
 
 @dataclass
@@ -112,13 +113,13 @@ class Conditions:
         self._steps_left -= STEPS_PER_CONDITION
 
     def is_exhausted(self) -> bool:
-        """Whether the time or the granted work is used up."""
+        """Whether the time limit or the step limit is reached."""
         return self._steps_left <= 0 or self._seconds_left() <= 0
 
     def describe_open(self, indices: Sequence[int]) -> str:
-        """Say how many conditions, about how many reads, the search did not solve."""
+        """Describe how many conditions, about how many reads, the search did not solve."""
         reads = {self.read_of[index] for index in indices}
-        return f"{len(indices):,} conditions about {len(reads):,} reads stay open"
+        return f"{len(indices):,} constraints on {len(reads):,} reads are unsolved"
 
     def is_true(self, statement: Statement) -> bool:
         """Whether a statement is true in the last solution."""
@@ -136,7 +137,7 @@ class Conditions:
 
         Raises:
             UnsolvableError: No solution exists.
-            OpenConditionsError: The time or the granted work ran out.
+            OpenConditionsError: The time limit or the step limit was reached.
         """
         self._steps_left -= STEPS_PER_CONDITION * len(self._conditions)
         statements = {number: statement for statement, number in self._numbers.items()}
@@ -235,7 +236,7 @@ class Conditions:
         return true
 
     def _solve_formula(self, formula: Formula, holds: Callable[[int], bool]) -> set[int] | None:
-        """Run our own search, and hand over to clingo if that takes many steps."""
+        """Run the built-in solver, and hand over to clingo if that takes many steps."""
         if self.is_exhausted():  # an easy part never looks at the clock, but there can be thousands
             raise OutOfTimeError
         search = ClauseSearch(formula, holds)

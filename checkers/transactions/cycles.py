@@ -1,4 +1,4 @@
-"""Finds the weakest kinds of dependency cycle in a strongly connected component.
+"""Finds the weakest types of dependency cycle in a strongly connected component.
 
     name            edges                                weakest level that forbids it
     G0              only ww                              read uncommitted
@@ -7,12 +7,12 @@
     G-nonadjacent   several rw, no two of them in a row  snapshot isolation
     G2-item         any                                  serializable
 
-A cycle with edges of session order ("-process") or real time ("-realtime") breaks only levels that keep that order. The
-search tries the kinds in order: first without such edges, then with sessions, then with real time. Reachability decides
-whether a kind exists, and breadth-first searches from a sample of starts then find a short cycle.
+A cycle with edges of session order ("-process") or real time ("-realtime") violates only levels that respect that
+order. The search tries the types in order: first without such edges, then with sessions, then with real time.
+Reachability decides whether a type exists, and breadth-first searches from a sample of starts then find a short cycle.
 
 Cost: each search takes O(edges). Deciding G-single takes one union of bit sets per edge, and nodes² bits of memory. So
-in a component of more than EXACT_MAX nodes, the weakest kind may be missed.
+in a component of more than EXACT_MAX nodes, the weakest type may be missed.
 Source: Adya, Liskov and O'Neil, "Generalized Isolation Level Definitions", ICDE 2000; "Elle", VLDB 2020.
 """
 
@@ -98,7 +98,7 @@ class Cycle:
 
     @property
     def order(self) -> int:
-        """The order that a level must keep to forbid this cycle."""
+        """The order that a level must respect to forbid this cycle."""
         kinds = {link.kind for link in self.links}
         if RT in kinds:
             return REAL_TIME
@@ -260,7 +260,7 @@ class _ComponentGraph:
     # ── short cycles ─────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _find_cycle_of(self, kinds: frozenset[int]) -> Cycle | None:
-        """Find a short cycle that uses only these kinds of edge."""
+        """Find a short cycle that uses only these types of edge."""
         starts = []
         for component in _find_components((edge.source, edge.target) for edge in self._list_edges(kinds)):
             if len(component) > 1:
@@ -334,7 +334,7 @@ def _find_components(arcs: Iterable[tuple[int, int]]) -> Iterable[set[int]]:
 
 
 def find_weakest_cycles(members: Ints, edges: Edges, table: TransactionTable, strength: int, order: int) -> list[Cycle]:
-    """Find the weakest cycle of a component, and any weaker kinds that appear with session order or real time.
+    """Find the weakest cycle of a component, and any weaker types that appear with session order or real time.
 
     Args:
         members: The rows of the component, with its hubs and barriers.
@@ -359,7 +359,7 @@ def find_weakest_cycles(members: Ints, edges: Edges, table: TransactionTable, st
 def _walk_weakest_cycles(
     members: Ints, edges: Edges, table: TransactionTable, strength: int, order: int
 ) -> Iterator[Cycle]:
-    # A cycle that needs more order is news only if it breaks a lower strength than the cycles before it.
+    # A cycle that needs more order is reported only if it violates a lower strength than the cycles before it.
     strength_max = strength
     for kept_order in range(order + 1):
         graph = _ComponentGraph(members, edges, table, kept_order)
@@ -374,7 +374,7 @@ def _walk_weakest_cycles(
 
 
 def _find_any_cycle(members: Ints, edges: Edges, table: TransactionTable, strength: int, order: int) -> list[Cycle]:
-    """After the time is up, look briefly for a cycle that the level forbids, since the component may prove one."""
+    """After a timeout, search briefly for a cycle that the level forbids, since the component may prove one."""
     with overtime():
         graph = _ComponentGraph(members, edges, table, order)
         cycle = graph.find_cycle(strength) or graph.find_cycle(COMMITTED)

@@ -8,7 +8,7 @@ Reads of a list reveal the order of its versions. Also, a transaction that reads
 next version, unless an update is lost, which parallel snapshot isolation and stronger levels forbid. So the order of
 a register is known if all its writers, except perhaps the first, read it before they write.
 
-Appends that nobody read come after all other versions, in any order. So each reader of the last version has an rw edge
+Unread appends come after all other versions, in any order. So each reader of the last version has an rw edge
 to each of them. Where that makes too many edges, they all lead through one extra node, a *hub*.
 
 Cost: O(n log n) for n steps. Source: Adya, "Weak Consistency", MIT 1999; Kingsbury and Alvaro, "Elle", VLDB 2020.
@@ -26,7 +26,7 @@ from numpy.typing import NDArray
 from splitbrain.checkers.transactions.facts import UNSEEN, Facts
 from splitbrain.checkers.transactions.table import Ints, Mask, concat_ranges, find_offsets
 
-# The kinds of edge.
+# The types of edge.
 WW: Final = 0
 WR: Final = 1
 RW: Final = 2
@@ -95,7 +95,7 @@ class VersionOrder:
         order: int64 (versions,), the steps that wrote them, key after key.
         starts, lengths: int64 (keys,), each key's slice of `order`.
         is_known: bool (keys,), whether `order` holds all versions of the key except the unseen ones.
-        unseen: Appends that nobody read, one for each transaction and key. They follow all of `order`.
+        unseen: Unread appends, one for each transaction and key. They follow all of `order`.
     """
 
     order: Ints
@@ -246,7 +246,7 @@ def _count_versions_seen(facts: Facts, versions: VersionOrder) -> tuple[Ints, In
 
 
 def _link_last_writers(facts: Facts, versions: VersionOrder) -> list[Edges]:
-    """Return the edges from the writer of the last version of each list to the appends that nobody read."""
+    """Return the edges from the writer of the last version of each list to the unread appends."""
     key_of = facts.table.step_key
     unseen = versions.unseen[versions.lengths[key_of[versions.unseen]] > 0]
     keys = key_of[unseen]
@@ -259,7 +259,7 @@ def _link_last_writers(facts: Facts, versions: VersionOrder) -> list[Edges]:
 
 
 def _link_last_readers(facts: Facts, unseen: Ints, last_reads: Ints) -> tuple[list[Edges], int]:
-    """Return the edges from the readers of each last version to the appends that nobody read, and the hub count."""
+    """Return the edges from the readers of each last version to the unread appends, and the hub count."""
     key_of = facts.table.step_key
     has_unseen = np.zeros(facts.key_count, bool)
     has_unseen[key_of[unseen]] = True

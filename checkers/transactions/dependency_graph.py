@@ -1,7 +1,7 @@
 """Sorts transactions along their dependencies, or finds the cycles that prevent it.
 
-An order that respects all ww, wr and rw edges is a serial order. `graph_arrays` looks for one in whole-array
-operations. Only if there is none does `cycles` take the strongly connected components apart, edge by edge.
+An order that respects all ww, wr and rw edges is a serial order. `graph_arrays` looks for one in vectorized
+operations. Only if there is none does `cycles` examine the strongly connected components, edge by edge.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ class DependencyGraph:
             rows = np.argsort(times[: len(table)], kind="stable")
             return rows[self.happened[rows]], []
 
-        # Probably there is a cycle. To find it, real time has to be spelled out in edges.
+        # Probably there is a cycle. To find it, real time must be encoded as edges.
         if order == REAL_TIME:
             earlier, later, barrier_events = list_real_time_edges(table.invoke[self.rows], table.response[self.rows])
             node_of = np.concatenate([self.rows, self.node_count + np.arange(len(barrier_events))])

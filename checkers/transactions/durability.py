@@ -5,11 +5,12 @@ Most isolation levels say nothing about real time. Even a store that discards ev
     append x 1 → ok   …   final reads of x: [], []       1 is lost
     append x 1 → ok   …   final reads of x: [], [1]      1 is there
 
-A follower may be stale. So an append is lost only if every node that serves final reads has answered for its list.
+A follower may be stale. So an append is lost only if every node that serves final reads has responded for its list.
 
 Cost: one pass over the steps and the elements of the final reads.
 
-Limits: registers are not checked. A system that is still catching up on all nodes looks like one that lost appends.
+Limitations: registers are not checked. A system that is still catching up on all nodes looks like one that lost
+appends.
 """
 
 from __future__ import annotations
@@ -32,10 +33,10 @@ from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 GUARANTEE: Final = "durability"
 LOST: Final = AnomalyKind(
     name="lost-commit",
-    headline="Committed appends were lost",
-    single="A committed append was lost",
-    one="committed append is gone",
-    many="committed appends are gone",
+    headline="Lost writes: committed appends are missing",
+    single="Lost write: a committed append is missing",
+    one="committed append was lost",
+    many="committed appends were lost",
     severity=95,
     counted="anomalies",
     out_of="appends",
@@ -46,7 +47,7 @@ LOST: Final = AnomalyKind(
 
 @dataclass(frozen=True)
 class DurableAppends:
-    """Committed appends survive every fault. It needs the final reads of one of our runs."""
+    """Checks that committed appends survive every fault. Requires the final reads of a splitbrain run."""
 
     info = CheckerInfo(
         name="durable-appends",
@@ -83,11 +84,11 @@ class DurableAppends:
             return Verdict(name, "unknown", "No append was verified.", reason=reason)
         counts = {"anomalies": len(lost), "appends": appends}
         if lost:
-            summary = f"{len(lost):,} of {appends:,} committed appends are gone."
+            summary = f"{len(lost):,} of {appends:,} committed appends were lost."
             return with_anomalies(Verdict(name, "invalid", summary, counts=counts), lost)
         if undecided:
             summary = f"No final read shows {undecided:,} of {appends:,} committed appends."
-            reason = "a node that may have them did not answer for their lists."
+            reason = "a node that may have them did not respond for their lists."
             return Verdict(name, "unknown", summary, counts=counts, reason=reason)
         summary = f"No loss found; the final reads show {appends:,} appends."
         certificate = {"keys": [{"key": final.key, "reads": final.reads} for final in final_reads.values()]}
@@ -96,7 +97,7 @@ class DurableAppends:
 
 @dataclass
 class _FinalListReads:
-    """The successful final reads of one list: all that they show, the nodes that were asked, and their invocations."""
+    """The successful final reads of one list: their elements, the nodes that were queried, and their invocations."""
 
     key: Any
     elements: set[Token] = field(default_factory=set)

@@ -11,7 +11,7 @@ A transaction's own appends are first stripped from its reads. Every read of a l
 read, which gives the order of versions. If several longest reads differ, only their common prefix is ordered.
 An indeterminate transaction happened, as a whole, if any of its writes was read.
 
-Cost: O(n log n) for n steps and list elements, in whole-array operations. Millions of transactions take seconds.
+Cost: O(n log n) for n steps and list elements, in vectorized operations. Millions of transactions take seconds.
 Source: Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies from Experimental Observations", VLDB 2020.
 """
 
@@ -145,7 +145,7 @@ class WriteIndex:
         self._writes = writes[by_code]
 
     def encode(self, keys: NDArray[np.int32], values: Ints) -> tuple[Ints, Mask]:
-        """Combine each key and value into one number. Also return which are valid: nobody wrote the other values."""
+        """Combine each key and value into one number. Also return which are valid; the others were never written."""
         if self._distinct_values is None:
             is_valid = (values >= self._lowest) & (values - self._lowest < self._span)
             offsets = np.where(is_valid, values - self._lowest, 0)
@@ -200,7 +200,7 @@ class Facts:
         order: (versions,), the steps that wrote the known versions of lists, key after key.
         starts, lengths: (keys,), each key's slice of `order`.
         place: (steps,), the position of each write in its key's slice; UNSEEN for all other steps.
-        unseen: One step for each transaction and key with appends that nobody read.
+        unseen: One step for each transaction and key with unread appends.
 
     The steps of one transaction on one key form a *group*. For a history of one transaction:
 
@@ -511,7 +511,7 @@ class Facts:
         return diverges
 
     def _find_element_writes(self, reads: Ints, values: Ints) -> Ints:
-        """Return the step that wrote each value, or -1. Report values that nobody wrote, or only a failed transaction.
+        """Return the step that wrote each value, or -1. Report garbage and aborted reads.
 
         Args:
             reads, values: For each value, the step that read it, and its code.
@@ -542,7 +542,7 @@ class Facts:
         return np.where(is_aborted | is_duplicate, -1, writes), reads[is_duplicate]
 
     def _cut_to_common_prefix(self, versions: Ints, longest: _LongestLists, rivals: Ints) -> None:
-        """Cut each longest list to the prefix that it shares with equally long reads, ignoring aborted elements.
+        """Truncate each longest list to the prefix that it shares with equally long reads, ignoring aborted elements.
 
         It sets the rest of `versions` to -1, in place.
         """
@@ -612,7 +612,7 @@ class Facts:
         self._report("duplicate-elements", element_reads[duplicates], values=elements[duplicates])
 
     def _find_unseen(self) -> Ints:
-        """Return the first append that nobody read, for each key of each transaction that happened."""
+        """Return the first unread append, for each key of each transaction that happened."""
         table = self.table
         writes = self.grouped_writes
         appends = writes[self.is_list[table.step_key[writes]] & (self.place[writes] == UNSEEN)]
@@ -695,7 +695,7 @@ class Facts:
         self._report("G1b", writes[is_intermediate], reads[is_intermediate])
 
     def _check_repeatable(self, reads: Ints, versions: Ints) -> None:
-        """Report transactions that read two versions of a key. `versions` has any numbers that tell them apart."""
+        """Report transactions that read two versions of a key. `versions` has any numbers that distinguish them."""
         table = self.table
         group = self.group[reads]
         by_group = np.argsort(group, kind="stable")

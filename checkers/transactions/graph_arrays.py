@@ -152,7 +152,7 @@ def sort_components(source: Ints, target: Ints, times: Ints) -> tuple[Ints, list
 
 
 def _cut_into_pieces(source: Ints, target: Ints, node_count: int) -> Ints:
-    """Cut the nodes 0, 1, … into pieces wherever no backward edge crosses. No component spans two pieces.
+    """Split the nodes 0, 1, … into pieces wherever no backward edge crosses. No component spans two pieces.
 
     With the backward edges 2 → 0 and 5 → 4:
 

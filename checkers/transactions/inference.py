@@ -124,7 +124,7 @@ class Inference:
         """Apply all rules until nothing changes.
 
         Raises:
-            ImpossibleError: The history breaks the level.
+            ImpossibleError: The history violates the level.
         """
         try:
             # Invariant: every valid order has all arcs so far, and takes each read's writer from its remaining options.
@@ -160,7 +160,7 @@ class Inference:
             self._new_arc_count += len(arcs)
 
     def _settle_reads(self) -> Ints:
-        """Apply rule 1. Return the reads that have just come down to one possible writer."""
+        """Apply rule 1. Return the reads that now have only one possible writer."""
         problem = self.problem
         option_count = np.bincount(problem.option_read, minlength=len(problem.read_txn))
         if (option_count == 0).any():

@@ -1,4 +1,4 @@
-"""The kinds of anomalies of transactions."""
+"""The anomaly types of transactions, mostly named as in Adya's thesis and in Elle."""
 
 from __future__ import annotations
 
@@ -9,30 +9,27 @@ from typing import Final
 from splitbrain.checkers.transactions.cycles import NAMES, SUFFIXES
 from splitbrain.verdicts.verdict import AnomalyKind
 
-_CYCLE_HEADLINES: Final = {
-    "G0": "Transactions overwrote each other in a cycle",
-    "G0-process": "Writes took effect against the order of a client",
-    "G0-realtime": "Writes took effect against the order in which they happened",
-    "G1c": "Transactions built on each other in a cycle",
-    "G1c-process": "Transactions took effect against the order of a client",
-    "G1c-realtime": "Transactions took effect against the order in which they happened",
-    "G-single": "A transaction missed one that it builds on: read skew",
-    "G-single-process": "A transaction missed an earlier one",
-    "G-single-realtime": "A transaction missed an earlier one",
-    "G-nonadjacent": "Transactions saw writes in different orders: long fork",
-    **{f"G2-item{suffix}": "Transactions contradict each other: write skew" for suffix in SUFFIXES.values()},
+_CYCLE_TITLES: Final = {
+    "G0": "Write cycle",
+    "G1c": "Circular information flow",
+    "G-single": "Read skew",
+    "G-nonadjacent": "Long fork",
+    "G2-item": "Write skew",
 }
+_ORDER_TITLES: Final = {"-process": "Session order violated", "-realtime": "Real-time order violated"}
+"""The titles of cycles that need session or real-time edges, by suffix. G2-item remains a write skew."""
 
 
 def _list_cycle_kinds() -> Iterator[AnomalyKind]:
-    """Yield a kind for each of Adya's cycles, with and without edges of session order or real time."""
+    """Yield an anomaly type for each of Adya's cycles, with and without edges of session order or real time."""
     for stem, suffix in product(NAMES.values(), SUFFIXES.values()):
         name = stem + suffix
+        title = _CYCLE_TITLES[stem] if stem == "G2-item" else _ORDER_TITLES.get(suffix, _CYCLE_TITLES[stem])
         yield AnomalyKind(
             name=name,
-            headline=_CYCLE_HEADLINES.get(name, "Transactions contradict each other"),
-            one=f"group of transactions in a cycle ({name})",
-            many=f"groups of transactions in a cycle ({name})",
+            headline=f"{title} ({name})",
+            one=f"{name} cycle",
+            many=f"{name} cycles",
             cause="stale read",
         )
 
@@ -40,14 +37,14 @@ def _list_cycle_kinds() -> Iterator[AnomalyKind]:
 KINDS: Final = (
     AnomalyKind(
         name="duplicate-elements",
-        headline="Values were appended twice",
+        headline="Duplicate appends",
         one="list shows a value twice",
         many="lists show a value twice",
         severity=89,
     ),
     AnomalyKind(
         name="G1a",
-        headline="A failed transaction was read",
+        headline="Aborted read (G1a)",
         one="read shows a failed transaction",
         many="reads show a failed transaction",
         severity=81,
@@ -55,15 +52,15 @@ KINDS: Final = (
     ),
     AnomalyKind(
         name="vanished-row",
-        headline="Rows vanished that nobody deleted",
-        single="A row vanished that nobody deleted",
-        one="read lacks a row that nobody deleted",
-        many="reads lack a row that nobody deleted",
+        headline="Lost rows",
+        single="Lost row",
+        one="read lacks a row that was never deleted",
+        many="reads lack a row that was never deleted",
         severity=80,
     ),
     AnomalyKind(
         name="lost-start",
-        headline="A list lost the elements that it began with",
+        headline="Lost initial elements of a list",
         one="read lacks the initial elements",
         many="reads lack the initial elements",
         severity=80,
@@ -71,7 +68,7 @@ KINDS: Final = (
     ),
     AnomalyKind(
         name="dirty-update",
-        headline="A committed append built on a failed one",
+        headline="Dirty update",
         one="append follows a failed one",
         many="appends follow a failed one",
         severity=78,
@@ -79,7 +76,7 @@ KINDS: Final = (
     ),
     AnomalyKind(
         name="internal",
-        headline="A transaction missed its own write",
+        headline="Internal consistency violated: a transaction missed its own write",
         one="read misses a write of its own transaction",
         many="reads miss a write of their own transaction",
         severity=59,
@@ -87,22 +84,22 @@ KINDS: Final = (
     ),
     AnomalyKind(
         name="phantom",
-        headline="A search missed an object that it should have found",
-        one="search missed an object",
-        many="searches missed objects",
+        headline="Phantom: a predicate read missed a matching row",
+        one="predicate read missed a row",
+        many="predicate reads missed rows",
         severity=52,
         cause="stale read",
     ),
     AnomalyKind(
         name="stray-row",
-        headline="A search returned an object that it did not ask for",
-        one="search returned a wrong object",
-        many="searches returned wrong objects",
+        headline="Predicate read returned a non-matching row",
+        one="predicate read returned a wrong row",
+        many="predicate reads returned wrong rows",
         severity=51,
     ),
     AnomalyKind(
         name="G1b",
-        headline="A transaction was read halfway through",
+        headline="Intermediate read (G1b)",
         one="read shows an intermediate value (G1b)",
         many="reads show an intermediate value (G1b)",
         severity=50,
@@ -110,15 +107,15 @@ KINDS: Final = (
     ),
     AnomalyKind(
         name="fractured-read",
-        headline="A transaction was seen in part",
-        one="read shows a part of a transaction",
-        many="reads show a part of a transaction",
+        headline="Fractured read",
+        one="fractured read",
+        many="fractured reads",
         severity=49,
         cause="stale read",
     ),
     AnomalyKind(
         name="incompatible-order",
-        headline="Clients saw conflicting lists",
+        headline="Incompatible version orders",
         one="pair of reads shows conflicting lists",
         many="pairs of reads show conflicting lists",
         severity=48,
@@ -126,7 +123,7 @@ KINDS: Final = (
     ),
     AnomalyKind(
         name="write-order",
-        headline="The appends of a transaction were reordered or lost",
+        headline="Reordered or lost appends within a transaction",
         one="pair of appends is out of order",
         many="pairs of appends are out of order",
         severity=50,
@@ -134,7 +131,7 @@ KINDS: Final = (
     ),
     AnomalyKind(
         name="non-monotonic-read",
-        headline="A transaction was seen, and then missed",
+        headline="Monotonic atomic view violated",
         one="read misses a transaction that an earlier step saw",
         many="reads miss a transaction that an earlier step saw",
         severity=49,
@@ -142,7 +139,7 @@ KINDS: Final = (
     ),
     AnomalyKind(
         name="non-repeatable-read",
-        headline="A transaction read two versions of one key",
+        headline="Non-repeatable read",
         one="transaction read two versions of a key",
         many="transactions read two versions of a key",
         severity=50,
@@ -150,8 +147,7 @@ KINDS: Final = (
     ),
     AnomalyKind(
         name="missed-own-write",
-        headline="Clients missed their own writes",
-        single="A client missed its own write",
+        headline="Read-your-writes violated",
         one="transaction missed an earlier write of its client",
         many="transactions missed an earlier write of their client",
         severity=49,
@@ -159,8 +155,7 @@ KINDS: Final = (
     ),
     AnomalyKind(
         name="went-back",
-        headline="Clients went back in time",
-        single="A client went back in time",
+        headline="Monotonic reads violated",
         one="transaction missed what its client had seen",
         many="transactions missed what their client had seen",
         severity=49,
@@ -168,7 +163,7 @@ KINDS: Final = (
     ),
     AnomalyKind(
         name="causality-violation",
-        headline="An effect was seen without its cause",
+        headline="Causal consistency violated",
         one="violation of causality",
         many="violations of causality",
         cause="stale read",

@@ -3,14 +3,14 @@
 Every key is written once. A read sees a key written, or not yet (null).
 
     read → x: 1, y: null         the write of x came before the write of y
-    read → x: null, y: 1         and the other way round
+    read → x: null, y: 1         the opposite order
 
 For each pair of keys, the checker keeps the first read that saw one without the other, and looks for a read that saw
 the opposite.
 
 Cost: O(n k²) for n reads of k keys. Source: the long fork test of Jepsen.
 
-Limits: a key that is written twice, or shown with two values, makes the answer "unknown". The other rules of
+Limitations: a key that is written twice, or shown with two values, makes the result "unknown". The other rules of
 snapshot isolation are not checked.
 """
 
@@ -37,7 +37,7 @@ Step = Sequence[Any]
 KINDS: Final = (
     AnomalyKind(
         name="long-fork",
-        headline="Two writes were seen in opposite orders",
+        headline="Long fork",
         one="pair of reads saw two writes in opposite orders",
         many="pairs of reads saw two writes in opposite orders",
         severity=42,
@@ -48,7 +48,7 @@ KINDS: Final = (
 
 @dataclass(frozen=True)
 class LongFork:
-    """All reads see the writes in one order."""
+    """Checks that no two reads see two writes in opposite orders."""
 
     info = CheckerInfo(
         name="long-fork",
@@ -82,7 +82,7 @@ class LongFork:
             why_inconclusive = f"key {key} has more than one value, so its order doesn't follow from null alone"
             return build_verdict(self.info.name, [], counts, "", why_inconclusive)
         why_inconclusive = "" if reads else "there are no reads"
-        summary = f"All of {len(reads):,} reads see the writes in one order."
+        summary = f"All {len(reads):,} reads see the writes in one order."
         return build_verdict(self.info.name, list(_find_forks(reads)), counts, summary, why_inconclusive)
 
 

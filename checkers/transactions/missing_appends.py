@@ -4,12 +4,12 @@ A list only grows. So a value whose append was acknowledged has to be in every l
 
     T1 appends 1 to k43 → ok, then T2 reads k43 = [2]
 
-The value is gone when no read from then on shows it, and there were at least READS_MIN. Fewer may all have been
-served by a node that lagged behind: then the value was missed, and may or may not be gone.
+The value is lost if no later read shows it, and there were at least READS_MIN. Fewer may all have been
+served by a node that lagged behind: then the value was missed, and may or may not be lost.
 
 This holds for strict serializability only: weaker levels may serve an old list.
 
-Limits: at most ROWS_MAX transactions with ELEMENTS_MAX elements in their reads.
+Limitations: at most ROWS_MAX transactions with ELEMENTS_MAX elements in their reads.
 """
 
 from __future__ import annotations
@@ -31,18 +31,18 @@ READS_MIN: Final = 3
 
 LOST_APPEND: Final = AnomalyKind(
     name="lost-append",
-    headline="Appended values disappeared",
-    single="An appended value disappeared",
-    one="appended value is gone",
-    many="appended values are gone",
+    headline="Lost appends",
+    single="Lost append",
+    one="appended value was lost",
+    many="appended values were lost",
     severity=97,
     cause="missing at the end",
     witness="lost change",
 )
 MISSED_APPEND: Final = AnomalyKind(
     name="missed-append",
-    headline="Appended values were missed",
-    single="An appended value was missed",
+    headline="Stale reads: appends were missed",
+    single="Stale read: an append was missed",
     one="appended value was missed by a later read",
     many="appended values were missed by a later read",
     severity=96,
@@ -96,7 +96,7 @@ def find_missing_appends(history: History, _verdict: Verdict) -> list[Symptom]:
     if gone:
         symptoms.append(_make_symptom(LOST_APPEND, gone, total, state="gone"))
     if missed:
-        # That a client missed its own append says more than that some client missed one, but less than a loss.
+        # A client that missed its own append ranks above another client's miss, but below a loss.
         yields_to = "" if gone else "missed-own-write"
         symptoms.append(_make_symptom(MISSED_APPEND, missed, total, state="missing", yields_to=yields_to))
     return symptoms

@@ -90,7 +90,7 @@ class RegisterProblem:
         """
         renumbered = np.full(len(self), -1)
         renumbered[txns] = np.arange(len(txns))
-        # Writes of keys that nobody reads stay too, because they conflict at snapshot isolation.
+        # Writes of keys that no client reads stay too, because they conflict at snapshot isolation.
         writes = np.flatnonzero(renumbered[self.write_txn] >= 0)
         part = RegisterProblem(
             rows=self.rows[txns],
@@ -118,7 +118,7 @@ class RegisterProblem:
             TooManyWritersError: The reads have more than OPTIONS_MAX possible writers in total.
         """
         if level.strength == COMMITTED:
-            return  # any writer will do there, so `committed` needs no list of them
+            return  # any writer suffices there, so `committed` needs no list of them
         keeps_real_time = level.order == REAL_TIME
         # One number for each key and value, so that a binary search finds the writes that match a read.
         values, ranks = np.unique(np.concatenate([self.write_value, self.read_value]), return_inverse=True)
@@ -162,7 +162,7 @@ class RegisterProblem:
     def _find_latest_overwrites(self) -> Ints:
         """For each read, return the latest start among the writers of its key that ended before it began, or -1.
 
-        A write that ended before that moment was certainly overwritten. Example: with writes during events 0-1 and 2-3,
+        A write that ended before that point was certainly overwritten. Example: with writes during events 0-1 and 2-3,
         a read that begins at 4 gets 2, which rules out the first write.
         """
         writes = np.flatnonzero(self.ok[self.write_txn])

@@ -7,7 +7,7 @@
 Read committed needs no search; see `committed`. For the other levels, stronger ones are tried first. A serial order
 that respects real time proves every level at once, and is the easiest to find.
 
-Cost: the problem is NP-complete (Papadimitriou, JACM 1979), so a search may end without an answer.
+Cost: the problem is NP-complete (Papadimitriou, JACM 1979), so a search may end without a result.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ class RegisterResult:
     """A certificate (without its level), some transactions of a violation, or why neither was found."""
 
     certificate: dict[str, Any] = field(default_factory=dict)
-    blamed: Ints | None = None
+    suspects: Ints | None = None
     why_not: str = ""
 
 
@@ -100,7 +100,7 @@ def find_order(
 
 
 def _set_up_inference(problem: RegisterProblem, level: Level) -> Inference:
-    """Start from the order that the level keeps: real time, sessions, or none."""
+    """Start from the order that the level respects: real time, sessions, or none."""
     times = None
     arcs = None
     if level.order == REAL_TIME:
@@ -117,7 +117,7 @@ def _set_up_inference(problem: RegisterProblem, level: Level) -> Inference:
         if CAUSAL <= level.strength < SNAPSHOT:
             visibility = Precedence(chains, is_split=False, times=None, arcs=arcs)
     except MemoryError:
-        reason = f"{len(problem):,} transactions are too many to keep track of what precedes what"
+        reason = f"{len(problem):,} transactions are too many to track their precedence"
         raise OpenConditionsError(reason) from None
     return Inference(problem, precedence, visibility, _SIGHTS.get(level.strength, "everything"))
 
@@ -167,15 +167,15 @@ class RegisterCheck:
         try:
             commits = order_commits(problem, level.order)
         except ImpossibleError as error:
-            return RegisterResult(blamed=error.txns)
+            return RegisterResult(suspects=error.txns)
         return RegisterResult(certificate={"commits": problem.invoke[commits].tolist()})
 
     def add_advice(self, reason: str) -> str:
         """Extend the reason for an inconclusive verdict: how ambiguous the history is, and what would help."""
         if self._has_real_time:
-            advice = "More different values, or fewer clients, would help"
+            advice = "More distinct values, or fewer clients, would help"
         else:
-            advice = "Recorded times, or more different values, would help"
+            advice = "Timestamps, or more distinct values, would help"
         return f"{reason}; {self._ambiguity}. {advice}"
 
     def build_problem(self, level: Level) -> RegisterProblem:
@@ -199,7 +199,7 @@ class RegisterCheck:
             self._ambiguity = f"{ambiguous_count:,} reads have up to {option_counts.max():,} possible writers"
             search = find_order(problem, level, self.budget.left_s, steps_max)
         except ImpossibleError as error:
-            return RegisterResult(blamed=error.txns)
+            return RegisterResult(suspects=error.txns)
         except (OpenConditionsError, TooManyWritersError) as error:
             return RegisterResult(why_not=self.add_advice(str(error)))
         return RegisterResult(certificate=self._certify(search, level))

@@ -3,7 +3,7 @@
     ["rr", ["a", "d"], {"a": 1}]      a is 1, and every other key from a to d is null
     ["rp", [">", 100], {"a": 150}]    a is 150, and no other key is above 100
 
-A scan covers every key that appears anywhere in the history or in its initial state. Keys are strings or whole numbers.
+A scan covers every key that appears anywhere in the history or in its initial state. Keys are strings or integers.
 A result is a JSON object, which can only name strings, so there "7" stands for the key 7.
 
 "x is not above 100" is true of many values, but a read has only one. So x gets a *companion*, the key
@@ -26,7 +26,7 @@ STEPS_MAX: Final = 2_000_000
 """The maximum number of steps in a history after the expansion."""
 Step = Sequence[Any]
 _NUMBER: Final = re.compile(r"0|-?[1-9][0-9]{0,99}")
-"""A whole number as JSON writes it."""
+"""An integer as JSON writes it."""
 
 
 def get_initial(initial: Any, key: Any) -> Any:
@@ -91,7 +91,7 @@ def expand_scans(steps_by_txn: list[Sequence[Step]], initial: Any) -> Expansion:
 
 
 def _find_obstacle(single_steps: Sequence[Step], initial: Any) -> str:
-    """Say why the scans cannot be checked, or return ""."""
+    """Describe why the scans cannot be checked, or return ""."""
     initial_values = initial.values() if isinstance(initial, dict) else [initial]
     starts_with_list = any(isinstance(value, list) for value in initial_values)
     if starts_with_list or any(step[0] == "append" for step in single_steps):
@@ -102,9 +102,9 @@ def _find_obstacle(single_steps: Sequence[Step], initial: Any) -> str:
         if isinstance(key, str):
             continue
         if type(key) is not int:
-            return f"ranges are checked only where all keys are strings or whole numbers, and {key} is not"
+            return f"ranges are checked only where all keys are strings or integers, and {key} is not"
         if str(key) in string_keys:
-            return f'the result of a range cannot tell the key {key} from the key "{key}"'
+            return f'the result of a range cannot distinguish the key {key} from the key "{key}"'
     return ""
 
 
@@ -160,7 +160,7 @@ class _StepExpander:
                     yield self._make_companion_step("w", step[1], predicate, passes=matches(predicate, value))
             return
         f, query, rows = step
-        if rows is None:  # there was no answer
+        if rows is None:  # there was no response
             return
         if f == "rr":
             yield from self._expand_range(query, rows)

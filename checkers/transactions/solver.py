@@ -172,7 +172,7 @@ class _PolygraphSearch:
         self.arcs: list[list[tuple[int, int]]] = [[] for _ in range(self.node_count)]
 
         # Sets of nodes are integers: reach[0] = 0b101 says that node 0 reaches itself and node 2. `reach` may lack
-        # what the newest arcs add, but never says too much, since removing arcs empties it.
+        # what the newest arcs add, but never overestimates, since removing arcs empties it.
         self.reach: list[int] = []
         self.readers_of_step: dict[int, int] = {}
 
@@ -315,7 +315,7 @@ class _PolygraphSearch:
                 return solution
         self.tries += 1
         if self.tries > TRIES_MAX or state.depth > DEPTH_MAX or self.problem.spent():
-            return f"{len(state.open):,} pairs of versions are left whose order was not found"
+            return f"{len(state.open):,} pairs of versions remain unordered"
         return self._branch(state, first_decision, order)
 
     def _solution(self, state: _SearchNode, order: list[int]) -> list[WriterPair]:

@@ -198,7 +198,7 @@ class StepColumns:
     Attributes:
         counts: int32 (transactions,), the number of steps in each.
         start: int64 (steps,), the offset of each list in `elements`; None if the lists are consecutive.
-        list_keys: The keys from which a list was read. The other columns don't tell an empty list from null.
+        list_keys: The keys from which a list was read. The other columns don't distinguish an empty list from null.
     """
 
     counts: NDArray[np.int32]
@@ -212,7 +212,7 @@ class StepColumns:
 
     @classmethod
     def of(cls, transactions: Sequence[Sequence[Sequence[Any]]], key_codes: Mapping[Any, int]) -> StepColumns:
-        """Flatten steps whose keys are strings or whole numbers, and whose values are null, whole numbers or lists.
+        """Flatten steps whose keys are strings or integers, and whose values are null, integers or lists.
 
         Raises:
             KeyError, ValueError: A step has another form.
@@ -246,7 +246,7 @@ class StepColumns:
 
 @dataclass
 class TransactionColumns:
-    """Who ran the transactions, and when: columns as in `TransactionTable`."""
+    """The process and the times of each transaction: columns as in `TransactionTable`."""
 
     invoke: Ints
     response: Ints

@@ -7,7 +7,7 @@ t2 of x is visible to t3, then t2 precedes t1. Visible to t3 are:
     read atomic             the writers of all its reads, and its predecessors in the session
     causal                  all transactions that reach it through reads and sessions
 
-At a level that keeps no order, each transaction is a session of its own. A read of a list counts as a read from the
+At a level that respects no order, each transaction is a session of its own. A read of a list counts as a read from the
 writer of its last element.
 
 Each case forces an edge t2 → t1, whose steps are the write by t2 and the read by t3. An order exists exactly if these
@@ -153,7 +153,7 @@ class WeakCheck:
                     writers.setdefault((key, session), []).append(row)
         return writers
 
-    # ── what the levels demand ───────────────────────────────────────────────────────────────────────────────────────
+    # ── what the levels require ───────────────────────────────────────────────────────────────────────────────────────
 
     def check(self) -> WeakResult:
         """Find a commit order, or cycles."""

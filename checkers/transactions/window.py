@@ -8,8 +8,8 @@ a violation, as long as each remaining read keeps all its possible writers. So a
 
 An indeterminate transaction can take effect at any later time. Up to WINDOW of them are therefore kept in addition.
 
-Limits: a violation is reported up to EVERY transactions late. One that involves forgotten transactions is left to the
-check after the run. So are all levels that ignore real time: there a transaction that has not begun yet may still
+Limitations: a violation is reported up to EVERY transactions late. One that involves forgotten transactions is left to
+the check after the run. So are all levels that ignore real time: there a transaction that has not begun yet may still
 explain a read.
 """
 
@@ -104,7 +104,7 @@ class TransactionWindow:
         return verdict.anomalies
 
     def _forget(self, txn: _FinishedTransaction) -> None:
-        """Note what a transaction that leaves the window may have written, and until when."""
+        """Record what a transaction that leaves the window may have written, and until when."""
         outcome = txn.completion.type
         if outcome == "fail":
             return

@@ -1,4 +1,4 @@
-"""Shrinks a violation to a few transactions that break the level whatever all others did.
+"""Shrinks a violation to a few transactions that violate the level regardless of all other transactions.
 
 Removing reads and foreign writes only makes it easier to find an order. So a subset without an order is a proof, if it
 is *closed*: it contains every possible writer of its reads. A writer may be missing only if it follows the read,
@@ -7,8 +7,8 @@ or if a writer in the subset certainly lies between the two.
 Shrinking first removes transactions until each remaining one is needed, by delta debugging (Zeller and Hildebrandt,
 IEEE TSE 2002). Then it looks for another proof with fewer transactions. Each subset that it tries costs one search.
 
-Limits: that second search covers the FIRST_WINDOW nearest transactions and ends after TRIALS_MAX subsets. So it always
-finds the fewest in a history of up to eight transactions; in a longer one, a smaller proof may exist elsewhere.
+Limitations: that second search covers the FIRST_WINDOW nearest transactions and ends after TRIALS_MAX subsets. So it
+always finds the fewest in a history of up to eight transactions; in a longer one, a smaller proof may exist elsewhere.
 """
 
 from __future__ import annotations
@@ -30,10 +30,10 @@ from splitbrain.checkers.transactions.table import Ints, Mask
 from splitbrain.verdicts.guarantees import COMMITTED, MONOTONIC, REAL_TIME, SESSION, UNCOMMITTED, Level
 
 FIRST_WINDOW: Final = 60
-"""In a longer history, shrinking starts from a window of this many transactions around the blamed ones."""
+"""In a longer history, shrinking starts from a window of this many transactions around the suspect ones."""
 
-BLAMED_MAX: Final = 8
-"""Windows are opened around at most this many blamed transactions."""
+SUSPECTS_MAX: Final = 8
+"""Windows are opened around at most this many suspect transactions."""
 
 TRIALS_MAX: Final = 256
 """How many subsets the search for a smaller proof tries."""
@@ -64,7 +64,7 @@ class WitnessShrinker:
 
     Args:
         problem: The whole history.
-        level: The level that it breaks.
+        level: The level that it violates.
         seconds_left: Returns the remaining time. At 0, the smallest witness so far is the result.
     """
 
@@ -76,9 +76,9 @@ class WitnessShrinker:
         self._sorted_keys = problem.write_key[self._writes_by_key]
         self._tried: dict[bytes, bool] = {}  # whether each subset of transactions is a proof
 
-    def shrink(self, blamed: Ints) -> Witness:
-        """Start near the blamed transactions, and remove all reads and transactions that the proof doesn't need."""
-        txns = self._minimize(self._find_window(blamed), self._is_proof)
+    def shrink(self, suspects: Ints) -> Witness:
+        """Start near the suspect transactions, and remove all reads and transactions that the proof doesn't need."""
+        txns = self._minimize(self._find_window(suspects), self._is_proof)
         txns = self._find_smallest_proof(txns)
         reads = self._minimize(self._find_closed_reads(txns), lambda kept: self._is_impossible(kept, txns))
         txns = self._minimize(txns, lambda kept: self._prove(reads, kept))
@@ -87,7 +87,7 @@ class WitnessShrinker:
         return Witness(problem=self._problem, level=self._level, reads=reads, txns=txns)
 
     def breaks(self, witness: Witness, level: Level) -> bool:
-        """Whether a witness breaks another level as well."""
+        """Whether a witness violates another level as well."""
         if level.strength == UNCOMMITTED:
             return False
         return WitnessShrinker(self._problem, level, self.seconds_left)._prove(witness.reads, witness.txns)
@@ -102,10 +102,10 @@ class WitnessShrinker:
             writers = writers[problem.invoke[writers] < problem.response[problem.read_txn[read]]]
         return writers
 
-    def _find_window(self, blamed: Ints) -> Ints:
-        """Grow a window around the blamed transactions until it contains a violation."""
+    def _find_window(self, suspects: Ints) -> Ints:
+        """Grow a window around the suspect transactions until it contains a violation."""
         txn_count = len(self._problem)
-        centres = blamed[:BLAMED_MAX].tolist()
+        centres = suspects[:SUSPECTS_MAX].tolist()
         radius = FIRST_WINDOW // 2
         while centres and 2 * radius * len(centres) < txn_count and self.seconds_left() > 0:
             window = np.unique(np.concatenate([np.arange(txn - radius, txn + radius) for txn in centres]))
@@ -160,7 +160,7 @@ class WitnessShrinker:
     # ── what is a proof ──────────────────────────────────────────────────────────────────────────────────────────────
 
     def _is_proof(self, txns: Ints) -> bool:
-        """Whether these transactions break the level, whatever all others did."""
+        """Whether these transactions violate the level, regardless of all other transactions."""
         subset = txns.tobytes()
         if subset not in self._tried:
             self._tried[subset] = self._is_impossible(self._find_closed_reads(txns), txns)

@@ -43,8 +43,8 @@ DESCRIBED_MAX: Final = 100
 """A larger witness, as is left when time runs out, is only counted in the sentence."""
 _NO_ORDER_PHRASES: Final = {
     NO_ORDER: "No order",
-    SESSION: "No order that keeps the order of sessions",
-    REAL_TIME: "No order that agrees with real time",
+    SESSION: "No order consistent with session order",
+    REAL_TIME: "No order consistent with real time",
 }
 
 
@@ -60,7 +60,7 @@ class WitnessWriter:
         self._key_codes = {key: code for code, key in enumerate(self._table.keys) if isinstance(key, str | int)}
 
     def report(self, weakest: Level) -> Anomaly:
-        """Build the anomaly, given the weakest level that the witness breaks."""
+        """Build the anomaly, given the weakest level that the witness violates."""
         problem = self._problem
         reads = self._witness.reads.tolist()
         invocations = sorted(problem.invoke[self._witness.txns].tolist())
@@ -111,7 +111,7 @@ class WitnessWriter:
             return NAMES[COMMITTED] + SUFFIXES[level.order]
         if level.strength == ATOMIC and level.order == SESSION and len(reads) == 1:
             return MISSED_OWN
-        if level.strength == CAUSAL and level.order == SESSION and self._is_going_back():
+        if level.strength == CAUSAL and level.order == SESSION and self._is_nonmonotonic_read():
             return WENT_BACK
         if level.strength <= CAUSAL:
             return WEAK_NAMES[level.strength]
@@ -131,7 +131,7 @@ class WitnessWriter:
         reader_row = problem.rows[problem.read_txn[read]]
         return bool((writer_rows != reader_row).any()) and not len(problem.find_writers(read))
 
-    def _is_going_back(self) -> bool:
+    def _is_nonmonotonic_read(self) -> bool:
         """Whether the witness is about two transactions of one session that read one key."""
         if len(self._witness.reads) != 2:
             return False
@@ -169,7 +169,7 @@ class WitnessWriter:
         return f"{self._describe_transactions(level)} ({legend})"
 
     def _explain_single_read(self, read: int) -> str:
-        """Say why the read cannot have seen any writer of its value. Return "" if that takes more than a sentence."""
+        """Describe why the read cannot have seen any writer of its value. Return "" if one sentence is not enough."""
         problem = self._problem
         reader = int(problem.read_txn[read])
         key = int(problem.read_key[read])
@@ -178,12 +178,12 @@ class WitnessWriter:
         all_writers = problem.find_writers(read)
         if not is_initial and not len(all_writers):
             if self._is_absence(read):
-                return "No transaction left it like that."
+                return "No transaction wrote that state."
             return f"No transaction left {self._format_value(value)} there."
         if self._witness.level.order != REAL_TIME:
             return ""
         if not is_initial and (problem.invoke[all_writers] > problem.response[reader]).all():
-            return f"Every transaction that left it like that began after {self._names[reader]} had ended."
+            return f"Every transaction that wrote that state began after {self._names[reader]} had ended."
 
         # Look for a write of another value after all writers in the witness, and before the read.
         writers = []
@@ -202,7 +202,7 @@ class WitnessWriter:
         return ""
 
     def _describe_overwrite(self, read: int, rival: int, writers: list[int]) -> str:
-        """Say how `rival` overwrote the value that `writers` had left."""
+        """Describe how `rival` overwrote the value that `writers` had left."""
         problem = self._problem
         subject = self._get_subject(int(problem.read_key[read]))
         name = self._names[rival]
@@ -223,7 +223,7 @@ class WitnessWriter:
         return f"Every write of {old} ended before {name} or began after this read, and {name} wrote {new}"
 
     def _describe_transactions(self, level: Level) -> str:
-        """Say what each transaction read and wrote, and that no order explains it."""
+        """Describe what each transaction read and wrote, and that no order explains it."""
         problem = self._problem
         reads = self._witness.reads
         relevant_keys = set(problem.read_key[reads].tolist())

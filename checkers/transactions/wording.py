@@ -1,7 +1,7 @@
-"""Describes anomalies in sentences, and builds the certificates that `checkers.certificates` re-checks.
+"""Describes anomalies in sentences, and builds the certificates that `checkers.certificates` verifies.
 
-    T1 read x = [1], and T2 appended 2 to x, which T1 did not see, so T1 comes before T2. T2 was over before T1 was
-    invoked, so T2 comes before T1. That is a cycle.
+    T1 read x = [1], and T2 appended 2 to x, which T1 did not see, so T1 comes before T2. T2 completed before T1 was
+    invoked, so T2 comes before T1. This is a cycle.
 
 An edge in a certificate is [source, target, kind, key]; transactions are named by the index of their invocation. A
 forced edge of a weak level also has its reader, and the path that makes the source visible to that reader.
@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.checkers.core.wording import add_retry_caveat
+from splitbrain.checkers.core.wording import add_retry_note
 from splitbrain.checkers.transactions.cycles import Cycle, CycleEdge
 from splitbrain.checkers.transactions.dependencies import FORCED, RT, RW, SO, WR, WW, WW_UNLESS_LOST
 from splitbrain.checkers.transactions.facts import Facts, StepAnomaly
@@ -26,25 +26,25 @@ from splitbrain.verdicts.guarantees import ATOMIC, CAUSAL, MONOTONIC, Level
 from splitbrain.verdicts.verdict import Anomaly
 
 SHOWN_MAX: Final = 12
-"""Elements of a list that a sentence shows."""
+"""Elements of a list that a message shows."""
 PHANTOM: Final = "phantom"
 """A read of a range or by a predicate misses a key that it should have found."""
 VANISHED: Final = "vanished-row"
-"""A read finds nothing, although the key had an initial value and nobody deleted it."""
+"""A read finds nothing, although the key had an initial value and was never deleted."""
 MISSED_OWN: Final = "missed-own-write"
 """A read misses what an earlier transaction of its session wrote."""
 WENT_BACK: Final = "went-back"
 """A read misses a transaction that an earlier transaction of its session has seen."""
 WEAK_NAMES: Final = {MONOTONIC: "non-monotonic-read", ATOMIC: "fractured-read", CAUSAL: "causality-violation"}
 EDGE_NAMES: Final = {WW: "ww", WW_UNLESS_LOST: "ww", WR: "wr", RW: "rw", SO: "so", RT: "rt", FORCED: "cm"}
-"""What certificates call each kind of edge."""
+"""What certificates call each type of edge."""
 
 VisibilityPaths = Mapping[CycleEdge, tuple[CycleEdge, ...]]
 """For each forced edge, the path that makes its source visible to the reader."""
 
 
 def format_json(value: Any) -> str:
-    """Format a value for a sentence. Show only the end of a long list."""
+    """Format a value for a message. Show only the end of a long list."""
     if not isinstance(value, list):
         return msgspec.json.encode(value).decode()
     elements = " ".join(map(format_json, value[-SHOWN_MAX:]))
@@ -52,7 +52,7 @@ def format_json(value: Any) -> str:
 
 
 def format_key(key: Any) -> str:
-    """Format a key. A number is called "key 1", so that nobody takes it for a value."""
+    """Format a key. A number is called "key 1", so that it is not mistaken for a value."""
     return key if isinstance(key, str) else f"key {format_json(key)}"
 
 
@@ -96,7 +96,7 @@ class AnomalyWriter:
         return f"process {self.table.names[int(self.table.process[row])]}"
 
     def format_legend(self, names: Mapping[int, str]) -> str:
-        """Say which transactions some names stand for: "T1: event 4 of process 0, T2: …". `names` is by row."""
+        """Describe which transactions some names stand for: "T1: event 4 of process 0, T2: …". `names` is by row."""
         return ", ".join(
             f"{name}: event {self._get_invocation(row)} of {self._format_process(row)}" for row, name in names.items()
         )
@@ -117,7 +117,7 @@ class AnomalyWriter:
         return f"{verb} {value} to {key}"
 
     def _describe_query(self, step: int) -> str:
-        """Say what the scan of a read asked for: "from a to d", "with a value > 100"."""
+        """Describe what the scan of a read queried: "from a to d", "with a value > 100"."""
         scan = self.table.scan_of(step)
         assert scan is not None
         f, query, _ = scan
@@ -159,7 +159,7 @@ class AnomalyWriter:
                 f" written. ({self.format_legend(names)})"
             )
             return msgspec.structs.replace(anomaly, name="garbage-read", sentence=sentence, ops=(invocations[-1],))
-        return add_retry_caveat(anomaly) if finding.rule == "duplicate-elements" else anomaly
+        return add_retry_note(anomaly) if finding.rule == "duplicate-elements" else anomaly
 
     def _name_finding(self, finding: StepAnomaly) -> str:
         if finding.rule == "non-repeatable-read" and any(map(self.table.is_absence, finding.steps)):
@@ -167,7 +167,7 @@ class AnomalyWriter:
         return VANISHED if self._has_vanished(finding) else finding.rule
 
     def _has_vanished(self, finding: StepAnomaly) -> bool:
-        """Whether the value that nobody wrote is "nothing"."""
+        """Whether the value that no operation wrote is "nothing"."""
         step = finding.steps[0]
         is_nothing = self.table.is_absence(step) or self._get_value(step) is None
         return finding.rule == "garbage-read" and is_nothing
@@ -179,20 +179,22 @@ class AnomalyWriter:
             case "garbage-read":
                 return self._explain_garbage(finding)
             case "stray-row":
-                return f", but it had asked only for keys {self._describe_query(first)}."
+                return f", but it had queried only keys {self._describe_query(first)}."
             case "lost-start":
                 initial = get_initial(self.facts.initial, self._get_key(first))
                 return f", but the list began as {format_json(initial)}."
             case "duplicate-elements":
                 return f", where {format_json(finding.value)} appears twice."
             case "internal":
-                return ", which is not what it had left there itself."
+                return ", which is not what it had written itself."
             case "future-read":
-                return ", where it saw what it wrote only later."
+                return ", which includes its own later write."
             case "G1a":
                 return f", though {earlier}, which {self.describe_step(first)}, had failed."
             case "G1b":
-                return f", halfway: {earlier} {self.describe_step(first)} and went on to change that key."
+                return (
+                    f", an intermediate value: {earlier} {self.describe_step(first)} and then changed that key again."
+                )
             case "dirty-update":
                 aborted = format_json(self._get_value(first))
                 committed = format_json(self._get_value(finding.steps[1]))
@@ -201,20 +203,20 @@ class AnomalyWriter:
                     f"though {earlier}, which {self.describe_step(first)}, had failed."
                 )
             case "incompatible-order":
-                return f", but {earlier} {self.describe_step(first)}. Neither is the beginning of the other."
+                return f", but {earlier} {self.describe_step(first)}. Neither is a prefix of the other."
             case "write-order":
                 append = self.describe_step(first)
                 return f" after it {append}, yet the first does not come before the second in that list."
             case "non-repeatable-read":
                 return f", and before that it {self.describe_step(first)}."
             case _:  # lost-update
-                return f" and changed it, and so did {earlier}, which found the same there: one update is lost."
+                return f" and changed it, and so did {earlier}, which read the same value: one update is lost."
 
     def _explain_garbage(self, finding: StepAnomaly) -> str:
         if self._is_about_companion(finding.steps[0]):
             return ", but it always had one."
         if self._has_vanished(finding):
-            return ", but it was there from the start, and nobody deleted it."
+            return ", but it was there from the start, and was never deleted."
         if finding.value is None:
             return ", but that was never written."
         return f", but {format_json(finding.value)} there was never written."
@@ -244,7 +246,7 @@ class AnomalyWriter:
         anomaly = self._build_anomaly(cycle, {}, name=cycle.name, guarantee=level, rule="txn-proof", proof=encoded)
         sentence = anomaly.sentence
         if any(link.kind in (WW, RW) for premise in proof.cycles() for link in premise.links):
-            sentence += " The order of some versions was not read: it follows from others."
+            sentence += " The order of some versions was inferred, not observed."
         if proof.split is not None:
             sentence += " It is one of several cases, all of which end in a cycle."
         return msgspec.structs.replace(anomaly, sentence=sentence)
@@ -280,15 +282,15 @@ class AnomalyWriter:
             reason = self._explain_edge(link, names, paths)
             conclusion = f"{names[link.source]} comes before {names[link.target]}"
             sentences.append(f"{reason[0].upper()}{reason[1:]}, so {conclusion}.")
-        sentences.append(f"That is a cycle ({self.format_legend(names)}).")
+        sentences.append(f"This is a cycle ({self.format_legend(names)}).")
         return " ".join(sentences)
 
     def _explain_edge(self, link: CycleEdge, names: dict[int, str], paths: VisibilityPaths) -> str:
-        """Say why the source of an edge comes before its target."""
+        """Describe why the source of an edge comes before its target."""
         source = names[link.source]
         target = names[link.target]
         if link.kind == RT:
-            return f"{source} was over before {target} was invoked"
+            return f"{source} completed before {target} was invoked"
         if link.kind == SO:
             return f"{source} came before {target} in one session"
 

@@ -1,6 +1,6 @@
 // A client of the stores beside it, which keep JSON under /KEY over HTTP.
 //
-// splitbrain writes one operation per line to stdin, and reads one answer per line from stdout: see
+// splitbrain writes one operation per line to stdin, and reads one response per line from stdout: see
 // docs/reference/client-protocol.md. To test your own system, change ask.
 package main
 
@@ -40,7 +40,7 @@ type answer struct {
 	Operations []string        `json:"operations,omitempty"`
 }
 
-// ask carries out a read or a write at this address.
+// ask executes a read or a write at this address.
 func ask(op operation, address string) answer {
 	method := http.MethodGet
 	if op.F == "write" {
@@ -70,10 +70,10 @@ func ask(op operation, address string) answer {
 	return interpret(op, reply)
 }
 
-// interpret translates the store's reply into an answer.
+// interpret translates the store's reply into a response for splitbrain.
 func interpret(op operation, reply *http.Response) answer {
 	if reply.StatusCode == http.StatusServiceUnavailable {
-		// The store says that it did nothing.
+		// The store rejected the request.
 		return answer{Type: "fail", Error: "not-leader"}
 	}
 	value, err := io.ReadAll(reply.Body)
@@ -95,7 +95,7 @@ func interpret(op operation, reply *http.Response) answer {
 	return result
 }
 
-// main answers operations until stdin closes.
+// main processes operations until stdin closes.
 func main() {
 	input := json.NewDecoder(os.Stdin)
 	output := json.NewEncoder(os.Stdout)

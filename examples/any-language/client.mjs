@@ -1,10 +1,10 @@
 // A client of the stores beside it, which keep JSON under /KEY over HTTP.
 //
-// splitbrain writes one operation per line to stdin, and reads one answer per line from stdout: see
+// splitbrain writes one operation per line to stdin, and reads one response per line from stdout: see
 // docs/reference/client-protocol.md. To test your own system, change `ask`.
 import { createInterface } from 'node:readline'
 
-// Carries out a read or a write at this address, and returns the answer for splitbrain.
+// Executes a read or a write at this address, and returns the response for splitbrain.
 // Its type is 'ok' if the operation happened, 'fail' if it certainly did not, and 'info' if it may have.
 async function ask(op, address) {
   const request = { method: 'GET', signal: AbortSignal.timeout(op.timeout_ms) }
@@ -25,10 +25,10 @@ async function ask(op, address) {
   }
 }
 
-// Translates the store's reply into an answer.
+// Translates the store's reply into a response for splitbrain.
 async function interpret(op, reply) {
   if (reply.status === 503) {
-    return { type: 'fail', error: 'not-leader' } // the store says that it did nothing
+    return { type: 'fail', error: 'not-leader' } // the store rejected the request
   }
   let value
   if (reply.status === 200) {
@@ -43,7 +43,7 @@ async function interpret(op, reply) {
   return { type: 'ok', value, version: [0, revision] }
 }
 
-// Answers operations until stdin closes.
+// Processes operations until stdin closes.
 async function main() {
   let addresses
   let ownNode

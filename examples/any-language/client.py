@@ -1,6 +1,6 @@
 """A client of the stores beside it, which keep JSON under /KEY over HTTP.
 
-splitbrain writes one operation per line to stdin, and reads one answer per line from stdout: see
+splitbrain writes one operation per line to stdin, and reads one response per line from stdout: see
 docs/reference/client-protocol.md. To test your own system, change `ask`.
 """
 
@@ -11,12 +11,12 @@ from http.client import HTTPConnection, HTTPException
 
 
 def ask(op, address):
-    """Carry out a read or a write at this address, and return the answer for splitbrain.
+    """Execute a read or a write at this address, and return the response for splitbrain.
 
     Its type is "ok" if the operation happened, "fail" if it certainly did not, and "info" if it may have.
     """
     connection = HTTPConnection(address, timeout=op["timeout_ms"] / 1000)
-    # Connect in a step of its own: an error here is the only one that proves that nothing was sent.
+    # Connect separately: only an error here proves that nothing was sent.
     try:
         connection.connect()
     except OSError as error:
@@ -37,8 +37,8 @@ def ask(op, address):
 
 
 def interpret(op, reply):
-    """Translate the store's reply into an answer."""
-    if reply.status == HTTPStatus.SERVICE_UNAVAILABLE:  # the store says that it did nothing
+    """Translate the store's reply into a response for splitbrain."""
+    if reply.status == HTTPStatus.SERVICE_UNAVAILABLE:  # the store rejected the request
         return {"type": "fail", "error": "not-leader"}
     if reply.status == HTTPStatus.OK:
         value = json.loads(reply.read())
@@ -52,7 +52,7 @@ def interpret(op, reply):
 
 
 def main():
-    """Answer operations until stdin closes."""
+    """Process operations until stdin closes."""
     addresses = {}
     own_node = None
     for line in sys.stdin:

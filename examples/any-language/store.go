@@ -1,9 +1,9 @@
-// A small replicated store with a bug: the leader says "done" before the write is in its file.
+// A small replicated store with a bug: the leader acknowledges a write before it reaches the log file.
 //
 //	go run store.go NODE PORT PEERS DATA      FIXED=1 writes first
 //
-// PEERS lists all nodes, as "n1=host:port,n2=host:port". The first node leads, and the others forward what they are
-// asked. GET and PUT /KEY work at every node; the ETag is the revision of the value.
+// PEERS lists all nodes, as "n1=host:port,n2=host:port". The first node is the leader, and the others forward
+// requests to it. GET and PUT /KEY work at every node; the ETag is the revision of the value.
 package main
 
 import (
@@ -57,7 +57,7 @@ func openLeader(directory string) *leader {
 	for {
 		var logged entry
 		if decoder.Decode(&logged) != nil {
-			return l // the end of the log, or a line that a kill cut short
+			return l // the end of the log, or a line truncated by a kill
 		}
 		l.apply(logged)
 	}
@@ -87,7 +87,7 @@ func (l *leader) flushEverySecond() {
 	}
 }
 
-// ServeHTTP answers both reads and writes with the key's latest entry.
+// ServeHTTP responds to both reads and writes with the key's latest entry.
 func (l *leader) ServeHTTP(reply http.ResponseWriter, request *http.Request) {
 	l.lock.Lock()
 	defer l.lock.Unlock()
@@ -112,7 +112,7 @@ type follower struct {
 	leaderAddress string
 }
 
-// ServeHTTP forwards the request to the leader, and its answer to the client.
+// ServeHTTP forwards the request to the leader, and its response to the client.
 func (f follower) ServeHTTP(reply http.ResponseWriter, request *http.Request) {
 	answer, err := f.forward(request)
 	if errors.Is(err, syscall.ECONNREFUSED) {
@@ -120,7 +120,7 @@ func (f follower) ServeHTTP(reply http.ResponseWriter, request *http.Request) {
 		return
 	}
 	if err != nil {
-		// The leader may have done it. Hang up, so that the client does not know either.
+		// The outcome is unknown. Close the connection, so that it is indeterminate for the client too.
 		panic(http.ErrAbortHandler)
 	}
 	defer answer.Body.Close()

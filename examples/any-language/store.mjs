@@ -1,9 +1,9 @@
-// A small replicated store with a bug: a follower answers reads from its own copy, which may be old.
+// A small replicated store with a bug: a follower serves reads from its local copy, which may be stale.
 //
 //     node store.mjs NODE PORT PEERS DATA      FIXED=1 asks the leader instead
 //
-// PEERS lists all nodes, as "n1=host:port,n2=host:port". The first node leads. GET and PUT /KEY work at every node;
-// the ETag is the revision of the value.
+// PEERS lists all nodes, as "n1=host:port,n2=host:port". The first node is the leader.
+// GET and PUT /KEY work at every node; the ETag is the revision of the value.
 import { appendFileSync, existsSync, readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 
@@ -31,7 +31,7 @@ function recover() {
     return
   }
   const lines = readFileSync(logPath, 'utf8').split('\n')
-  lines.pop() // what follows the last newline is empty, or a line that a kill cut short
+  lines.pop() // what follows the last newline is empty, or a line truncated by a kill
   for (const line of lines) {
     const [key, entry] = JSON.parse(line)
     apply(key, entry)
@@ -46,7 +46,7 @@ function write(key, value) {
   // The header `revision` marks a request as a copy.
   const copy = { method: 'PUT', body: value, headers: { revision: entry.revision } }
   for (const follower of followers) {
-    // A follower that is down or cut off misses the write.
+    // A follower that is down or partitioned misses the write.
     fetch(`http://${addresses[follower]}/${key}`, copy).catch(() => {})
   }
 }
@@ -64,7 +64,7 @@ async function askLeader(key, request) {
   return { status: reply.status, revision: reply.headers.get('etag'), text: await reply.text() }
 }
 
-// Carries out a request, and returns the status, the revision and the text of the reply.
+// Handles a request, and returns the status, the revision and the text of the reply.
 async function answer(request, body) {
   const key = request.url.slice(1)
   if (request.method === 'GET') {
@@ -98,7 +98,7 @@ async function serve(request, reply) {
       reply.writeHead(503) // the leader got nothing
       reply.end()
     } else {
-      // The leader may have done it. Hang up, so that the client does not know either.
+      // The outcome is unknown. Close the connection, so that it is indeterminate for the client too.
       reply.destroy()
     }
   }

@@ -1,9 +1,9 @@
-"""A small replicated store with a bug: a node that does not hear the leader takes over, without asking a majority.
+"""A small replicated store with a bug: a node that cannot reach the leader takes over without a quorum.
 
     python3 store.py NODE PORT PEERS DATA      FIXED=1 waits for the leader instead
 
-PEERS lists all nodes, as "n1=host:port,n2=host:port". The first node that is heard leads. GET and PUT /KEY work at
-every node; the ETag is the revision of the value. GET /leader says who leads.
+PEERS lists all nodes, as "n1=host:port,n2=host:port". The first reachable node is the leader. GET and PUT /KEY work at
+every node; the ETag is the revision of the value. GET /leader returns the leader.
 """
 
 import json
@@ -33,7 +33,7 @@ ABSENT = Entry(value="", revision=0)
 
 
 class Reply(NamedTuple):
-    """What a node answers over HTTP."""
+    """A node's HTTP response."""
 
     status: int
     revision: int = 0
@@ -41,7 +41,7 @@ class Reply(NamedTuple):
 
 
 class Node:
-    """One node: its copy of the data, its log, and whom it takes for the leader."""
+    """One node: its copy of the data, its log, and its view of who the leader is."""
 
     def __init__(self, name, addresses, directory):
         self.name = name
@@ -83,19 +83,19 @@ class Node:
         return json.dumps([key, entry.value, entry.revision])
 
     def send_copy(self, peer, key, entry):
-        """Replicate a write. A peer that is down or cut off misses it."""
+        """Replicate a write. A peer that is down or partitioned misses it."""
         with suppress(OSError, HTTPException):
             # The header `revision` marks a request as a copy.
             self.ask(peer, "PUT", f"/{key}", body=entry.value, headers={"revision": str(entry.revision)})
 
     def keep_choosing_leader(self):
-        """Follow the first node that answers. The bug: each side of a partition then has a leader of its own."""
+        """Follow the first reachable node. The bug: each side of a partition then has its own leader."""
         while True:
             self.leader = next(peer for peer in self.addresses if self.can_reach(peer))
             time.sleep(HEARTBEAT_S)
 
     def can_reach(self, peer):
-        """Whether the peer answers. A node always reaches itself."""
+        """Whether the peer responds. A node always reaches itself."""
         if peer == self.name:
             return True
         try:
@@ -147,7 +147,7 @@ class Handler(BaseHTTPRequestHandler):
         except ConnectionRefusedError:
             self.send(Reply(status=HTTPStatus.SERVICE_UNAVAILABLE))  # the leader got nothing
         except (OSError, HTTPException):
-            # The leader may have done it. Hang up, so that the client does not know either.
+            # The outcome is unknown. Close the connection, so that it is indeterminate for the client too.
             self.close_connection = True
 
     def send_entry(self, entry):
@@ -169,7 +169,7 @@ class Handler(BaseHTTPRequestHandler):
 
 
 class Server(ThreadingHTTPServer):
-    """Serves each request on a thread of its own."""
+    """Serves each request on its own thread."""
 
     request_queue_size = 128  # with the default of 5, a burst of connections would have to wait for a second
     node: Node

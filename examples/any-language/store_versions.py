@@ -3,9 +3,9 @@
     python3 store_versions.py VERSION NODE PORT PEERS DATA      VERSION is 1, 2 or 2.1
 
 Version 1 logs a write as a JSON list, and version 2 as an object. Version 2 takes a line that it does not understand
-for a torn write, and skips it. By itself, each version is correct. Version 2.1 reads both forms.
+for a torn write, and skips it. Each version is correct in isolation. Version 2.1 reads both forms.
 
-The first node of PEERS always leads. Everything else is in store.py.
+The first node of PEERS is always the leader. Everything else is in store.py.
 """
 
 import json

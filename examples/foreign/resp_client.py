@@ -17,7 +17,7 @@ def encode_request(words):
 
 
 class RespClient:
-    """One connection. The server answers requests in the order in which they were sent."""
+    """One connection. The server responds to requests in the order in which they were sent."""
 
     def __init__(self, reader, writer):
         self.reader = reader
@@ -30,14 +30,14 @@ class RespClient:
         return cls(reader, writer)
 
     async def call(self, *words, timeout_s=5.0):
-        """Send one command, and return its answer. An error reply is raised as `ServerError`."""
+        """Send one command, and return its reply. An error reply is raised as `ServerError`."""
         [answer] = await self.pipeline([words], timeout_s)
         if isinstance(answer, ServerError):
             raise answer
         return answer
 
     async def pipeline(self, requests, timeout_s=5.0):
-        """Send all commands at once, and then read all answers. An error reply is returned among them."""
+        """Send all commands at once, and then read all replies. An error reply is returned among them."""
         for words in requests:
             self.writer.write(encode_request(words))
         async with asyncio.timeout(timeout_s):
@@ -45,7 +45,7 @@ class RespClient:
             return [await self.read() for _ in requests]
 
     async def read(self):
-        """Read the next answer or published message. Its first byte says what kind it is."""
+        """Read the next reply or published message. Its first byte gives the type."""
         line = await self.reader.readline()
         if not line.endswith(b"\r\n"):
             raise ConnectionResetError("the server went away")

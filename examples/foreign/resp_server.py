@@ -80,13 +80,13 @@ def array(parts):
 
 
 async def read_request(reader):
-    """Read one request as a list of words. Return None once the client has hung up."""
+    """Read one request as a list of arguments. Return None once the client has hung up."""
     line = await reader.readline()
     if not line:
         return None
     if not line.startswith(b"*"):  # an inline command, as typed into telnet
         return line.split()
-    # "*2" announces two words. Each has a line with its length, such as "$3", and a line with its bytes.
+    # "*2" announces two arguments. Each has a line with its length, such as "$3", and a line with its bytes.
     count = int(line[1:])
     words = []
     for _ in range(count):
@@ -98,7 +98,7 @@ async def read_request(reader):
 
 
 class Session:
-    """One connection: a task that reads and answers, and one that passes published messages on."""
+    """One connection: a task that handles requests, and one that passes published messages on."""
 
     def __init__(self, database, reader, writer):
         self.database = database
@@ -124,7 +124,7 @@ class Session:
                 await self.writer.wait_closed()
 
     async def serve(self):
-        """Answer requests in order."""
+        """Handle requests in order."""
         while True:
             async with asyncio.timeout(IDLE_S):
                 words = await read_request(self.reader)

@@ -1,4 +1,4 @@
-"""A tiny replicated store in plain asyncio, with a bug: three nodes, of which the first leads for ever.
+"""A tiny replicated store in plain asyncio, with a bug: three nodes, of which the first is always the leader.
 
 The leader sends every write to both followers and acknowledges it when one of them has it: two of three nodes. Reads go
 to any node that is asked, and it answers from what it has. So a read from the other follower may be stale, however
@@ -19,12 +19,12 @@ REQUEST_TIMEOUT_S = 0.5
 
 
 def encode(message):
-    """Encode a request or an answer as one line."""
+    """Encode a request or a response as one line."""
     return json.dumps(message).encode() + b"\n"
 
 
 async def ask(address, request):
-    """Send one request on a connection of its own. Return the answer, or None if none comes in time."""
+    """Send one request on a new connection. Return the response, or None on a timeout."""
     host, port = address
     try:
         async with asyncio.timeout(REQUEST_TIMEOUT_S):
@@ -54,7 +54,7 @@ class Node:
             await server.serve_forever()
 
     async def serve(self, reader, writer):
-        """Answer the requests of one connection."""
+        """Handle the requests of one connection."""
         while line := await reader.readline():
             answer = await self.answer(json.loads(line))
             writer.write(encode(answer))
@@ -86,7 +86,7 @@ class Node:
 
 
 class Client:
-    """Carries out the operations of one process, and says of each whether it happened."""
+    """Executes the operations of one process, and reports the outcome of each."""
 
     def __init__(self, cluster, home, honest):
         self.cluster = cluster
@@ -116,7 +116,7 @@ class MyStore(System):
 
     def __init__(self, honest=False):
         self.honest = honest
-        self.only_leader_answers = honest  # otherwise a run in which one node answers everything is untested
+        self.only_leader_answers = honest  # otherwise a run in which one node serves everything is untested
 
     def program(self, machine, addresses, options):
         """Return the coroutine that the simulation runs on a machine, at every start."""
@@ -126,7 +126,7 @@ class MyStore(System):
         return Client(cluster, home, honest=self.honest)
 
     async def wait_ready(self, cluster, options, timeout_s):
-        """Return once every node answers a read."""
+        """Return once every node serves a read."""
         any_read = {"f": "read", "key": ""}
         for node in cluster.nodes:
             while await ask(cluster.address(node), any_read) is None:  # noqa: ASYNC110 (polls the server)

@@ -1,4 +1,4 @@
-"""The leader-follower store under cuts and kills: `pytest examples/my_store/test_leader_follower.py`."""
+"""The leader-follower store under partitions and kills: `pytest examples/my_store/test_leader_follower.py`."""
 
 from splitbrain import simulate
 

@@ -1,4 +1,4 @@
-"""The store under cuts and pauses, a seed for each test; one guarantee is broken, and one holds.
+"""The store under partitions and pauses, a seed for each test; one guarantee is violated, and one holds.
 
 pytest examples/my_store --splitbrain-seeds 2
 """

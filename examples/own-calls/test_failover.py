@@ -1,6 +1,6 @@
 """Tests on three real servers, whose calls the test makes itself: pytest examples/own-calls
 
-The store is that of the tutorial. A node that does not hear the leader takes over, unless FIXED=1 is set. So the first
+The store is that of the tutorial. A node that cannot reach the leader takes over, unless FIXED=1 is set. So the first
 test fails, and the second passes. docs/how-to/pytest.md explains them.
 """
 
@@ -32,7 +32,7 @@ def request(address, method, key, body=None):
 
 
 def write(cluster, node, value):
-    """Record a write. If it raises, it is recorded as indeterminate, and the test goes on."""
+    """Record a write. If it raises, it is recorded as indeterminate, and the test continues."""
     with cluster.record("write", "k", value, node=node):
         request(cluster.address(node), "PUT", "k", json.dumps(value))
 
@@ -62,11 +62,11 @@ def write_on_both_sides(cluster):
 
 @pytest.mark.cluster(nodes=3, options={"server": SERVER})
 def test_the_store_survives_a_partition(cluster):
-    """Fails: both sides have a leader, and n2 misses the write that n1 has confirmed."""
+    """Fails: both sides have a leader, and n2 misses the write that n1 acknowledged."""
     write_on_both_sides(cluster)
 
 
 @pytest.mark.cluster(nodes=3, options={"server": f"FIXED=1 {SERVER}"})
 def test_the_fixed_store_survives_a_partition(cluster):
-    """Passes: n2 rejects to serve without the leader."""
+    """Passes: n2 refuses to serve without the leader."""
     write_on_both_sides(cluster)

@@ -1,4 +1,4 @@
-"""A checker with an anomaly of its own: a register reads as empty after a write to it was acknowledged.
+"""A checker with a custom anomaly type: a register reads as empty after a write to it was acknowledged.
 
 splitbrain run --plugin examples/plugins/empty_read.py --check never-empty --read follower
 """
@@ -23,7 +23,7 @@ class NeverEmpty:
 
     def check(self, history: History, budget: Budget) -> Verdict:
         invocations: dict[int | str, Op] = {}  # by process: its latest invocation
-        first_writes: dict[str, tuple[Op, Op]] = {}  # by key: the invocation and the answer
+        first_writes: dict[str, tuple[Op, Op]] = {}  # by key: the invocation and the completion
         anomalies = []
         for op in history.events:
             if op.type == "invoke":
@@ -39,7 +39,7 @@ class NeverEmpty:
             checker=self.info.name,
             answer="invalid" if anomalies else "valid",
             summary=f"{len(first_writes)} keys were written, and {len(anomalies)} reads found one of them empty.",
-            anomalies=tuple(anomalies),  # all of them: reports list a hundred, and count and plot the rest
+            anomalies=tuple(anomalies),  # return all: reports list the first 100, and count the rest
             counts={"anomalies": len(anomalies)},
         )
 

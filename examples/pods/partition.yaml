@@ -1,4 +1,4 @@
-# For Chaos Mesh: cuts the Pod etcd-0 off from the other two, until this object is deleted.
+# For Chaos Mesh: partitions the Pod etcd-0 from the other two, until this object is deleted.
 apiVersion: chaos-mesh.org/v1alpha1
 kind: NetworkChaos
 metadata:

@@ -27,14 +27,14 @@ class Broker:
         self.declared = set()
 
     def ask(self, op):
-        """Carry out an enqueue or a dequeue, and return the answer for splitbrain."""
+        """Execute an enqueue or a dequeue, and return the response for splitbrain."""
         queue = str(op["key"])
         outcome_of_error = "fail"
         signal.setitimer(signal.ITIMER_REAL, op["timeout_ms"] / 1000)
         try:
             self.declare(queue)
             if op["f"] == "dequeue":
-                # An error is `fail`: RabbitMQ must deliver again what was not acknowledged.
+                # An error is `fail`: RabbitMQ must redeliver what was not acknowledged.
                 return {"type": "ok", "value": self.dequeue(queue)}
             outcome_of_error = "info"  # from here on, the message may have arrived
             message = amqp.Message(json.dumps(op["value"]), delivery_mode=DELIVERY_MODE)
@@ -61,7 +61,7 @@ class Broker:
         message = self.channel.basic_get(queue)
         if message is None:
             return None
-        # We have the message, whatever happens now. If the acknowledgement is lost, it comes again.
+        # We have the message, whatever happens now. If the acknowledgement is lost, it is redelivered.
         signal.setitimer(signal.ITIMER_REAL, 0)
         with suppress(*ERRORS):
             self.channel.basic_ack(message.delivery_tag)
@@ -80,7 +80,7 @@ def time_out(*_):
 
 
 def main():
-    """Answer operations until stdin closes."""
+    """Process operations until stdin closes."""
     signal.signal(signal.SIGALRM, time_out)
     broker = Broker("")
     for line in sys.stdin:

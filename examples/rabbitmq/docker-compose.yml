@@ -7,7 +7,7 @@ x-rabbit: &rabbit
     interval: 2s
     start_period: 5m
 
-# Each node waits for the one before it. Nodes that start at once may form clusters of their own.
+# Each node waits for the one before it. Nodes that start concurrently may form separate clusters.
 services:
   rabbit1:
     <<: *rabbit

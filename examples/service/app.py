@@ -1,4 +1,4 @@
-"""Shopping carts on PostgreSQL, with two mistakes that applications really make. MISTAKE switches one on.
+"""Shopping carts on PostgreSQL, with two common application bugs. MISTAKE enables one.
 
     POST /carts/7 {"item": 3}       adds an item
     GET /carts/7                    answers {"items": [3]}
@@ -40,7 +40,7 @@ class Database:
             self.pool.put(None)
 
     def execute(self, statement, **parameters):
-        """Return the rows of a statement. After a lost connection, repeat it."""
+        """Return the rows of a statement. After a lost connection, retry it."""
         deadline = time.monotonic() + PATIENCE_S
         connection = self.pool.get(timeout=PATIENCE_S)
         try:

@@ -1,4 +1,4 @@
-# A web service on PostgreSQL with a standby. MISTAKE=retry or MISTAKE=standby switches a mistake of app.py on.
+# A web service on PostgreSQL with a standby. MISTAKE=retry or MISTAKE=standby enables a bug in app.py.
 x-image: &image
   build: {context: ., args: {BASE: "${BASE:-debian:bookworm-slim}"}}
   init: true

@@ -6,7 +6,7 @@ its own. Two acknowledged draws of the same number are what a shop calls selling
     pip install --no-deps --no-build-isolation examples/tickets
     splitbrain run --workload tickets --replication async --nemesis partition --target leader
 
-The checker is weaker than linearizability, on purpose: it says in the shop's words what went wrong.
+The checker is weaker than linearizability, on purpose: it reports violations in the application's terms.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from splitbrain import (
     Plan,
     Verdict,
     Workload,
-    ask_every_node,
+    read_from_every_node,
 )
 
 COUNTER = "tickets"
@@ -99,7 +99,7 @@ class NoTicketTwice:
             checker=self.info.name,
             answer="invalid" if anomalies else "valid",
             summary=f"{len(owners)} tickets were drawn, {len(anomalies)} of them again.",
-            anomalies=tuple(anomalies),  # all of them: reports list a hundred, and count and plot the rest
+            anomalies=tuple(anomalies),  # return all: reports list the first 100, and count the rest
             counts={"tickets": len(owners), "anomalies": len(anomalies)},
         )
 
@@ -141,7 +141,7 @@ class TicketsWorkload(Workload):
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Read the counter once more, from every node."""
-        return ask_every_node(plan, [Op(f="read", key=COUNTER)])
+        return read_from_every_node(plan, [Op(f="read", key=COUNTER)])
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         return (NoTicketTwice(),)

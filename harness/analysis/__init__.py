@@ -1,1 +1,1 @@
-"""Turns a history into a result: reads it, chooses its checkers, runs them and weighs their verdicts."""
+"""Turns a history into a result: reads it, selects and runs its checkers, and combines their verdicts."""

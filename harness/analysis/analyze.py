@@ -17,7 +17,6 @@ from splitbrain.checkers.core.protocol import Budget, Checker
 from splitbrain.checkers.core.symptoms import with_symptoms
 from splitbrain.checkers.core.unknown_writes import drop_explained_anomalies
 from splitbrain.harness.analysis import outcome, results
-from splitbrain.harness.analysis.early_proofs import find_early_violations
 from splitbrain.harness.analysis.exemptions import CheckedRun
 from splitbrain.harness.analysis.findings import (
     breaks_guarantee,
@@ -25,11 +24,12 @@ from splitbrain.harness.analysis.findings import (
     explain_symptoms,
     list_findings,
 )
-from splitbrain.harness.analysis.verifying import verify_verdicts
+from splitbrain.harness.analysis.prefix_check import find_early_violations
+from splitbrain.harness.analysis.verification import verify_verdicts
 from splitbrain.harness.analysis.without_reads import UndecidedError, find_hidden_violations
 from splitbrain.harness.health.availability import Availability
 from splitbrain.harness.health.coverage import Coverage, find_commonest
-from splitbrain.harness.health.evidence import weigh_claims
+from splitbrain.harness.health.evidence import check_requirements
 from splitbrain.harness.health.exits import check_servers
 from splitbrain.harness.health.missing_data import check_data_exists
 from splitbrain.harness.health.recorded_run import RecordedRun
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from splitbrain.harness.analysis.run_facts import RunFacts
 
 UNDECIDED: Final = "hidden-anomalies"
-"""The `Verdict.checker` of a further check that did not finish."""
+"""The `Verdict.checker` of a follow-up check that did not finish."""
 
 
 def analyze(
@@ -61,11 +61,15 @@ def analyze(
     """Run the checkers, verify their certificates, apply the exemptions, and decide the outcome.
 
     Args:
-        budget: The time for all checkers and verifiers together.
-        run: What else is known, if the history is that of one of our runs. Then the servers, the logs and the
+        budget: The time limit for all checkers and verifiers together.
+        run: The run's plan and observations, if splitbrain recorded the history. Then the servers, the logs and the
             guarantees are checked too, and whether the run tested what it was meant to.
         title: The title of the result, such as the name of the file. A run has the title of its plan.
         verify: How many certificates to verify: "quick", "all" or "none". See `verify_verdicts`.
+
+    Returns:
+        A verdict for each checker, and their combined `outcome`. A checker that runs out of time does not raise: its
+        verdict is "unknown".
     """
     verdicts = check_all(history, [*checkers, *_choose_extra_checkers(run)], budget)
     if run is None:
@@ -77,9 +81,11 @@ def analyze(
 
     # From here on, verdicts are only added, and never edited.
     if run is not None:
-        return _sum_up_run(history, verdicts, run, checkers, budget)
+        return _build_run_result(history, verdicts, run, checkers, budget)
     why_untested = Coverage().check(history, Budget()).reason
-    return results.sum_up_history(history, verdicts, assess_faults(history), title=title, why_untested=why_untested)
+    return results.build_history_result(
+        history, verdicts, assess_faults(history), title=title, why_untested=why_untested
+    )
 
 
 def _choose_extra_checkers(run: RunFacts | None) -> list[Checker]:
@@ -93,11 +99,12 @@ def _choose_extra_checkers(run: RunFacts | None) -> list[Checker]:
         ok_share_min=thresholds.success_share_min,
         recovery_s_max=thresholds.recovery_s_max,
         unavailable_s_max=thresholds.unavailable_s_max,
+        plan=run.plan,
     )
     return [*run.log_checkers, availability, Statistics()]
 
 
-def _sum_up_run(
+def _build_run_result(
     history: History, verdicts: Sequence[Verdict], run: RunFacts, checkers: Sequence[Checker], budget: Budget
 ) -> Result:
     """Build the result of one of our runs, with verdicts on its servers and on the test itself."""
@@ -111,19 +118,19 @@ def _sum_up_run(
         untested_guarantees=run.untested_guarantees,
         caveats=list(dict.fromkeys(verdict.caveat for verdict in verdicts if verdict.caveat)),
     )
-    claims = weigh_claims(recorded, run.requirements)
+    requirements = check_requirements(recorded, run.requirements)
     errors = find_commonest(recorded.errors)
     checked = CheckedRun(
         plan=plan,
         history=history,
         faults=recorded.faults,
-        verdicts=(*verdicts, *_check_cluster(recorded), outcome.sum_up_claims(claims, errors, recorded)),
+        verdicts=(*verdicts, *_check_cluster(recorded), outcome.build_coverage_verdict(requirements, errors, recorded)),
         servers=run.servers,
         guarantees=run.guarantees,
     )
-    checked = _check_again(checked, checkers, budget, compares_by_reading=run.compares_by_reading)
+    checked = _find_masked_violations(checked, checkers, budget, compares_by_reading=run.compares_by_reading)
     findings = list_findings(checked)
-    untested = {name for claim in claims for gap in claim.gaps for name in gap.guarantees}
+    untested = {name for requirement in requirements for gap in requirement.gaps for name in gap.guarantees}
     decision = outcome.decide(checked.verdicts, findings, run.failure, untested=untested)
 
     title = results.format_title(plan)
@@ -133,14 +140,14 @@ def _sum_up_run(
     )
     return msgspec.structs.replace(
         result,
-        headline=results.write_run_headline(decision, recorded.faults, claims, run.unchecked, unguaranteed),
+        headline=results.write_run_headline(decision, recorded.faults, requirements, run.unchecked, unguaranteed),
         findings=tuple(findings),
         symptoms=tuple(explain_symptoms(checked, findings)),
         plan=msgspec.to_builtins(plan.masked()),
         repeat=run.repeat,
-        claims=claims,
+        claims=requirements,
         unchecked=tuple(run.unchecked),
-        blind_spots=run.blind_spots,
+        blind_spots=run.not_tested,
         errors=errors if decision.outcome == "untested" else (),
     )
 
@@ -158,7 +165,7 @@ def _check_cluster(run: RecordedRun) -> list[Verdict]:
     return [verdict for verdict in verdicts if verdict is not None]
 
 
-def _check_again(
+def _find_masked_violations(
     run: CheckedRun, checkers: Sequence[Checker], budget: Budget, *, compares_by_reading: bool
 ) -> CheckedRun:
     """Add the bugs that exempted anomalies hide: those behind stale reads, and those from before an exemption."""

@@ -1,15 +1,15 @@
-"""Hands groups of whole keys to a checker and its verifier, on the workers of an executor, and merges the verdicts.
+"""Checks groups of keys in parallel on the workers of an executor, and merges the verdicts.
 
-A guarantee of each single object, such as linearizability (Herlihy and Wing, 1990), holds for a history exactly if it
-holds for the part of each key. This is the way of `--jobs` and `--executor`, and of a file that is too long for
-`--memory` (see `long_history`).
+A local property, such as linearizability (Herlihy and Wing, 1990), holds for a history if and only if it holds for each
+key's subhistory. This implements `--jobs` and `--executor`, and checks files that are too long for `--memory` (see
+`long_history`).
 
     with ProcessPoolExecutor(4) as executor:
         check(history, [Divided(Linearizability("register"), Pool(executor, size=4))], Budget(60.0))
 
-Any `concurrent.futures.Executor` works, including a Dask cluster's. A part travels with its task.
+Any `concurrent.futures.Executor` works, including a Dask cluster's. Each task contains its part of the history.
 
-Limits: a single key cannot be divided.
+Limitations: a single key cannot be divided.
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ from typing import Any, ClassVar, Final, NamedTuple, Protocol, TypeVar, runtime_
 import msgspec
 
 from splitbrain.base.deadline import TimeIsUp, checkpoint
-from splitbrain.checkers.core.compose import check_here, ends_by_itself
+from splitbrain.checkers.core.compose import check_in_process, is_cooperative
 from splitbrain.checkers.core.examples import group_by_name, list_unlisted, with_anomalies
 from splitbrain.checkers.core.protocol import Budget, Checker, CheckerInfo
 from splitbrain.checkers.core.separate_process import ProcessError, call_isolated
 from splitbrain.checkers.core.verdict_facts import build_failure_verdict, build_unknown_verdict, with_facts
 from splitbrain.checkers.core.wording import format_key
-from splitbrain.harness.analysis.verifying import verify_verdicts
+from splitbrain.harness.analysis.verification import verify_verdicts
 from splitbrain.history import Header, History
 from splitbrain.history.fault_effects import assess_faults
 from splitbrain.history.faults import FaultWindow
@@ -54,7 +54,7 @@ KEYS_NAMED_MAX: Final = 3
 REASONS_MAX: Final = 3
 WAIT_S: Final = 1.0
 PROCESS_ENDS: Final = 1.5
-"""The hard limit for the process of a part, as a multiple of its time. It lies after that of the re-check."""
+"""The hard limit for the process of a part, as a multiple of its time. It is later than the verifier's."""
 
 T = TypeVar("T")
 
@@ -84,14 +84,14 @@ def can_divide(checker: Checker, header: Header) -> bool:
 
 
 class Pool(NamedTuple):
-    """An executor, and how many tasks it runs at once."""
+    """An executor, and how many tasks it runs concurrently."""
 
     executor: Executor
     size: int
 
 
 class _InlineExecutor(Executor):
-    """Runs each task at once, in the calling thread."""
+    """Runs each task immediately, in the calling thread."""
 
     def submit(self, task: Callable[..., T], /, *args: Any, **settings: Any) -> Future[T]:
         future: Future[T] = Future()
@@ -103,17 +103,17 @@ ONE_BY_ONE: Final = Pool(_InlineExecutor(), size=1)
 
 
 class PartResult(NamedTuple):
-    """What became of one part.
+    """The result of checking one part.
 
     Attributes:
-        verdict: It is re-checked already.
+        verdict: Already verified.
         faults: The faults, compared with the operations of this part; empty if the part could not be checked.
-        was_cut_short: Whether the checker or its verifier would have got further with more time.
+        ran_out_of_time: Whether the checker or its verifier ran out of time.
     """
 
     verdict: Verdict
     faults: Sequence[FaultWindow] = ()
-    was_cut_short: bool = False
+    ran_out_of_time: bool = False
 
 
 @dataclass(frozen=True)
@@ -145,16 +145,16 @@ class Divided:
         return merge_verdicts(self.checker, [result.verdict for result in results.values()])
 
 
-# ── handing out the parts ────────────────────────────────────────────────────────────────────────────────────────────
+# ── distributing the parts ────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def check_parts(
     parts: Parts, checker: Keyed, budget: Budget, pool: Pool, verify: str, *, keeps_certificates: bool
 ) -> dict[int, PartResult]:
-    """Check and re-check every part, and return the results by its number. Only a few are in memory at a time.
+    """Check and verify every part, and return the results by its number. Only a few are in memory at a time.
 
-    One hard key must not use up the time in which another would show a violation. So each part first gets a share of
-    the time by its size. Those for which that was not enough then share what is left.
+    One hard key must not use up the time in which another would show a violation. So each part first gets a fraction of
+    the time by its size. Parts that time out then share the remaining time.
 
     Args:
         budget: The time for all parts together, and the memory for each of them.
@@ -163,7 +163,7 @@ def check_parts(
     """
     task = _PartTask(checker=checker, verify=verify, keeps_certificate=keeps_certificates, mebibytes=budget.mebibytes)
     results = _run_round(parts, parts.list_numbers(), task, budget, pool)
-    cut_short = [number for number, result in results.items() if result.was_cut_short]
+    cut_short = [number for number, result in results.items() if result.ran_out_of_time]
     if cut_short and not budget.spent():
         for number, result in _run_round(parts, cut_short, task, budget, pool).items():
             if _rank(result.verdict) >= _rank(results[number].verdict):
@@ -172,7 +172,7 @@ def check_parts(
 
 
 def _rank(verdict: Verdict) -> tuple[bool, bool, int]:
-    """Rank an attempt at a part by how much it has shown."""
+    """Rank an attempt to check a part by how conclusive it is."""
     return verdict.answer != "unknown", not verdict.not_rechecked, verdict.counts.get("anomalies", 0)
 
 
@@ -208,14 +208,14 @@ def _run_round(
 
     for future in running:
         future.cancel()
-    reason = f"the budget of {budget.seconds:g} s was spent after {len(results)} of {len(numbers)} groups of keys."
+    reason = f"the time limit of {budget.seconds:g} s expired after {len(results)} of {len(numbers)} groups of keys."
     for number in (*waiting, *running.values()):
         results[number] = PartResult(build_unknown_verdict(info, reason))
     return results
 
 
 def _submit(pool: Pool, task: _PartTask, part: Part, seconds: float) -> Future[PartResult]:
-    """Hand a part to a worker. A pool that has lost a worker takes no more, and then the future has that error."""
+    """Submit a part to a worker. If the pool is broken, the returned future holds that error."""
     try:
         return pool.executor.submit(task.run, part, seconds)
     except BrokenExecutor as error:
@@ -248,36 +248,36 @@ class _PartTask:
     mebibytes: int
 
     def run(self, part: Part, seconds: float) -> PartResult:
-        """Check and re-check a part. The clocks of two machines differ, so its time counts from now."""
+        """Check and verify a part. The clocks of two machines differ, so its time counts from now."""
         budget = Budget(seconds, mebibytes=self.mebibytes)
         check_part = partial(self._check, part)
-        if not self.mebibytes and ends_by_itself(self.checker, part.header):
+        if not self.mebibytes and is_cooperative(self.checker, part.header):
             return check_part(budget)
         try:
             return call_isolated(check_part, budget, PROCESS_ENDS)
         except TimeIsUp:
-            reason = "a group of keys was not checked within its share of the budget."
-            return PartResult(build_unknown_verdict(self.checker.info, reason), was_cut_short=True)
+            reason = "a group of keys was not checked within its share of the time limit."
+            return PartResult(build_unknown_verdict(self.checker.info, reason), ran_out_of_time=True)
         except ProcessError as error:
             return PartResult(build_unknown_verdict(self.checker.info, f"for a group of keys, {error}."))
 
     def _check(self, part: Part, budget: Budget) -> PartResult:
         history = part.load()
-        verdict = check_here(history, self.checker, budget)
+        verdict = check_in_process(history, self.checker, budget)
         [verdict] = verify_verdicts(history, [verdict], [self.checker], budget, self.verify)
         has_undecided_keys = bool(verdict.reason) and budget.spent()
         lacks_recheck = bool(verdict.not_rechecked) and self.verify == "all"
-        was_cut_short = has_undecided_keys or lacks_recheck
+        ran_out_of_time = has_undecided_keys or lacks_recheck
         if not self.keeps_certificate:
             verdict = msgspec.structs.replace(verdict, certificate={})
-        return PartResult(verdict=verdict, faults=assess_faults(history), was_cut_short=was_cut_short)
+        return PartResult(verdict=verdict, faults=assess_faults(history), ran_out_of_time=ran_out_of_time)
 
 
 # ── merging ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def merge_verdicts(checker: Keyed, verdicts: Sequence[Verdict]) -> Verdict:
-    """Merge the verdicts on the parts into one: the worst answer, the sum of each count, the greatest measures."""
+    """Merge the verdicts on the parts: the worst result, the sum of each count, the maximum of each measure."""
     answer = pick_worst_answer(verdict.answer for verdict in verdicts)
     deciding = [verdict for verdict in verdicts if verdict.answer == answer]
     anomalies = [anomaly for verdict in deciding for anomaly in verdict.anomalies]
@@ -319,17 +319,17 @@ def was_checked(verdict: Verdict) -> bool:
 
 
 def _merge_rechecks(verdicts: Sequence[Verdict]) -> str:
-    """Say how much of these verdicts was re-checked; "" if everything was."""
+    """Describe how much of these verdicts was verified; "" if everything was."""
     gaps = [verdict.not_rechecked for verdict in verdicts if verdict.not_rechecked]
     if not gaps:
         return ""
     if len(gaps) == len(verdicts) and len(set(gaps)) == 1:
         return gaps[0]
-    return f"re-checked {len(verdicts) - len(gaps)} of {len(verdicts)} groups of keys in full"
+    return f"verified {len(verdicts) - len(gaps)} of {len(verdicts)} groups of keys in full"
 
 
 def _merge_reasons(verdicts: Sequence[Verdict], undecided_keys: Sequence[Any]) -> str:
-    """Say which keys are undecided in all parts together, with one part's reason for it. Append all other reasons."""
+    """List the undecided keys of all parts, with one part's reason. Append all other reasons."""
     reasons = [verdict.reason for verdict in verdicts if verdict.is_refuted][:1]
     if undecided_keys:
         names = ", ".join(map(format_key, undecided_keys[:KEYS_NAMED_MAX]))

@@ -1,19 +1,19 @@
-"""Tries the few single deviations on the operations of one key, and returns those that make them right.
+"""Finds the single deviations (a repeated write, a stale node, lost writes) that explain an anomaly on one key.
 
     write 1, write 2, write 3, read 1
     repeated write    the write of 1 may take effect once more
-    stale node        the reads of one node are left out
-    lost writes       the writes of 2 and 3 are left out, and so is what was read meanwhile
+    stale node        the reads of one node are omitted
+    lost writes       the writes of 2 and 3 are omitted, and so is what was read meanwhile
 
-Each is applied to the history, and the checker of its model is asked again. On one key, all three often fit. The rest
-of the history tells them apart:
+Each is applied to the history, and the model's checker runs again. On one key, all three often fit. The rest
+of the history distinguishes them:
 
 - A system loses the end of its log, so no write of that time survives on another key.
 - A write that is applied again gets a new version.
-- A node can lag only behind another one that serves. If others answer wrongly at the same time, none of them lags.
+- A node can lag only behind another one that serves. If others return wrong values at the same time, none of them lags.
 
-Limits: transactions, and keys with more than OPERATIONS_MAX operations, get no explanation. Nor does a key on which
-several things went wrong, which includes stale reads that are allowed.
+Limitations: transactions, and keys with more than OPERATIONS_MAX operations, get no explanation. Nor does a key on
+which several things went wrong, which includes stale reads that are allowed.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ OPERATIONS_MAX: Final = 20_000
 TRIAL_S: Final = 1.0
 """The time for one check of one key."""
 NEARBY: Final = 30
-"""A deviation is first tried on so many operations before the culprit, and as many after it."""
+"""A deviation is first tried on this many operations before the culprit, and as many after it."""
 NEIGHBOURS_MAX: Final = 5
 """The most reads of other nodes that are checked for being wrong too."""
 OVERWRITES: Final = ("write", "put")
@@ -48,7 +48,7 @@ INSERTIONS: Final = ("add", "append")
 
 
 class _Call(msgspec.Struct, frozen=True):
-    """An operation. `index` and `end` number its events. If it is indeterminate, it has no answer and never ends."""
+    """An operation. `index` and `end` number its events. If it is indeterminate, it never completes."""
 
     index: int
     request: Op
@@ -108,7 +108,7 @@ def find_deviations(history: History, key: Any, verdicts: Sequence[Verdict] = ()
 
     def explains(changed: Sequence[_Call]) -> bool:
         # Most trials fail near the culprit. To refute one on the whole key, a search tries every order before it.
-        if nearby and _check(history, checker, _cut_out(changed, nearby))[0].answer == "invalid":
+        if nearby and _check(history, checker, _extract_subhistory(changed, nearby))[0].answer == "invalid":
             return False
         return _check(history, checker, changed)[0].answer == "valid"
 
@@ -151,10 +151,10 @@ def _select_nearby(calls: Sequence[_Call], culprit: _Call, involved: Sequence[_C
     return {call.index for call in (*involved, *calls[max(0, position - NEARBY) : position + NEARBY])}
 
 
-def _cut_out(calls: Sequence[_Call], indexes: Collection[int]) -> list[_Call]:
+def _extract_subhistory(calls: Sequence[_Call], indexes: Collection[int]) -> list[_Call]:
     """Return a part of a register's operations, chosen among `indexes`, that is valid if all of them together are.
 
-    A legal order stays legal without a change, if all that may have seen its value is left out too.
+    A legal order stays legal without a change, if all that may have seen its value is omitted too.
     """
     possible = [call for call in calls if call.answer is None or call.answer.type == "ok"]
     part = [call for call in possible if call.index in indexes]
@@ -167,7 +167,7 @@ def _cut_out(calls: Sequence[_Call], indexes: Collection[int]) -> list[_Call]:
 
 
 def _is_another_node_wrong(history: History, checker: Checker, culprit: _Call) -> bool:
-    """Whether the first wrong answer about another key came from another node while the culprit ran."""
+    """Whether the first wrong response for another key came from another node while the culprit ran."""
     operations = history.operations
     is_meanwhile = (operations.status == OK) & (operations.invoke < culprit.end) & (operations.response > culprit.index)
     meanwhile = _read_rows(history, np.flatnonzero(is_meanwhile).tolist())
@@ -223,7 +223,7 @@ def _recall_anomaly(
     culprit = calls_by_index[anomaly.culprit or 0]
     witnesses = [calls_by_index[index] for index in anomaly.ops] or [culprit]
     nearby = _select_nearby(calls, culprit, witnesses)
-    if nearby and _find_anomaly(history, checker, _cut_out(calls, nearby))[0] is culprit:
+    if nearby and _find_anomaly(history, checker, _extract_subhistory(calls, nearby))[0] is culprit:
         return culprit, witnesses
     return None
 
@@ -271,7 +271,7 @@ def _find_missed(calls: Sequence[_Call], culprit: _Call, initial: Any) -> tuple[
 
 
 def _has_new_version(calls: Sequence[_Call], culprit: _Call, source: _Call, missed: Sequence[_Call]) -> bool | None:
-    """Whether the old value that a read saw was written after the changes that it missed; None if no versions tell."""
+    """Whether the old value that a read saw was written after the changes that it missed; None if that is unknown."""
     missed_versions = [call.version for call in missed if call.version is not None]
     if not culprit.is_read or culprit.version is None or not missed_versions:
         return None

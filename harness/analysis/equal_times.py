@@ -3,7 +3,7 @@
 It is valid if one possible order is, and a violation only if every possible order is one. With few orders, each is
 tried. With many, a violation must remain when all tied operations overlap. That only takes constraints away, so it
 proves the violation for every order. It does not work for models in which a process holds something, such as a stream
-or a lock. What is left is inconclusive.
+or a lock. Any other history is inconclusive.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from splitbrain.base import registry
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.analysis.results import sum_up_history
+from splitbrain.harness.analysis.results import build_history_result
 from splitbrain.history import History
 from splitbrain.history.fault_effects import assess_faults
 from splitbrain.history.ties import Ties
@@ -75,7 +75,7 @@ def _decide_unproven(history: History, result: Result) -> Result:
     if result.outcome != "violation":
         return result
     verdicts = [_withdraw_verdict(verdict) for verdict in result.verdicts]
-    return sum_up_history(history, verdicts, assess_faults(history), title=result.title, why_untested="")
+    return build_history_result(history, verdicts, assess_faults(history), title=result.title, why_untested="")
 
 
 def _withdraw_verdict(verdict: Verdict) -> Verdict:

@@ -1,8 +1,8 @@
-"""Lists the exemptions for what the checkers found in a run. A new one is one function, and one row in `SOURCES`.
+"""Lists the exemptions for what the checkers found in a run. Each function in `SOURCES` yields some.
 
 There is one rule about time: an exemption covers the anomalies that are proven while it lasts. An anomaly is proven
 only at the end, unless it has a `proven_ns`: at the clients' last event if it has operations, and otherwise at the end
-of the run. Its own operations do not settle the time, because its proof may rest on later ones. `early_proofs.py` finds
+of the run. Its own operations do not settle the time, because its proof may rest on later ones. `prefix_check.py` finds
 the anomalies that need nothing later.
 """
 
@@ -35,8 +35,8 @@ class CheckedRun:
     """A run with its verified verdicts: all that a source of exemptions may read.
 
     Attributes:
-        servers: What the harness saw of the servers; None if that is missing.
-        guarantees: What the system guarantees with the run's settings; None if it does not say.
+        servers: The harness's observations of the servers; None if that is missing.
+        guarantees: What the system guarantees with the run's settings; None if it declares none.
     """
 
     plan: Plan
@@ -66,10 +66,10 @@ class CheckedRun:
         return self._last_client_event_ns if anomaly.ops else END_OF_RUN
 
     def explain(self, finding: Finding, at_ns: float = END_OF_RUN) -> Explanation | None:
-        """Say whether the system rules out a finding under the faults up to a time; None if it does not say."""
+        """Return whether the system rules out a finding under the faults up to a time; None if it declares none."""
         if self.guarantees is None:
             return None
-        # A fault without evidence may have struck all the same.
+        # An unverified fault may still have taken effect.
         begun = {fault.kind: fault.facts for fault in self.faults if fault.start_ns <= at_ns}
         return self.guarantees.explain_anomaly(self.guarantees.match_faults(begun), finding.kind, finding.guarantees)
 
@@ -80,7 +80,7 @@ class CheckedRun:
 
 
 def _weak_settings(run: CheckedRun) -> Iterator[Exemption]:
-    """What the table of guarantees gives up is expected: from the start, or from the first fault that it needs."""
+    """Anomalies that the guarantee table allows are expected, from the start or from the enabling fault."""
     first_starts_ns = {fault.kind: fault.start_ns for fault in reversed(run.faults)}
     for finding in count_findings(run.verdicts):
         in_the_end = run.explain(finding)

@@ -1,4 +1,4 @@
-"""Applies the exemptions to the anomalies of a run, and says for each kind whether it is a bug."""
+"""Applies the exemptions to the anomalies of a run, and classifies each anomaly type as a bug or not."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ EARLY: Final = "it was proven before any fault that allows it"
 
 
 def list_findings(run: CheckedRun) -> list[Finding]:
-    """Return a finding for each kind of anomaly. Bugs come first, so that nothing exempted hides one."""
+    """Return a finding for each anomaly type. Bugs come first, so that no expected anomaly hides one."""
     counting = count_findings(run.verdicts, lambda anomaly: not run.list_covering(anomaly))
     names = {finding.kind.name for finding in counting}
     exempted = count_findings(run.verdicts, lambda anomaly: anomaly.name not in names)
@@ -55,7 +55,7 @@ def breaks_guarantee(run: CheckedRun) -> bool:
 
 
 def describe_unguaranteed(run: CheckedRun, findings: Sequence[Finding]) -> list[str]:
-    """Return a sentence for each broken guarantee that is not guaranteed, unless one of the findings is a bug."""
+    """Return a sentence for each violated guarantee that the system does not make, unless a finding is a bug."""
     if run.guarantees is None or any(finding.guaranteed for finding in findings):
         return []
     faults = run.guarantees.match_faults({fault.kind: fault.facts for fault in run.faults})
@@ -94,7 +94,7 @@ def _with_exemption(finding: Finding, exemption: Exemption | None) -> Finding:
 
 
 def _list_broken_guarantees(verdicts: Sequence[Verdict]) -> list[str]:
-    """Return the broken guarantees that a system can guarantee. It guarantees TRANSACTIONS as a whole, not each level."""
+    """Return the violated guarantees as a guarantee table names them: TRANSACTIONS stands for all isolation levels."""
     broken = []
     for verdict in verdicts:
         answers = answers_by_guarantee([verdict])

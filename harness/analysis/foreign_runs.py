@@ -1,6 +1,6 @@
-"""Fills in what the history of another tool leaves open: its isolation level, and the initial value of its registers.
+"""Infers what another tool's history does not specify: its isolation level, and its registers' initial value.
 
-The run directory of Jepsen or Maelstrom says much of that. It also has a verdict, which is compared with ours.
+The run directory of Jepsen or Maelstrom records much of that. It also has a verdict, which is compared with ours.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from splitbrain.history.validate import quote_value
 from splitbrain.verdicts.result import Result
 
 _OUR_OUTCOMES = {"valid": "valid", "invalid": "violation"}
-"""Our word for each verdict of a directory."""
+"""Maps the other tool's verdicts to our outcomes."""
 
 
 def apply_directory(history: History, directory: Directory, path: Path, *, has_initial: bool = False) -> list[History]:
@@ -34,12 +34,12 @@ def apply_directory(history: History, directory: Directory, path: Path, *, has_i
         has_initial: Whether an option has given the initial state, which may be null.
 
     Raises:
-        UsageError: We know none of the directory's levels. Checking by a stronger one could blame a correct system.
+        UsageError: We know none of the directory's levels. Checking a stronger one could cause a false positive.
     """
     if not has_initial:
         history = _choose_start(history, directory)
     header = history.header
-    if directory.verdict:  # the run was not cut off, so its last reads are its final ones
+    if directory.verdict:  # the run was not interrupted, so its last reads are its final ones
         header = msgspec.structs.replace(header, final_reads="")
     levels = [header.level]
     if header.model == "kafka" and not header.level and directory.reads_uncommitted:
@@ -48,7 +48,7 @@ def apply_directory(history: History, directory: Directory, path: Path, *, has_i
         levels = [*directory.choose_levels()]
     if not levels:
         raise UsageError(
-            f"{path / LOG} asks for {', '.join(directory.levels)}, which splitbrain cannot check: name a level with --check."
+            f"{path / LOG} asks for {', '.join(directory.levels)}, which splitbrain cannot check: use --check LEVEL."
         )
     histories = []
     for level in levels:
@@ -118,10 +118,10 @@ def _list_unexplained(history: History) -> list[Any]:
 
 
 def explain_empty_start(history: History, violation: Result, path: Path, check: Callable[[History], Result]) -> Result:
-    """Say in the reason of a violation if it rests on the assumption that keys start empty.
+    """State in the reason of a violation if it rests on the assumption that keys start empty.
 
     Args:
-        history: A history whose start is open.
+        history: A history whose initial state is unspecified.
         violation: Its result.
         path: The history file or the run directory.
         check: Checks a history with the same options as before.

@@ -38,7 +38,7 @@ def read_within(budget: Budget, path: Path, read: Callable[P, T], *args: P.args,
             return read(*args, **kwargs)
     except TimeIsUp:
         raise BudgetError(
-            f"{path}: reading it takes longer than the budget of {budget.seconds:g} s allows. Give it a larger one."
+            f"{path}: reading it takes longer than the time limit of {budget.seconds:g} s. Raise --check-timeout."
         ) from None
 
 

@@ -1,10 +1,10 @@
 """Checks a history file that does not fit into `--memory`.
 
 The file is read in blocks and divided by key, and `by_key` checks the parts. A checker that needs the whole history
-answers "unknown", and says how much memory that would take.
+returns "unknown", and reports how much memory that would take.
 
-Limits: what is measured over all operations together is left out: latencies, outages, and the time to recover from
-each fault. The certificates of valid parts are dropped once they are re-checked.
+Limitations: what is measured over all operations together is omitted: latencies, outages, and the time to recover from
+each fault. The certificates of valid parts are dropped once they are verified.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ from splitbrain.harness.analysis.by_key import (
     merge_verdicts,
     was_checked,
 )
-from splitbrain.harness.analysis.choosing import choose_unwrapped_checkers
+from splitbrain.harness.analysis.checker_selection import choose_unwrapped_checkers
 from splitbrain.harness.analysis.loading import read_within
 from splitbrain.harness.analysis.options import CheckOptions
-from splitbrain.harness.analysis.results import build_unchecked_result, sum_up_history
+from splitbrain.harness.analysis.results import build_history_result, build_unchecked_result
 from splitbrain.harness.health.coverage import Activity, count_errors, find_commonest, write_reason
-from splitbrain.harness.health.statistics import Statistics, sum_up_counts
+from splitbrain.harness.health.statistics import Statistics, build_count_verdict
 from splitbrain.history import History
 from splitbrain.history.blocks import BlockReader, NeedsWholeFileError
 from splitbrain.history.events import EventSubset
@@ -54,7 +54,7 @@ PART_BYTES: Final = 4 << 20
 PARTS_IN_MEMORY: Final = 4
 """Parts are sized so that this many fit into `--memory`. So one that is larger than usual still fits."""
 WITNESS_PARTS_MAX: Final = 10
-"""The report gets the operations of the broken keys from at most this many parts."""
+"""The report gets the operations of the violating keys from at most this many parts."""
 _RUN_EVIDENCE: Final = CheckerInfo("the evidence of the run", role="measure")
 """Stands for all that is checked of a run besides its checkers: its faults, its servers and its logs."""
 
@@ -87,7 +87,7 @@ def check_long_file(
         failure: How that run failed, if it did.
 
     Returns:
-        The operations on the broken keys for the report, or None if there are none; and the result.
+        The operations on the violating keys for the report, or None if there are none; and the result.
 
     Raises:
         UsageError, HistoryError: The options or the history are wrong.
@@ -106,7 +106,7 @@ def check_long_file(
         checkers = checkers or choose_unwrapped_checkers(_build_sample(reader), options)
         if not any(can_divide(checker, reader.header) for checker in checkers):
             names = ", ".join(checker.info.name for checker in checkers)
-            raise NeedsWholeFileError(f"none of its checkers ({names}) checks each key by itself")
+            raise NeedsWholeFileError(f"none of its checkers ({names}) checks keys independently")
         with Parts(reader.header, _count_parts(options.history_bytes, options.memory)) as parts:
             tally = read_within(budget, path, _divide, reader, parts, budget)
             return _check_parts(reader, parts, tally, checkers, options, budget, is_run=is_run, failure=failure)
@@ -159,7 +159,7 @@ def _check_parts(
     is_run: bool,
     failure: Failure | None,
 ) -> tuple[History | None, Result]:
-    # "quick" spares a short check a long wait. This check is long anyway, and its certificates are not kept.
+    # "quick" exists to keep short checks short. This check is long anyway, and its certificates are not kept.
     verify = "none" if options.verify == "none" else "all"
     needs_whole = f"it {_describe_need(options)}"
     verdicts = []
@@ -178,13 +178,13 @@ def _check_parts(
             verdicts.append(build_unknown_verdict(checker.info, needs_whole))
     if is_run:
         verdicts.append(build_unknown_verdict(_RUN_EVIDENCE, needs_whole))
-    verdicts.append(with_facts(sum_up_counts(tally.events), Statistics.info))
+    verdicts.append(with_facts(build_count_verdict(tally.events), Statistics.info))
 
     was_all_checked = all(was_checked(result.verdict) for result in part_results)
     why_untested = _explain_untested(parts, {f for f, _ in tally.events}) if was_all_checked else ""
     only_faults = History(parts.header, parts.fault_events, reader.truncated, notes=reader.other_fields.notes)
     faults = _merge_faults(assess_faults(only_faults), part_results)
-    result = sum_up_history(
+    result = build_history_result(
         only_faults, verdicts, faults, title=options.path.name, why_untested=why_untested, failure=failure
     )
     return excerpt, msgspec.structs.replace(result, counts=_count_outcomes(tally), duration_ns=tally.last_ns)
@@ -205,7 +205,7 @@ def _count_outcomes(tally: _Tally) -> Counts:
 
 
 def _explain_untested(parts: Parts, functions: set[str]) -> str:
-    """Say why the history proves nothing, or return "". Usually the first part shows a read and a write."""
+    """Explain why the history proves nothing, or return "". Usually the first part shows a read and a write."""
     activity = Activity.before(parts.header)
     errors = Counter[str]()
     for number in parts.list_numbers():

@@ -1,4 +1,4 @@
-"""Says which options of `splitbrain check` suit which model, so that none is silently ignored."""
+"""Validates the options of `splitbrain check` against the model, so that none is silently ignored."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ def reject_ignored_options(options: CheckOptions, name: str) -> None:
     if options.initial is not None and model.begins_empty:
         initial = options.header_fields()["initial"]
         if initial not in (None, []):
-            raise UsageError(f"The model {name} always begins empty: leave out --initial, and record the first writes.")
+            raise UsageError(f"The model {name} always starts empty: remove --initial, and record the first writes.")
     functions = find_functions(model.name)
     has_single_reads = not model.is_transactional and ("read" in functions or "get" in functions)
     if options.nil_reads == "unknown" and not has_single_reads:
-        raise UsageError(f"--nil-reads is about single reads and gets, not about the model {name}: leave it out.")
+        raise UsageError(f"--nil-reads is about single reads and gets, not about the model {name}: remove it.")
 
 
 def warn_of_ignored_options(options: CheckOptions, name: str) -> None:
@@ -36,7 +36,7 @@ def warn_of_ignored_options(options: CheckOptions, name: str) -> None:
     functions = find_functions(models.model(name).name)
     if options.fail_cas and functions and "cas" not in functions:  # a model without functions allows any
         warn(f"--fail-cas does not apply: the model {name} has no cas.")
-    if options.checkers:  # a custom checker may read the option, so this is no error
+    if options.checkers:  # a custom checker may read the option, so this is not an error
         try:
             reject_ignored_options(options, name)
         except UsageError as error:

@@ -1,7 +1,7 @@
 """Checks a history whose operations fit several models, if it does not matter which one is meant.
 
 A counter whose reads are all up to date is valid, whether or not its reads may lag. A set whose last read has an
-element that nobody added is a violation either way. Only in between must the user choose.
+element that nobody added is a violation either way. The user must choose a model only if the candidates disagree.
 """
 
 from __future__ import annotations

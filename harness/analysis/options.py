@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 BUDGET_S: Final = 120.0
 BYTES_PER_S: Final = 1 << 20
-"""The default budget of a long history is one second for this many bytes."""
+"""The default time limit of a long history is one second for this many bytes."""
 
 
 @dataclass(frozen=True)
@@ -38,12 +38,12 @@ class CheckOptions:
         model, initial, fail_cas, nil_reads, level: Replace what the header of the history says; `initial` is JSON,
             or "unknown".
         names: What the file calls our fields and functions, as pairs such as "key=k".
-        sessions: The definition of session guarantees, as words.
+        sessions: The value of --sessions, split at commas.
         checkers: Names of the checkers to use instead of the model's.
         budget: Seconds; None for the default: see `new_budget`.
         memory: MiB for the check, or for each worker of the pool; 0 for no limit.
         pool: The workers that share the keys, from --jobs and --executor; None to check here.
-        verify: How many certificates to verify: quick, all or none. See `verifying.verify_certificates`.
+        verify: How many certificates to verify: quick, all or none. See `verification.verify_verdicts`.
     """
 
     path: Path
@@ -131,14 +131,14 @@ def parse_session_definition(words: Sequence[str]) -> Definition:
     """Parse the value of --sessions.
 
     Raises:
-        UsageError: A word is unknown, or two contradict each other.
+        UsageError: A name is unknown, or two contradict each other.
     """
     from splitbrain.checkers.sessions import Definition
     from splitbrain.checkers.sessions.definition import ORDERS
 
     orders = [word for word in words if word in ORDERS]
-    unknown_words = set(words) - {*orders, "per-key"}
-    if len(orders) > 1 or unknown_words:
+    unknown_names = set(words) - {*orders, "per-key"}
+    if len(orders) > 1 or unknown_names:
         wanted = f"one of {', '.join(ORDERS)}, and per-key"
         raise UsageError(f"--sessions must be {wanted}, not {','.join(words)!r}.")
     order = orders[0] if orders else "real-time"

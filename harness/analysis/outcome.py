@@ -3,11 +3,11 @@
 `decide` is the only place that makes an outcome from verdicts. The first of these that applies is the outcome:
 
     harness          splitbrain itself failed, so the history may be wrong
-    violation        an anomaly counts, or all are expected; that holds even if little else worked
+    violation        an anomaly counts, or all are expected; even if coverage is insufficient
     infrastructure   the environment failed
     inconclusive     the proof of a checker failed its verification
     untested         an anomaly is unclear, or evidence is missing, as when no fault took effect (`health/evidence.py`)
-    inconclusive     a checker could not decide, usually because its budget ran out
+    inconclusive     a checker could not decide, usually because it timed out
     valid            at least one guarantee was checked, and all held
 """
 
@@ -22,10 +22,10 @@ from splitbrain.harness.health.coverage import Coverage, write_reason
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.verdicts.anomalies import count_anomalies
 from splitbrain.verdicts.result import (
-    Claim,
     ErrorCount,
     ExplainedOutcome,
     Finding,
+    RequirementResult,
 )
 from splitbrain.verdicts.verdict import FAILED, MISSED_WRITES, Outcome, Verdict, flatten_verdicts
 
@@ -57,8 +57,10 @@ class Decision(NamedTuple):
     failure: ExplainedOutcome | None = None
 
 
-def sum_up_claims(claims: Sequence[Claim], errors: Sequence[ErrorCount], run: RecordedRun) -> Verdict:
-    """Build the verdict on the test itself. "valid" means that it was meaningful, and says nothing about the system."""
+def build_coverage_verdict(
+    requirements: Sequence[RequirementResult], errors: Sequence[ErrorCount], run: RecordedRun
+) -> Verdict:
+    """Build the coverage verdict. "valid" means that the run met its requirements, not that the system is correct."""
     name = Coverage.info.name
     counts = {
         "faults": len(run.faults),
@@ -68,12 +70,12 @@ def sum_up_claims(claims: Sequence[Claim], errors: Sequence[ErrorCount], run: Re
         "malformed_answers": run.malformed_answers.total(),
         "nodes_that_answered": len(run.answering),
     }
-    gaps = [gap for claim in claims for gap in claim.gaps if not gap.is_tolerated]
+    gaps = [gap for requirement in requirements for gap in requirement.gaps if not gap.is_tolerated]
     if gaps:
         reason = write_reason(gaps, errors)
         summary = " ".join(gap.detail for gap in gaps)
         return Verdict(checker=name, answer="unknown", summary=summary, counts=counts, reason=reason, role="coverage")
-    summary = " ".join(claim.shown for claim in claims if claim.shown)
+    summary = " ".join(requirement.shown for requirement in requirements if requirement.shown)
     return Verdict(checker=name, answer="valid", summary=summary, counts=counts, role="coverage")
 
 
@@ -85,12 +87,12 @@ def decide(
     why_untested: str = "",
     untested: Collection[str] = (),
 ) -> Decision:
-    """Make the outcome, and the outcome without expected anomalies.
+    """Decide the outcome, and the outcome without expected anomalies.
 
     Args:
         findings: Those of the verdicts, with the exemptions applied.
         failure: How the run itself failed, if it did.
-        why_untested: Why a history without claims proves nothing, or "".
+        why_untested: Why a history without coverage requirements is untested, or "".
         untested: Guarantees that lack evidence. The headline does not name them beside those that have it.
     """
     failed = None if failure is None else ExplainedOutcome(failure.outcome, escape_unencodable(failure.reason))
@@ -139,7 +141,7 @@ def _decide_without_anomalies(
         return Decision(outcome="valid", clause="What is guaranteed held")
     confirmed = [name for verdict in verdicts for name in _list_confirmed_guarantees(verdict)]
     if not confirmed:
-        reason = "The checkers that ran only measure."
+        reason = "The checkers that ran only collect statistics."
         return Decision(outcome="untested", clause="No guarantee was checked", reason=reason)
     tested = [name for verdict in verdicts for name in _list_confirmed_guarantees(verdict, untested)]
     return Decision(outcome="valid", clause=f"{format_guarantees(tested or confirmed)} held")

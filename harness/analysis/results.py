@@ -26,11 +26,11 @@ from splitbrain.plan import Plan
 from splitbrain.verdicts.anomalies import count_findings, count_symptoms
 from splitbrain.verdicts.fault_facts import name_fault
 from splitbrain.verdicts.result import (
-    Claim,
     Counts,
     ExplainedOutcome,
     FaultEvidence,
     FaultHits,
+    RequirementResult,
     Result,
 )
 from splitbrain.verdicts.verdict import FAILED, Outcome, Verdict
@@ -43,7 +43,7 @@ KINDS_NAMED_MAX: Final = 4
 
 
 def build_failed_result(plan: Plan, outcome: Outcome, reason: str, repeat: str) -> Result:
-    """Build the result of a run that recorded nothing to check. `repeat` is the command that repeats it."""
+    """Build the result of a run that recorded nothing to check. `repeat` is the command that reproduces it."""
     return Result(
         outcome=outcome,
         headline="The run failed before it recorded anything.",
@@ -69,7 +69,7 @@ def build_unchecked_result(title: str, reason: str) -> Result:
     )
 
 
-def sum_up_history(
+def build_history_result(
     history: History,
     verdicts: Sequence[Verdict],
     faults: Sequence[FaultWindow],
@@ -78,7 +78,7 @@ def sum_up_history(
     why_untested: str,
     failure: Failure | None = None,
 ) -> Result:
-    """Build the result of a history by itself. Without a plan, it has no exemptions and no claims."""
+    """Build the result of a standalone history. Without a plan, it has no exemptions and no coverage requirements."""
     findings = count_findings(verdicts)
     decision = decide(verdicts, findings, failure, why_untested=why_untested)
     result = build_result(history, verdicts, decision, title, faults)
@@ -137,7 +137,7 @@ def _get_last_event_ns(history: History) -> int:
 
 
 def _count_fault_hits(faults: Sequence[FaultWindow], planned_kinds: Sequence[str]) -> tuple[FaultHits, ...]:
-    """Count how often each planned or injected fault type hit in each possible circumstance."""
+    """Count how often each planned or injected fault type occurred in each role and phase."""
     if not any(fault.phase for fault in faults):
         return ()
     hits = count_hits(faults)
@@ -205,7 +205,7 @@ def format_title(plan: Plan) -> str:
 def write_run_headline(
     decision: Decision,
     faults: Sequence[FaultWindow],
-    claims: Sequence[Claim],
+    requirements: Sequence[RequirementResult],
     unchecked: Sequence[str],
     unguaranteed: Sequence[str],
 ) -> str:
@@ -214,7 +214,7 @@ def write_run_headline(
         return f"{decision.clause}."
     sentences = [_describe_outcome(decision, faults)]
     if decision.outcome == "valid":
-        caveats = dict.fromkeys(gap.caveat for claim in claims for gap in claim.gaps if gap.caveat)
+        caveats = dict.fromkeys(gap.caveat for requirement in requirements for gap in requirement.gaps if gap.caveat)
         sentences += [f"{caveat.capitalize()}." for caveat in caveats]
     if unchecked:
         verb = "was" if len(unchecked) == 1 else "were"
@@ -238,7 +238,7 @@ def _describe_outcome(decision: Decision, faults: Sequence[FaultWindow]) -> str:
         return f"{decision.clause}. No fault took effect."
     kinds = Counter(fault.kind for fault in faults)
     if len(kinds) > KINDS_NAMED_MAX:
-        return f"{decision.clause} under {len(faults)} faults of {len(kinds)} kinds."
+        return f"{decision.clause} under {len(faults)} faults of {len(kinds)} types."
     facts = {fault.kind: fault.facts for fault in faults}
     named = [format_count(count, name_fault(kind, facts)) for kind, count in kinds.items()]
     return f"{decision.clause} under {join_words(named)}."
@@ -258,11 +258,11 @@ def _find_early_end(history: History) -> tuple[bool, str]:
 
 
 def _describe_final_reads(history: History) -> list[str]:
-    """Say what impaired the final reads: a system that had not recovered, or a lack of time."""
+    """Describe what impaired the final reads: a system that had not recovered, or a lack of time."""
     sentences = []
     if unready := find_unready(history.fault_events):
         sentences.append(f"The system had not recovered when the final reads began: {unready.value['problem']}.")
     for op in history.fault_events:
         if op.f == READS_CUT:
-            sentences.append(f"The time was too short for all final reads: {op.value}.")
+            sentences.append(f"The final reads did not finish in time: {op.value}.")
     return sentences

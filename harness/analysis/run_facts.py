@@ -12,10 +12,10 @@ from splitbrain.checkers.core.protocol import Checker
 from splitbrain.guarantees.explain import RunGuarantees
 from splitbrain.harness.health.exits import find_allowed_exits, find_damaged_nodes
 from splitbrain.harness.health.log_pattern import PATTERN, LogPattern
-from splitbrain.harness.health.recorded_run import Requirement
+from splitbrain.harness.health.recorded_run import CoverageRequirement
 from splitbrain.history import History
 from splitbrain.history.faults import fault_windows
-from splitbrain.history.servers import Servers, excuse_kills, read_servers
+from splitbrain.history.servers import Servers, exempt_kills, read_servers
 from splitbrain.plan import Plan
 from splitbrain.verdicts.verdict import Outcome
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 class Failure(NamedTuple):
-    """Says that a run itself failed, and why. The outcome is usually "infrastructure" or "harness"."""
+    """Why a run itself failed. The outcome is usually "infrastructure" or "harness"."""
 
     outcome: Outcome
     reason: str
@@ -36,17 +36,17 @@ class RunFacts:
     """What a run was meant to test, and what it recorded besides its history.
 
     Attributes:
-        servers: What the harness saw of the servers; None if that is missing.
+        servers: The harness's observations of the servers; None if that is missing.
         log_checkers: The checker of the nodes' logs; empty if no node has logs.
         unread_logs: The nodes whose log could not be read.
         failure: How the run itself failed, if it did.
-        guarantees: They say which anomalies are bugs; None if the system does not say.
+        guarantees: Decides which anomalies are bugs; None if the system declares no guarantees.
         compares_by_reading: See `System.compares_by_reading`.
-        repeat: The command that repeats the run.
+        repeat: The command that reproduces the run.
         unchecked: Guarantees that the workload is usually checked by, and this run is not.
         untested_guarantees: Declared guarantees that no checker checks, each with the options that would test it.
-        blind_spots: The classes of bugs that the run's environment could not show, as sentences.
-        requirements: The evidence that its monitors need, each with its name.
+        not_tested: The classes of bugs that were not tested because the environment cannot trigger them, as sentences.
+        requirements: The coverage requirements of its monitors, each with its name.
     """
 
     plan: Plan
@@ -59,15 +59,15 @@ class RunFacts:
     repeat: str = ""
     unchecked: Sequence[str] = ()
     untested_guarantees: Mapping[str, str] = field(default_factory=dict)
-    blind_spots: tuple[str, ...] = ()
-    requirements: Sequence[tuple[str, Requirement]] = ()
+    not_tested: tuple[str, ...] = ()
+    requirements: Sequence[tuple[str, CoverageRequirement]] = ()
 
 
 def read_run_facts(run: Run, plan: Plan, system: System, history: History, failure: Failure | None) -> RunFacts:
     """Read what a run recorded of its servers and their logs. The fields about guarantees are left empty.
 
     Args:
-        system: Says which lines of a log show a crash.
+        system: Defines which lines of a log show a crash.
 
     Raises:
         UsageError: One of the logs is a symbolic link.
@@ -75,7 +75,7 @@ def read_run_facts(run: Run, plan: Plan, system: System, history: History, failu
     log_checkers, unread_logs = find_log_checkers(run, plan, system, history)
     servers = read_servers(history.fault_events)
     if servers is not None and failure is not None and failure.outcome == "infrastructure":
-        servers = excuse_kills(servers)
+        servers = exempt_kills(servers)
     return RunFacts(
         plan=plan,
         servers=servers,

@@ -117,7 +117,7 @@ def can_check(checker: Checker, model: str) -> bool:
 
 
 def require_fit(checkers: Sequence[Checker], model: str, functions: Collection[str]) -> None:
-    """Reject checkers that are made for another kind of history. They would ignore its writes and blame its reads.
+    """Reject checkers of another model, which would ignore the history's writes and report false positives.
 
     Args:
         model, functions: The model of the history, and the functions that occur in it.
@@ -167,7 +167,7 @@ def suite_of(header: Header, functions: Collection[str] = ()) -> list[Checker]:
 
 
 def checked_guarantees(workload: str, guarantees: GuaranteeTable) -> tuple[str, ...]:
-    """Return the guaranteed guarantees that the checkers of the named workload check."""
+    """Return the guarantees that the named workload's checkers check."""
     plugin = registry.load("workloads", workload)
     options = {option.name: option.default for option in plugin.options}
     checkers = plugin.checkers(Plan(workload=workload, options=options))

@@ -1,6 +1,6 @@
-"""Reads a history into memory and checks it by the options. It writes no files.
+"""Reads a history into memory and checks it as the options specify. It writes no files.
 
-Another tool's history may leave things open, so it may be checked several times. From the outermost step inwards:
+Another tool's history may be ambiguous, so it may be checked several times. From the outermost step inwards:
 
     _check_foreign_directory     once for each isolation level that a directory of Jepsen or Maelstrom asks for
     _check_by_any_model       once for each model that its operations fit, if none is given
@@ -18,7 +18,7 @@ import msgspec
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.analysis.analyze import analyze
-from splitbrain.harness.analysis.choosing import choose_checkers
+from splitbrain.harness.analysis.checker_selection import choose_checkers
 from splitbrain.harness.analysis.equal_times import check_with_ties
 from splitbrain.harness.analysis.loading import load_history, read_within
 from splitbrain.harness.analysis.open_model import check_by_any_model
@@ -56,7 +56,7 @@ def check_file(options: CheckOptions, budget: Budget) -> tuple[History, Result]:
 
 
 def _check_foreign_directory(path: Path, options: CheckOptions, budget: Budget) -> tuple[History, Result]:
-    """Check the run directory of another tool by what its test asked for, unless the options say otherwise."""
+    """Check another tool's run directory with its test's settings, unless the options override them."""
     from splitbrain.harness.analysis import foreign_runs
     from splitbrain.history.foreign import read_directory
 
@@ -75,7 +75,7 @@ def _rank_by_severity(checked: tuple[History, Result]) -> tuple[bool, bool]:
 
 
 def _check_by_any_model(history: History, options: CheckOptions, budget: Budget) -> tuple[History, Result]:
-    """Check a history. If its model is open and the candidates disagree, choosing the checkers asks for one."""
+    """Check a history. If its model is ambiguous and the candidates disagree, the user must specify one."""
     if not history.header.model and not options.checkers:
         checked = check_by_any_model(history, partial(check_by_options, options=options, budget=budget))
         if checked is not None:
@@ -109,14 +109,14 @@ def check_by_options(
     def check_in_order(ordered: History) -> Result:
         checkers = choose_checkers(ordered, options)
         result = analyze(ordered, checkers, budget, run, title=options.path.name, verify=options.verify)
-        if not ordered.header.splitbrain and result.reason != REFUTED and _blames_null(ordered, result):
+        if not ordered.header.splitbrain and result.reason != REFUTED and _is_null_read_culprit(ordered, result):
             return msgspec.structs.replace(result, reason=NULL_MAY_BE_UNKNOWN)
         return result
 
     return check_with_ties(history, check_in_order, budget)
 
 
-def _blames_null(history: History, result: Result) -> bool:
+def _is_null_read_culprit(history: History, result: Result) -> bool:
     """Whether the culprit of a violation is a read of null."""
     culprits = []  # indexes of invocations in the history
     for verdict in result.verdicts:

@@ -1,7 +1,7 @@
 """Checks a history again without its reads, to find bugs that stale reads hide.
 
 A checker reports the first anomaly of each key. With follower reads, that is nearly always a stale read, which is
-allowed. An anomaly that remains when the reads are removed cannot be blamed on them. Nor can a read of a value that
+allowed. An anomaly that remains when the reads are removed cannot be caused by them. Nor can a read of a value that
 nobody wrote, so a second pass puts such reads back.
 """
 
@@ -29,7 +29,7 @@ VALUES: Final = "values"
 """The `Verdict.checker` of the two passes."""
 CONFLICTING_UPDATES: Final = AnomalyKind(
     name="conflicting-updates",
-    headline="Updates contradict each other",
+    headline="Conflicting updates",
     one="contradiction between updates",
     many="contradictions between updates",
     severity=91,
@@ -44,7 +44,7 @@ class UndecidedError(Exception):
 def find_hidden_violations(
     history: History, checkers: Sequence[Checker], budget: Budget, *, compares_by_reading: bool
 ) -> Iterator[Verdict]:
-    """Yield the violations that remain when the reads that may be stale are left out.
+    """Yield the violations that remain when the reads that may be stale are omitted.
 
     If the system `compares_by_reading`, a compare-and-set that found another value counts as a read too.
     """
@@ -65,12 +65,12 @@ def find_violation(history: History, checkers: Sequence[Checker], budget: Budget
     """Return the first violation; None if there is none, or the history holds too little to show one.
 
     Raises:
-        UndecidedError: The budget ran out, or the verifier refuted the violation.
+        UndecidedError: The time limit expired, or the verifier refuted the violation.
     """
     for checker in checkers:
         verdict = run_checker(history, checker, budget)
         if verdict.answer == "unknown" and budget.spent():
-            raise UndecidedError("the budget ran out; raise --check-timeout")
+            raise UndecidedError("the time limit expired; raise --check-timeout")
         if verdict.answer == "invalid":
             problem, not_rechecked = recheck(history, verdict, checker, budget.limit_s(RECHECK_ENDS))
             if problem:
@@ -80,7 +80,7 @@ def find_violation(history: History, checkers: Sequence[Checker], budget: Budget
 
 
 def _find_unsourced_reads(history: History) -> set[int]:
-    """Return the completions of the reads with a value that no change of their key can have left by then."""
+    """Return the completions of the reads with a value that no update of their key could have produced by then."""
     operations = history.operations
     failed = set(operations.invoke[operations.status == FAIL].tolist())
     written: dict[bytes, set[bytes]] = {}
@@ -103,7 +103,7 @@ def _keep_corruptions(verdict: Verdict) -> Verdict | None:
     anomalies = tuple(anomaly for anomaly in verdict.anomalies if anomaly.name in names)
     if not anomalies:
         return None
-    summary = "Some reads show a value that no change can have left."
+    summary = "Some reads return a value that no update could have produced."
     unlisted = {name: indices for name, indices in verdict.unlisted.items() if name in names}
     return msgspec.structs.replace(
         verdict, checker=VALUES, summary=summary, anomalies=anomalies, unlisted=unlisted, counts={}, certificate={}
@@ -111,7 +111,7 @@ def _keep_corruptions(verdict: Verdict) -> Verdict | None:
 
 
 def _remove_reads(history: History, *, compares_by_reading: bool, kept: Container[int] = ()) -> History:
-    """Turn each successful read into a failed one, which says nothing. So all events keep their indexes.
+    """Turn each successful read into a failed one, which checkers ignore, so that all events keep their indexes.
 
     Args:
         kept: The completions of the reads that stay.
@@ -119,15 +119,15 @@ def _remove_reads(history: History, *, compares_by_reading: bool, kept: Containe
     events = []
     for op in history.events:
         if op.process != NEMESIS and op.type == "ok" and is_read_only(op) and op.index not in kept:
-            op = _without_answer(op)
+            op = _without_result(op)
         elif compares_by_reading and op.f == "cas" and op.error == "mismatch":
             # Keep the expected and the new value, and drop what the operation has found.
-            op = msgspec.structs.replace(_without_answer(op), value=op.value[:2], version=None)
+            op = msgspec.structs.replace(_without_result(op), value=op.value[:2], version=None)
         events.append(op)
     return replace(history, events=events)
 
 
-def _without_answer(op: Op) -> Op:
+def _without_result(op: Op) -> Op:
     return msgspec.structs.replace(op, type="fail", error="left out")
 
 
@@ -135,7 +135,7 @@ def _label_as_updates(verdict: Verdict) -> Verdict:
     """Rename the verdict and its anomalies, so that reports can distinguish them from anomalies of reads."""
 
     def rename(name: str) -> str:
-        # Other kinds already say that no stale read explains the anomaly.
+        # Other anomaly types already say that no stale read explains the anomaly.
         may_be_stale = find_kind(name, verdicts=[verdict]).cause in ("stale read", "missing at the end")
         return CONFLICTING_UPDATES.name if may_be_stale else name
 

@@ -1,12 +1,12 @@
-"""Campaigns are the commands that make many runs. Each says which case comes next, and `runner` does the rest.
+"""A campaign is a command that executes many runs. It plans the next run, and `runner` does the rest.
 
-The machinery:
+Shared modules:
 
-- `cases`: one run as data, and its result
-- `runner`: starts cases, retries them, and handles Ctrl-C; `tally` counts the results, and `storing` keeps the runs
-- `executors`: this machine or a Dask cluster; there, a `supervisor` thread waits for the `worker` process of a case
+- `planned_runs`: one run as data, and its result
+- `runner`: starts runs, retries them, and handles Ctrl-C; `tally` counts the results, and `storing` saves the runs
+- `executors`: this machine or a Dask cluster; there, a `supervisor` thread waits for the `worker` process of a run
 - `options`: --jobs, --executor and --shard
 - `statistics`: how often runs fail, with confidence bounds
 
-The three campaigns: `nightly`, `hunt` and `reduction`.
+The three campaigns: `nightly`, `hunt` and `shrinking`.
 """

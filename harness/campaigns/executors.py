@@ -1,4 +1,4 @@
-"""Where the cases of a campaign run: on this machine, or on a Dask cluster.
+"""Where the runs of a campaign execute: on this machine, or on a Dask cluster.
 
 Both are a `concurrent.futures.Executor`:
 
@@ -26,9 +26,9 @@ import cloudpickle
 from splitbrain.base.errors import InfrastructureError, UsageError, describe_installation
 from splitbrain.base.workers import open_pool
 from splitbrain.harness.campaigns import supervisor
-from splitbrain.harness.campaigns.cases import Case, CaseResult
 from splitbrain.harness.campaigns.headroom import Headroom, JobRange
 from splitbrain.harness.campaigns.options import DASK, TLS
+from splitbrain.harness.campaigns.planned_runs import PlannedRun, WorkerResult
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.plan import Plan
 
@@ -42,33 +42,34 @@ class Workers:
 
     Attributes:
         executor: Runs `make`.
-        make: Makes a case, given the store that its run is meant for.
-        count: How many cases can run at once. It is asked again and again, since a cluster can grow.
-        dismiss: Ends the running cases. No other case starts afterwards.
-        cases_each: How many cases to submit for each worker. With two, a worker never waits for the next.
+        make: Executes a planned run, given the store that it is meant for.
+        count: How many runs can execute concurrently. It is polled, since a cluster can grow.
+        dismiss: Stops the runs in progress. No run starts afterwards.
+        runs_each: How many runs to submit for each worker. With two, a worker never waits for the next.
         shares_store: Whether the workers are on this machine, and may write into the store.
     """
 
     executor: Executor
-    make: Callable[[Case[Any], Path], CaseResult[Any]]
+    make: Callable[[PlannedRun[Any], Path], WorkerResult[Any]]
     count: Callable[[], int]
     dismiss: Callable[[], None]
-    cases_each: int = 1
+    runs_each: int = 1
     shares_store: bool = False
 
 
 @contextmanager
 def open_workers(jobs: int | JobRange | None, address: str | None, plans: Iterable[Plan]) -> Iterator[Workers]:
-    """Open what --jobs and --executor ask for. No worker process is left afterwards.
+    """Open the workers that --jobs and --executor specify. No worker process is left afterwards.
 
     Args:
-        jobs: The most runs at once; None for the default. Within a range, the load of this machine decides.
+        jobs: The maximum number of concurrent runs; None for the default. Within a range, the load of this machine
+            decides.
         address: dask://HOST:PORT or tls://HOST:PORT for a Dask cluster whose workers have this package installed; None
             for this machine.
         plans: A plan for each environment that will be used.
 
     Raises:
-        UsageError: Dask is not installed or doesn't answer, or the runs cannot be made at the same time.
+        UsageError: Dask is not installed or does not respond, or the runs cannot execute concurrently.
     """
     kinds = {plan.on: environment_traits(plan.on) for plan in plans}
     for name, kind in kinds.items():
@@ -92,10 +93,10 @@ def open_workers(jobs: int | JobRange | None, address: str | None, plans: Iterab
 
 @contextmanager
 def open_executor(jobs: int | None, address: str | None) -> Iterator[tuple[Executor, int]]:
-    """Open --jobs and --executor for plain tasks, which need no supervisor. Also yields how many may run at once.
+    """Open --jobs and --executor for plain tasks, which need no supervisor. Also yields the concurrency.
 
     Raises:
-        UsageError: Dask is not installed or doesn't answer.
+        UsageError: Dask is not installed or does not respond.
     """
     if address is None:
         with open_pool(jobs or 1) as pool:
@@ -129,7 +130,7 @@ def _open_local(jobs: int | JobRange) -> Iterator[Workers]:
     with ThreadPoolExecutor(job_range.most, thread_name_prefix="supervisor") as executor:
         yield Workers(
             executor=executor,
-            make=partial(supervisor.make_case, pool_id=pool_id, shares_store=True),
+            make=partial(supervisor.execute_in_worker, pool_id=pool_id, shares_store=True),
             count=count_jobs,
             dismiss=partial(supervisor.dismiss, pool_id),
             shares_store=True,
@@ -144,11 +145,11 @@ def _open_dask(scheduler: str, jobs: int | None, *, is_simulated: bool) -> Itera
         try:
             threads: int = sum(client.nthreads().values())
         except Exception as error:  # Dask has several errors for this
-            raise InfrastructureError(f"The Dask scheduler at {scheduler} no longer answers: {error}.") from error
+            raise InfrastructureError(f"The Dask scheduler at {scheduler} no longer responds: {error}.") from error
         return min(threads, jobs or threads)
 
     def dismiss() -> None:
-        # A worker that cannot be reached ends its processes when they are idle.
+        # A worker that cannot be reached terminates its processes when they are idle.
         with suppress(Exception):
             client.run(_dismiss_in_thread, pool_id, on_error="ignore", callback_timeout=DISMISS_S)
 
@@ -157,16 +158,17 @@ def _open_dask(scheduler: str, jobs: int | None, *, is_simulated: bool) -> Itera
             sys.stderr.write(f"The Dask cluster at {scheduler} has no worker yet. The runs wait for one.\n")
         yield Workers(
             executor=_PicklingExecutor(client.get_executor(pure=False)),
-            make=partial(supervisor.make_case, pool_id=pool_id, shares_store=False),
+            make=partial(supervisor.execute_in_worker, pool_id=pool_id, shares_store=False),
             count=count,
             dismiss=dismiss,
-            # Never exceed --jobs, since runs may share their nodes. A real run that waits in line would end too late.
-            cases_each=2 if is_simulated and not jobs else 1,
+            # Never exceed --jobs, since runs may share their nodes. A real run that waits in a queue would finish too
+            # late.
+            runs_each=2 if is_simulated and not jobs else 1,
         )
 
 
 class _PicklingExecutor(Executor):
-    """Gives Dask each task as bytes. Otherwise it searches and hashes the whole plan, several times for each case."""
+    """Gives Dask each task as bytes. Otherwise it searches and hashes the whole plan, several times for each run."""
 
     def __init__(self, executor: Executor) -> None:
         self._executor = executor
@@ -194,7 +196,7 @@ def _connect(scheduler: str) -> Any:
             return distributed.Client(scheduler, security=_read_tls(distributed), timeout="10s", set_as_default=False)
         return distributed.Client(f"tcp://{scheduler}", timeout="10s", set_as_default=False)
     except (OSError, ValueError, RuntimeError) as error:
-        raise UsageError(f"--executor: no Dask scheduler answers at {scheduler}: {error}.") from error
+        raise UsageError(f"--executor: no Dask scheduler responds at {scheduler}: {error}.") from error
 
 
 def _read_tls(distributed: Any) -> Any:
@@ -203,6 +205,6 @@ def _read_tls(distributed: Any) -> Any:
     if not (security.tls_ca_file and security.tls_client_cert):
         raise UsageError(
             "--executor tls:// needs certificates: set DASK_DISTRIBUTED__COMM__TLS__CA_FILE, and likewise "
-            "CLIENT__CERT and CLIENT__KEY (docs/how-to/campaigns.md)."
+            "CLIENT__CERT and CLIENT__KEY (docs/how-to/nightly-runs.md)."
         )
     return security

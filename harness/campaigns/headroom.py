@@ -1,10 +1,10 @@
-"""Chooses how many real runs this machine makes at once, from how busy its processor is.
+"""Chooses how many real runs this machine executes concurrently, based on its CPU load.
 
-A real cluster mostly waits: for a silent leader to be given up, for an election, for a fault to end. Shorter waits
+A real cluster mostly waits: for an election timeout, for an election, for a fault to end. Shorter waits
 would test less, but another cluster can work meanwhile. How many fit depends on the product and on the machine.
 
-Limits: it reads /proc, so elsewhere the number stays at its least. It does not see the load of a Docker engine on
-another machine, or the processor quota of a container.
+Limitations: it reads /proc, so elsewhere the number stays at its minimum. It does not see the load of a Docker engine
+on another machine, or the CPU quota of a container.
 """
 
 from __future__ import annotations
@@ -19,15 +19,15 @@ from splitbrain.base import clock
 WINDOW_S: Final = 9.0
 """The load is averaged over at least this time, which spans a fault and the work after it."""
 ROOMY: Final = 0.7
-"""If the cores were busy for at most this share of the time, one more run begins."""
+"""If the cores were busy for at most this fraction of the time, one more run starts."""
 CROWDED: Final = 0.95
-"""From this share on, the next run that ends is not replaced."""
+"""Above this fraction, the next run that finishes is not replaced."""
 MEMORY_BYTES_MIN: Final = 3 << 30
-"""One more run begins only if this much memory is available."""
+"""One more run starts only if this much memory is available."""
 
 
 class JobRange(NamedTuple):
-    """How many runs may be made at once, if the machine's load is to decide."""
+    """How many runs may execute concurrently, if the machine's load decides."""
 
     least: int
     most: int
@@ -56,7 +56,7 @@ class Headroom:
         self._read_s = clock.monotonic_ns() / 1e9
 
     def count_jobs(self) -> int:
-        """Return how many runs should be under way now. The number changes by at most one in each `WINDOW_S`."""
+        """Return how many runs should be in progress now. The number changes by at most one in each `WINDOW_S`."""
         now_s = clock.monotonic_ns() / 1e9
         if not self.may_grow or now_s - self._read_s < WINDOW_S:
             return self._jobs

@@ -1,4 +1,4 @@
-"""The options that every campaign takes: where its cases run, and which share of them this process runs."""
+"""The options that every campaign takes: where its runs execute, and which shard this process takes."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ TLS: Final = "tls://"
 
 @dataclass(frozen=True)
 class Shard:
-    """One of `count` shares of a campaign. `number` counts from 1.
+    """One of `count` shards of a campaign. `number` counts from 1.
 
     >>> list(Shard(2, 4).select(range(10)))
     [1, 5, 9]
@@ -46,19 +46,19 @@ def add_campaign_options(
         "-j",
         type=arguments.jobs,
         metavar="N",
-        help=f"runs at once (default: {usual_jobs})",
+        help=f"concurrent runs (default: {usual_jobs})",
     )
     parser.add_argument(
         "--executor",
         type=parse_executor,
         metavar="URL",
-        help="make the runs on a Dask cluster: dask://HOST:PORT or tls://HOST:PORT",
+        help="execute the runs on a Dask cluster: dask://HOST:PORT or tls://HOST:PORT",
     )
     parser.add_argument(
         "--shard",
         type=_parse_shard,
         metavar="K/N",
-        help="make only share K of N, such as 3/20 in a CI job",
+        help="run only shard K of N, such as 3/20 in a CI job",
     )
 
 

@@ -1,11 +1,11 @@
-"""Runs a campaign: many cases at once, on any executor. Every command that makes more than one run uses this.
+"""Executes the runs of a campaign concurrently, on any executor. Every command with more than one run uses this.
 
     with open_workers(jobs, address, plans) as workers:
         result = run_campaign(campaign, workers, store)
 
-A campaign says which case comes next. The runner asks whenever a worker is free, so there are no rounds to wait for.
-It shows the progress, tries a case again if its worker dies, puts runs into the store and its index, and counts the
-results. After Ctrl-C, it ends the running cases and keeps what has finished.
+The runner requests the next planned run from the campaign whenever a worker is free, so there are no batches to wait
+for. It shows the progress, retries a run if its worker dies, puts runs into the store and its index, and counts the
+results. After Ctrl-C, it stops the runs in progress and saves what has finished.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ from splitbrain.archive.record import Record
 from splitbrain.archive.store import Run, create_directory
 from splitbrain.base import clock, shutdown
 from splitbrain.base.errors import InfrastructureError, SplitbrainError, StoreError, UndoError
-from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanError
 from splitbrain.harness.campaigns.executors import Workers
 from splitbrain.harness.campaigns.options import WHOLE, Shard
+from splitbrain.harness.campaigns.planned_runs import InvalidPlanError, PlannedRun, WorkerResult
 from splitbrain.harness.campaigns.storing import index_run, store_run
 from splitbrain.harness.campaigns.tally import CampaignResult, RunTally
 from splitbrain.harness.publishing import overview
@@ -39,34 +39,35 @@ from splitbrain.harness.publishing.progress import StatusLine
 from splitbrain.harness.publishing.records import add_to_index
 
 ATTEMPTS: Final = 3
-"""How often a case is tried whose worker dies. A case that hangs is tried once."""
+"""The maximum attempts at a run whose worker dies. A run that hangs is not retried."""
 POLL_S: Final = 0.1
 CAPACITY_EVERY_S: Final = 5.0
 LAST_RESULTS_S: Final = 1.0
 """After Ctrl-C: how long to wait for results that are on their way from a cluster."""
 PRINTS_MAX: Final = 5
-"""For how many cases to show what their workers printed."""
+"""The maximum number of runs whose worker output is shown."""
 
 
 class Campaign:
-    """Decides which cases run, and takes their results. All methods are called in the runner's thread.
+    """Plans the runs, and receives their results. All methods are called in the runner's thread.
 
     Attributes:
-        size: The number of cases; None if that depends on their results.
-        nightly: The nightly run that its runs belong to in the index; "" for the day on which each began.
-        shard: Which share of a larger campaign it is.
-        identity: A hash of everything that determines its cases, from `identify`. It is equal for all shards.
+        size: The number of runs; None if that depends on their results.
+        nightly: The nightly run under which its runs are indexed; "" for the day on which each began.
+        shard: Which shard of a larger campaign it is.
+        identity: A hash of everything that determines its runs, from `identify`. It is equal for all shards.
         series: Set it if a later campaign replaces this one although its identity differs, as the next nightly run
             does.
         provisional_codes: The exit codes of a shard that say nothing about the whole campaign. For example, a shard
             with too few decided runs exits with 2, but other shards may have enough.
-        planned: For a nightly run: the name and the seed of each case, which its manifest records before the first
+        planned: For a nightly run: the name and the seed of each run, which its manifest records before the first
             begins.
         leaves_manifest: False if no summary should count it.
-        summary_directory: Set it if the index sums the campaign up in a few records. The campaign then gets a directory
-            in this directory of the store, with its kept runs in `runs/`. Without it, each run has its own record.
-        is_in_order: Whether `add` gets results in the order of the cases, and not as they arrive.
-        is_over: Set it to drop the cases that are under way.
+        summary_directory: Set it if the index summarizes the campaign in a few records. The campaign then gets a
+            directory in this directory of the store, with its saved runs in `runs/`. Without it, each run has its own
+            record.
+        is_in_order: Whether `add` gets results in the order of the runs, and not as they arrive.
+        is_over: Set it to drop the runs that are in progress.
         manifest_directory: The directory of its manifest, once `announce` has written that.
     """
 
@@ -83,22 +84,22 @@ class Campaign:
     is_over: bool = False
     manifest_directory: Run | None = None
 
-    def next_case(self) -> Case[Any] | None:
-        """Return the next case, or None if there is none for now. If none is under way either, the campaign ends."""
+    def next_run(self) -> PlannedRun[Any] | None:
+        """Return the next planned run; None if there is none yet. If none is in progress either, the campaign ends."""
         raise NotImplementedError
 
-    def wants_run(self, case: Any, result: CaseResult[Any]) -> bool:
-        """With a `summary_directory`: whether to keep a run that its case found worth keeping. `add` follows at once."""
+    def wants_run(self, planned_run: Any, result: WorkerResult[Any]) -> bool:
+        """With a `summary_directory`: whether to save a run that `is_worth_keeping`. `add` is called next."""
         return True
 
-    def add(self, case: Any, result: CaseResult[Any]) -> None:
-        """Take the result of a case. It may print."""
+    def add(self, planned_run: Any, result: WorkerResult[Any]) -> None:
+        """Take the result of a run. It may print."""
 
     def is_late(self, *, has_workers: bool = True) -> bool:
-        """Whether its time is up. The cases that are under way are then ended, and only their violations count.
+        """Whether its time limit has passed. Active runs are then stopped, and only their violations count.
 
         Args:
-            has_workers: False while a cluster has no worker, so that these cases only wait.
+            has_workers: False while a cluster has no worker, so that these runs only wait.
         """
         return False
 
@@ -145,7 +146,7 @@ def announce(campaign: Campaign, store: Path, directory: Run | None = None) -> m
 
 
 def run_campaign(campaign: Campaign, workers: Workers, store: Path) -> CampaignResult:
-    """Run all cases of a campaign.
+    """Execute all runs of a campaign.
 
     The caller prints the result and then calls its `finish`, which raises if the campaign ended early.
 
@@ -159,7 +160,7 @@ def run_campaign(campaign: Campaign, workers: Workers, store: Path) -> CampaignR
         return CampaignResult(directory=directory, error=error)
     manifest_directory = campaign.manifest_directory
     if campaign.size == 0:
-        sys.stderr.write(f"The shard {campaign.shard} has nothing to run: there are more shards than cases.\n")
+        sys.stderr.write(f"The shard {campaign.shard} has nothing to run: there are more shards than runs.\n")
     runs_directory = store if directory is None else directory.path / "runs"
     runner = _Runner(campaign, workers, runs_directory)
     result = runner.result
@@ -171,13 +172,15 @@ def run_campaign(campaign: Campaign, workers: Workers, store: Path) -> CampaignR
             _index_summary(campaign, directory, result)
         if manifest_directory is not None:
             manifests.write_manifest(manifest_directory, _complete_manifest(manifest, campaign, result))
-    if result.total.runs and not campaign.nightly:  # a nightly run's summary writes this page, with its own marks
+    if (
+        result.total.runs and not campaign.nightly
+    ):  # a nightly run's summary writes the HTML index, with its own known findings
         overview.refresh(store, after_batch=True)
     return result
 
 
 def _index_summary(campaign: Campaign, directory: Run, result: CampaignResult) -> None:
-    """Let the campaign write its own files, and add its records to the index unless it made no run."""
+    """Let the campaign write its own files, and add its records to the index unless it had no runs."""
     records = campaign.conclude(directory, result)
     if not result.total.runs:
         return
@@ -198,18 +201,18 @@ def _complete_manifest(manifest: manifests.Manifest, campaign: Campaign, result:
 
 
 @dataclass(frozen=True)
-class _RunningCase:
-    """A case that is under way. `position` counts the cases from 0, and `number` its attempts from 1."""
+class _Attempt:
+    """A run that is in progress. `position` counts the runs from 0, and `number` its attempts from 1."""
 
-    case: Case[Any]
+    planned_run: PlannedRun[Any]
     position: int
     number: int = 1
 
 
 class _Runner:
-    """Keeps the workers busy with a campaign's cases, and hands their results back to it.
+    """Keeps the workers busy with a campaign's runs, and hands their results back to it.
 
-    A case is *running* until its last attempt ends. Its result has then *arrived*, and is *delivered* to the campaign
+    A run is *running* until its last attempt ends. Its result has then *arrived*, and is *delivered* to the campaign
     as soon as the campaign's order allows.
     """
 
@@ -219,8 +222,10 @@ class _Runner:
         self._workers = workers
         self._store = store
         self._status = StatusLine()
-        self._running: dict[Future[CaseResult[Any]], _RunningCase] = {}
-        self._arrived: dict[int, tuple[Case[Any], CaseResult[Any]]] = {}  # by position, until they are delivered
+        self._running: dict[Future[WorkerResult[Any]], _Attempt] = {}
+        self._arrived: dict[
+            int, tuple[PlannedRun[Any], WorkerResult[Any]]
+        ] = {}  # by position, until they are delivered
         self._started = 0
         self._delivered = 0
         self._prints = 0
@@ -231,7 +236,7 @@ class _Runner:
 
     @contextmanager
     def catch_interrupts(self) -> Iterator[None]:
-        """Let Ctrl-C set a flag: as an exception, it could hit while a result is half stored."""
+        """Let Ctrl-C set a flag: as an exception, it could arrive while a result is half stored."""
         if threading.current_thread() is not threading.main_thread():
             yield
             return
@@ -247,7 +252,7 @@ class _Runner:
 
     def run(self) -> None:
         try:
-            self._make_cases()
+            self._execute_all()
             if self.result.is_interrupted or self._is_late():
                 self._keep_what_has_finished()
         except SplitbrainError as error:
@@ -258,9 +263,9 @@ class _Runner:
             for future in self._running:
                 future.cancel()
 
-    def _make_cases(self) -> None:
+    def _execute_all(self) -> None:
         while not (self.result.is_interrupted or self._campaign.is_over or self._is_late()):
-            self._start_cases()
+            self._start_runs()
             if not self._running:
                 return
             progress = self._campaign.describe_progress(self.result.total)
@@ -284,22 +289,22 @@ class _Runner:
         for future in [future for future in self._running if future.done()]:
             attempt = self._running.pop(future)
             result = _read_result(future)
-            # A run that was cut short proves nothing, unless it had shown a violation by then.
+            # An interrupted run has no verdict, unless it had shown a violation by then.
             if result.outcome == "violation" or not (result.is_interrupted or result.is_lost):
                 self._accept(attempt, result)
         self._deliver_arrived(in_order=False)
 
-    def _start_cases(self) -> None:
+    def _start_runs(self) -> None:
         self._update_capacity()
         while len(self._running) < self._capacity:
-            case = self._campaign.next_case()
-            if case is None:
+            planned_run = self._campaign.next_run()
+            if planned_run is None:
                 return
-            self._submit(_RunningCase(case, position=self._started))
+            self._submit(_Attempt(planned_run, position=self._started))
             self._started += 1
 
     def _update_capacity(self) -> None:
-        """Ask now and then how many cases can run at once, since a cluster can grow or shrink."""
+        """Poll how many runs can execute concurrently, since a cluster can grow or shrink."""
         now_s = clock.monotonic_ns() / 1e9
         if now_s - self._capacity_checked_s <= CAPACITY_EVERY_S:
             return
@@ -307,25 +312,25 @@ class _Runner:
         self._has_workers = worker_count > 0
         self.result.workers = max(self.result.workers, worker_count)
         # A cluster that scales itself starts its first worker only when there is a task.
-        self._capacity = max(1, worker_count * self._workers.cases_each)
+        self._capacity = max(1, worker_count * self._workers.runs_each)
         self._capacity_checked_s = now_s
 
-    def _submit(self, attempt: _RunningCase) -> None:
+    def _submit(self, attempt: _Attempt) -> None:
         try:
-            future = self._workers.executor.submit(self._workers.make, attempt.case, self._store)
+            future = self._workers.executor.submit(self._workers.make, attempt.planned_run, self._store)
         except Exception as error:  # each executor has errors of its own
             raise InfrastructureError(f"The executor takes no more runs: {error}") from error
         self._running[future] = attempt
 
-    def _receive(self, future: Future[CaseResult[Any]]) -> None:
+    def _receive(self, future: Future[WorkerResult[Any]]) -> None:
         attempt = self._running.pop(future)
         result = _read_result(future)
         if result.leftovers:
             self._has_leftovers = True
             self._accept(attempt, result)
             return
-        if result.is_interrupted and result.outcome != "violation":  # somebody else sent its worker a signal
-            result = replace(result, outcome="harness", reason="Its worker was told to end.", is_lost=True)
+        if result.is_interrupted and result.outcome != "violation":  # another process sent its worker a signal
+            result = replace(result, outcome="harness", reason="Its worker was terminated.", is_lost=True)
         if result.is_lost and attempt.number < ATTEMPTS:
             self._report_lost(attempt, result)
             self._submit(replace(attempt, number=attempt.number + 1))
@@ -334,61 +339,68 @@ class _Runner:
             result = replace(result, reason=f"The run was lost in each of {ATTEMPTS} attempts. {result.reason}")
         self._accept(attempt, result)
 
-    def _report_lost(self, attempt: _RunningCase, result: CaseResult[Any]) -> None:
-        case = attempt.case
-        text = f"Attempt {attempt.number} of {case.name} with seed {case.plan.seed} was lost, so it is made again."
+    def _report_lost(self, attempt: _Attempt, result: WorkerResult[Any]) -> None:
+        planned_run = attempt.planned_run
+        name = f"{planned_run.name} with seed {planned_run.plan.seed}"
+        text = f"Attempt {attempt.number} of {name} was lost, so it is retried."
         text += f" {result.reason}"
         if result.run is not None and self._workers.shares_store:
             text += f" What it recorded is in {result.run.path}."
         self._status.clear()
         sys.stderr.write(f"{text}\n")
 
-    def _accept(self, attempt: _RunningCase, result: CaseResult[Any]) -> None:
-        """Record a case's final result. A run with a record of its own is stored at once, whatever the order."""
-        case = attempt.case
+    def _accept(self, attempt: _Attempt, result: WorkerResult[Any]) -> None:
+        """Record a run's final result. A run with its own record is stored immediately, whatever the order."""
+        planned_run = attempt.planned_run
         self._status.clear()
         if result.printed.strip() and self._prints < PRINTS_MAX:
             self._prints += 1
-            sys.stderr.write(f"The run of {case.name} with seed {case.plan.seed} printed:\n{result.printed.rstrip()}\n")
+            sys.stderr.write(
+                f"The run of {planned_run.name} with seed {planned_run.plan.seed} printed:\n{result.printed.rstrip()}\n"
+            )
         if not self._workers.shares_store:
             result = replace(result, run=None)  # a path from another machine means nothing here
-        if result.is_worth_keeping and case.is_always_kept and not self._campaign.summary_directory:
-            run = store_run(self._store, case, result)
-            record, is_indexed = index_run(run, case, self._campaign.nightly)
+        if result.is_worth_keeping and planned_run.is_always_kept and not self._campaign.summary_directory:
+            run = store_run(self._store, planned_run, result)
+            record, is_indexed = index_run(run, planned_run, self._campaign.nightly)
             if not is_indexed:
                 self.result.unindexed += 1
             self.result.made.append(run.name_in_store)
             if result.store_failure:
                 self.result.error = StoreError(result.store_failure)
             result = replace(result, run=run, record=record, files={})
-        self._arrived[attempt.position] = (case, result)
+        self._arrived[attempt.position] = (planned_run, result)
 
     def _deliver_arrived(self, *, in_order: bool) -> None:
         for position in sorted(self._arrived):
             if self._campaign.is_over or (in_order and position != self._delivered):
                 return
-            case, result = self._arrived.pop(position)
-            self._deliver(case, result)
+            planned_run, result = self._arrived.pop(position)
+            self._deliver(planned_run, result)
             self._delivered += 1
 
-    def _deliver(self, case: Case[Any], result: CaseResult[Any]) -> None:
+    def _deliver(self, planned_run: PlannedRun[Any], result: WorkerResult[Any]) -> None:
         self._status.clear()
-        if self._campaign.summary_directory and result.is_worth_keeping and self._campaign.wants_run(case, result):
-            result = replace(result, run=store_run(self._store, case, result))
+        if (
+            self._campaign.summary_directory
+            and result.is_worth_keeping
+            and self._campaign.wants_run(planned_run, result)
+        ):
+            result = replace(result, run=store_run(self._store, planned_run, result))
         self.result.total.add(result)
-        self._campaign.add(case, replace(result, files={}))
+        self._campaign.add(planned_run, replace(result, files={}))
 
 
-def _read_result(future: Future[CaseResult[Any]]) -> CaseResult[Any]:
+def _read_result(future: Future[WorkerResult[Any]]) -> WorkerResult[Any]:
     """Return a finished task's result. An executor's error, such as Dask's after workers died, counts as a lost run."""
     try:
         result = future.result()
-    except MistakeInPlanError:
+    except InvalidPlanError:
         raise
     except Exception as error:
         description = str(error) if isinstance(error, SplitbrainError) else f"{type(error).__name__}: {error}"
         reason = f"The executor failed: {description}"
-        return CaseResult(outcome="infrastructure", reason=reason, is_lost=True, is_worth_keeping=True)
+        return WorkerResult(outcome="infrastructure", reason=reason, is_lost=True, is_worth_keeping=True)
     # What the worker left in the user's system is now this process's to report.
     shutdown.leftovers.update(result.leftovers)
     shutdown.manual_undos.update(result.manual_undos)

@@ -42,7 +42,7 @@ def compute_interval(failures: int, runs: int) -> tuple[float, float]:
 
 
 def describe_rate(failures: int, decided: int) -> str:
-    """Say in a sentence how many of the decided runs failed, and what that means for all such runs.
+    """Describe how many of the decided runs failed, and what that means for all such runs.
 
     >>> describe_rate(0, 1000)
     'No failure in 1000 decided runs: with 95 % confidence fewer than 0.30% of such runs fail.'
@@ -50,7 +50,7 @@ def describe_rate(failures: int, decided: int) -> str:
     '3 of 100 decided runs failed: with 95 % confidence between 0.6% and 8.5% of such runs fail.'
     """
     if not decided:
-        return "No run was decided, so nothing is known."
+        return "No run reached a verdict, so the failure rate is unknown."
     runs = "1 decided run" if decided == 1 else f"{decided} decided runs"
     if not failures:
         below = format_upper_bound(compute_upper_bound(0, decided))

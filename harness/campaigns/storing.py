@@ -1,8 +1,8 @@
-"""Puts the run of a case into the client's store. A worker may be another machine, so its names are not trusted.
+"""Saves a worker's run in the client's store. A worker may be another machine, so its names are not trusted.
 
 | the run | reaches the store |
 |---|---|
-| on real nodes, always kept, and made on this machine | from its first moment, so that it outlives a killed harness |
+| on real nodes, always retained, and executed on this machine | from the start, so that it outlives a killed harness |
 | any other with a record of its own in the index | when its result arrives |
 | of a campaign with a `summary_directory` | when the campaign gets its result, if it wants the run |
 """
@@ -21,10 +21,10 @@ from splitbrain.archive.store import FORMAT_FILE, Run, create_run
 from splitbrain.base import shutdown
 from splitbrain.base.errors import StoreError, UsageError
 from splitbrain.harness.analysis.results import build_failed_result
-from splitbrain.harness.campaigns.cases import Case, CaseResult
+from splitbrain.harness.campaigns.planned_runs import PlannedRun, WorkerResult
 from splitbrain.harness.publishing import records
 from splitbrain.harness.publishing.counterexamples import build_counterexample_without_history
-from splitbrain.harness.publishing.keep import write_result
+from splitbrain.harness.publishing.saving import write_result
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.plan import Plan
 from splitbrain.verdicts.verdict import FAILED
@@ -39,13 +39,13 @@ CLIENT_FILES: Final = (FORMAT_FILE, "plan.json", "record.jsonl")
 """Files that only the client writes."""
 
 
-def store_run(store: Path, case: Case[Any], result: CaseResult[Any]) -> Run:
+def store_run(store: Path, planned_run: PlannedRun[Any], result: WorkerResult[Any]) -> Run:
     """Return the run's directory in the store, with a verdict even if its worker hung or died.
 
     Raises:
         StoreError: It cannot be written.
     """
-    plan = case.find_plan(result)
+    plan = planned_run.find_plan(result)
     try:
         run = result.run or _unpack(store, plan, result)
     except StoreError as error:
@@ -61,8 +61,8 @@ def store_run(store: Path, case: Case[Any], result: CaseResult[Any]) -> Run:
     return run
 
 
-def index_run(run: Run, case: Case[Any], nightly: str) -> tuple[Record | None, bool]:
-    """Add a stored run to the index, by what its files say. If that fails, standard error says why.
+def index_run(run: Run, planned_run: PlannedRun[Any], nightly: str) -> tuple[Record | None, bool]:
+    """Add a stored run to the index, based on its files. A failure is reported on standard error.
 
     Returns:
         Its record, or None if it has no readable verdict; and whether the index has it.
@@ -75,11 +75,11 @@ def index_run(run: Run, case: Case[Any], nightly: str) -> tuple[Record | None, b
     counterexample = records.read_counterexample(run) or build_counterexample_without_history(
         result
     )  # the disk may have been full
-    record = records.make_record(run, case.plan, result, counterexample, nightly=nightly)
-    return record, records.add_to_index(run, [case.complete_record(record)])
+    record = records.make_record(run, planned_run.plan, result, counterexample, nightly=nightly)
+    return record, records.add_to_index(run, [planned_run.complete_record(record)])
 
 
-def _unpack(store: Path, plan: Plan, result: CaseResult[Any]) -> Run:
+def _unpack(store: Path, plan: Plan, result: WorkerResult[Any]) -> Run:
     """Write the files that came with a result into a new run directory."""
     # The reports name the directory as the worker called it, so keep that name if it is one of ours and free.
     run_id = result.run_id if RUN_ID.fullmatch(result.run_id) else ""

@@ -1,9 +1,9 @@
-"""Runs a case in a worker process, and kills the worker if it hangs.
+"""Executes a planned run in a worker process, and kills the worker if it hangs.
 
-`make_case` is the one task that the runner gives to an executor. It runs in a thread, here or on a Dask worker, and
-only waits. So whatever a case does to its process, the executor survives it.
+`execute_in_worker` is the one task that the runner gives to an executor. It runs in a thread, here or on a Dask worker,
+and only waits. So whatever a run does to its process, the executor survives it.
 
-A worker is used again after a simulated run. Each real run gets a fresh one: a driver's threads can outlive their run,
+A worker is reused after a simulated run. Each real run gets a fresh one: a driver's threads can outlive their run,
 and could write to the next cluster.
 """
 
@@ -25,7 +25,7 @@ from splitbrain.archive.store import Run, create_run
 from splitbrain.base import clock, shutdown
 from splitbrain.base.child_process import ChildProcess
 from splitbrain.base.errors import SplitbrainError
-from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanError
+from splitbrain.harness.campaigns.planned_runs import InvalidPlanError, PlannedRun, WorkerResult
 from splitbrain.harness.campaigns.worker import HardLimit
 from splitbrain.harness.runs.execute import scratch_directory
 from splitbrain.interfaces.environment_kind import CleanupRequest, environment_traits
@@ -39,30 +39,32 @@ POLL_S: Final = 0.1
 STOP_S: Final = shutdown.ENDS_S - 2.0
 """How long a real run may take to remove its cluster. After SIGTERM, this leaves us time to report what has ended."""
 PRINTED_BYTES: Final = 2000
-STOPPED: Final[CaseResult[Any]] = CaseResult(outcome="untested", is_interrupted=True)
+STOPPED: Final[WorkerResult[Any]] = WorkerResult(outcome="untested", is_interrupted=True)
 
 
-def make_case(case: Case[Any], store: Path, *, pool_id: str, shares_store: bool) -> CaseResult[Any]:
-    """Run one case, and return its result with the files of its run.
+def execute_in_worker(
+    planned_run: PlannedRun[Any], store: Path, *, pool_id: str, shares_store: bool
+) -> WorkerResult[Any]:
+    """Execute one planned run, and return its result with its files.
 
     Args:
-        store: Where the client keeps runs.
+        store: Where the client stores runs.
         pool_id: Names the workers of one command, for `dismiss`.
         shares_store: Whether `store` is a directory of this machine.
     """
     with _find_pool(pool_id).working() as pool:
         if pool.is_dismissed:
             return STOPPED
-        if shares_store and case.is_always_kept and not case.is_simulated:
-            # A real run cannot be repeated, so its history must outlive a harness that is killed.
-            run = create_run(store, case.plan)
-            return replace(pool.make(case, run), run=run)
+        if shares_store and planned_run.is_always_kept and not planned_run.is_simulated:
+            # A real run cannot be reproduced exactly, so its history must outlive a harness that is killed.
+            run = create_run(store, planned_run.plan)
+            return replace(pool.make(planned_run, run), run=run)
         # Keep only the short runs of searches and tables in memory: a user's plan may record gigabytes.
-        in_memory = case.is_simulated and not case.is_always_kept
+        in_memory = planned_run.is_simulated and not planned_run.is_always_kept
         with scratch_directory(in_memory=in_memory) as scratch:
-            path = create_run(scratch, case.plan).path
+            path = create_run(scratch, planned_run.plan).path
             run = Run(path, destination=store / path.relative_to(scratch))
-            result = pool.make(case, run)
+            result = pool.make(planned_run, run)
             files = _read_files(path) if result.is_worth_keeping else {}
             return replace(result, run_id=run.run_id, files=files)
 
@@ -73,7 +75,7 @@ def has_begun(pool_id: str) -> bool:
 
 
 def dismiss(pool_id: str) -> None:
-    """End the running cases and the workers of one command. Returns when none of them is left in this process."""
+    """Stop the runs in progress and the workers of one command. Returns when none of them is left in this process."""
     _find_pool(pool_id).dismiss()
 
 
@@ -114,31 +116,33 @@ class _WorkerPool:
                 self._busy -= 1
                 self._changed.notify_all()
 
-    def make(self, case: Case[Any], run: Run) -> CaseResult[Any]:
-        """Run a case in an idle or a new worker. If a real run's worker dies, clean up and check what it recorded."""
-        worker = self._take_worker(case)
+    def make(self, planned_run: PlannedRun[Any], run: Run) -> WorkerResult[Any]:
+        """Execute a run in an idle or new worker. If a real run's worker dies, clean up and check what it recorded."""
+        worker = self._take_worker(planned_run)
         is_reusable = False
         try:
-            result = worker.make(case, run, self)
-            is_reusable = case.is_simulated and result.outcome not in FAILED and not result.is_interrupted
+            result = worker.make(planned_run, run, self)
+            is_reusable = planned_run.is_simulated and result.outcome not in FAILED and not result.is_interrupted
         finally:
             if is_reusable:
                 with self._changed:
                     self._idle.append(worker)
             else:
                 worker.kill()
-        if worker.was_cut_off and not case.is_simulated:
-            reason = result.reason + _remove_leftovers(case.plan, run)
+        if worker.was_cut_off and not planned_run.is_simulated:
+            reason = result.reason + _remove_leftovers(planned_run.plan, run)
             result = replace(result, reason=reason, leftovers=dict(shutdown.leftovers))
             if run.history_path.exists() and not self.is_dismissed:
-                return self._check_remains(case, run, result)
+                return self._check_remains(planned_run, run, result)
         return result
 
-    def _check_remains(self, case: Case[Any], run: Run, cut_off_result: CaseResult[Any]) -> CaseResult[Any]:
-        """Check the history that a dead worker left. A real run cannot be repeated, so a violation in it counts."""
-        worker = _WorkerProcess(case.plan.on)
+    def _check_remains(
+        self, planned_run: PlannedRun[Any], run: Run, cut_off_result: WorkerResult[Any]
+    ) -> WorkerResult[Any]:
+        """Check the history that a dead worker left. A violation in it counts, since it may not reproduce."""
+        worker = _WorkerProcess(planned_run.plan.on)
         try:
-            checked = worker.make(case, run, self, cut_off_by=cut_off_result.reason)
+            checked = worker.make(planned_run, run, self, cut_off_by=cut_off_result.reason)
         finally:
             worker.kill()
         if checked.outcome == "violation":
@@ -148,21 +152,21 @@ class _WorkerPool:
         return cut_off_result
 
     def dismiss(self) -> None:
-        """Make the running cases stop, wait for them, and end all workers."""
+        """Stop the runs in progress, wait for them, and terminate all workers."""
         with self._changed:
             self.is_dismissed = True
             self._changed.wait_for(lambda: self._busy == 0)
             while self._idle:
                 self._idle.pop().kill()
 
-    def _take_worker(self, case: Case[Any]) -> _WorkerProcess:
+    def _take_worker(self, planned_run: PlannedRun[Any]) -> _WorkerProcess:
         with self._changed:
-            while case.is_simulated and self._idle:
+            while planned_run.is_simulated and self._idle:
                 worker = self._idle.pop()
                 if worker.is_alive():
                     return worker
                 worker.kill()
-        return _WorkerProcess(case.plan.on)
+        return _WorkerProcess(planned_run.plan.on)
 
 
 _pools: Final[dict[str, _WorkerPool]] = {}
@@ -177,7 +181,7 @@ class _WorkerProcess(ChildProcess):
     """A process that runs `worker.serve`.
 
     Attributes:
-        was_cut_off: Whether it died or was killed during a case, and so could not clean up after it.
+        was_cut_off: Whether it died or was killed during a run, and so could not clean up after it.
     """
 
     def __init__(self, on: str) -> None:
@@ -189,13 +193,15 @@ class _WorkerProcess(ChildProcess):
             super().__init__("splitbrain.harness.campaigns.worker:serve", on, log=self._log, environment=environment)
             unless_started.pop_all()
 
-    def make(self, case: Case[Any], run: Run, pool: _WorkerPool, cut_off_by: str = "") -> CaseResult[Any]:
-        """Send a case, and wait until it is over, it hangs, or the pool is dismissed."""
+    def make(
+        self, planned_run: PlannedRun[Any], run: Run, pool: _WorkerPool, cut_off_by: str = ""
+    ) -> WorkerResult[Any]:
+        """Send a planned run, and wait until it is over, it hangs, or the pool is dismissed."""
         self._log.truncate(0)
         self.was_cut_off = True
         try:
-            self.connection.send((case, run, cut_off_by))
-            result = self._wait(case, pool)
+            self.connection.send((planned_run, run, cut_off_by))
+            result = self._wait(planned_run, pool)
         except (EOFError, OSError):
             if pool.is_dismissed:
                 return STOPPED
@@ -206,7 +212,7 @@ class _WorkerProcess(ChildProcess):
         super().kill()
         self._log.close()
 
-    def _wait(self, case: Case[Any], pool: _WorkerPool) -> CaseResult[Any]:
+    def _wait(self, planned_run: PlannedRun[Any], pool: _WorkerPool) -> WorkerResult[Any]:
         """Wait for the result. Each `HardLimit` that the worker sends meanwhile restarts the timeout."""
         limit = START_LIMIT
         used_s = 0.0
@@ -214,10 +220,10 @@ class _WorkerProcess(ChildProcess):
         while not pool.is_dismissed:
             if self.connection.poll(POLL_S):
                 message = self.connection.recv()
-                if isinstance(message, CaseResult):
+                if isinstance(message, WorkerResult):
                     self.was_cut_off = False
                     return message
-                if isinstance(message, MistakeInPlanError):
+                if isinstance(message, InvalidPlanError):
                     raise message
                 limit = message
                 pool.has_begun |= limit.phase == "main"
@@ -228,17 +234,17 @@ class _WorkerProcess(ChildProcess):
             last_s = now_s
             if used_s > limit.seconds:
                 return _explain_hang(limit)
-        if case.is_simulated:
+        if planned_run.is_simulated:
             return STOPPED
         return self._stop()
 
-    def _stop(self) -> CaseResult[Any]:
+    def _stop(self) -> WorkerResult[Any]:
         """Tell a real run to remove its cluster. What it has recorded may still show a violation."""
         os.kill(self.process.pid, signal.SIGTERM)
         deadline_ns = clock.monotonic_ns() + STOP_S * 1e9
         while self.connection.poll(max(0.0, (deadline_ns - clock.monotonic_ns()) / 1e9)):
             message = self.connection.recv()
-            if isinstance(message, CaseResult):
+            if isinstance(message, WorkerResult):
                 self.was_cut_off = False
                 return message
         return STOPPED
@@ -256,7 +262,7 @@ class _WorkerProcess(ChildProcess):
         size = os.fstat(self._log.fileno()).st_size
         return os.pread(self._log.fileno(), PRINTED_BYTES, max(0, size - PRINTED_BYTES)).decode(errors="replace")
 
-    def _explain_death(self) -> CaseResult[Any]:
+    def _explain_death(self) -> WorkerResult[Any]:
         # Python closes the connection a moment before it exits. Leave it the time to print why.
         with suppress(subprocess.TimeoutExpired):
             self.process.wait(STOP_S)
@@ -269,13 +275,13 @@ class _WorkerProcess(ChildProcess):
         _, _, last_line = self._read_log().strip().rpartition("\n")
         if last_line:
             reason += f" after printing {last_line!r}"
-        return CaseResult(outcome="harness", reason=f"{reason}.", is_lost=True, is_worth_keeping=True)
+        return WorkerResult(outcome="harness", reason=f"{reason}.", is_lost=True, is_worth_keeping=True)
 
 
-def _explain_hang(limit: HardLimit) -> CaseResult[Any]:
+def _explain_hang(limit: HardLimit) -> WorkerResult[Any]:
     suspect = "A checker may ignore its budget" if limit.phase == "analyze" else "A server or client may never await"
     reason = f"The run hung for {limit.seconds:.0f} s in the phase {limit.phase!r}, so its worker was killed."
-    return CaseResult(outcome="harness", reason=f"{reason} {suspect}.", is_worth_keeping=True)
+    return WorkerResult(outcome="harness", reason=f"{reason} {suspect}.", is_worth_keeping=True)
 
 
 def _remove_leftovers(plan: Plan, run: Run) -> str:

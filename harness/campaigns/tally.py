@@ -1,4 +1,4 @@
-"""Counts the results of a campaign, and derives its exit code. The memory does not grow with the number of cases."""
+"""Counts the results of a campaign, and derives its exit code. The memory does not grow with the number of runs."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from splitbrain.archive.manifests import write_exit_code
 from splitbrain.archive.store import Run
 from splitbrain.base import shutdown
 from splitbrain.base.errors import SplitbrainError, StoreError, UndoError
-from splitbrain.harness.campaigns.cases import CaseResult
+from splitbrain.harness.campaigns.planned_runs import WorkerResult
 from splitbrain.harness.campaigns.statistics import describe_rate
 from splitbrain.verdicts.verdict import FAILED, INTERRUPTED_CODE, are_enough_decided
 
@@ -28,7 +28,7 @@ class RunTally:
 
     Attributes:
         outcomes: How many runs had each outcome.
-        decided: The runs that are evidence. Untested, inconclusive and failed runs are not.
+        decided: The runs that reached a verdict. Untested, inconclusive and failed runs did not.
         surprises: The runs that contradict what was expected of them.
     """
 
@@ -45,7 +45,7 @@ class RunTally:
         """How many runs crashed or hung."""
         return sum(self.outcomes[outcome] for outcome in FAILED)
 
-    def add(self, result: CaseResult[Any]) -> None:
+    def add(self, result: WorkerResult[Any]) -> None:
         """Count one run."""
         self.outcomes[result.outcome] += 1
         if result.is_decided:
@@ -54,7 +54,7 @@ class RunTally:
             self.surprises += 1
 
     def find_exit_code(self, enough: int = 0) -> int:
-        """Return 1 for a surprise; else 255 if a run failed; else 2 if too few runs were decided; else 0.
+        """Return 1 for an unexpected outcome; else 255 if a run failed; else 2 if too few runs were decided; else 0.
 
         Args:
             enough: How many runs must be decided; 0 for half of them.
@@ -74,7 +74,7 @@ class RunTally:
         return ", ".join(f"{count} {outcome}" for outcome, count in sorted(self.outcomes.items()))
 
     def describe_rate(self) -> str:
-        """Say how often such runs contradict what is expected, with the confidence interval."""
+        """Describe how often such runs contradict what is expected, with the confidence interval."""
         return describe_rate(self.surprises, max(self.decided, self.surprises))
 
 
@@ -85,10 +85,10 @@ class CampaignResult:
     Attributes:
         total: All runs.
         directory: Its own directory in the store, if it has one.
-        workers: The most cases that could run at once.
+        workers: The maximum number of concurrent runs.
         manifest: The directory of its manifest.
         made: The directories that should have a record, relative to the store.
-        unindexed: How many kept runs the index lacks, because it could not be written.
+        unindexed: How many saved runs are missing from the index, because it could not be written.
         is_interrupted: Whether Ctrl-C or SIGTERM ended it early.
         error: What else ended it early or kept it from writing a report, such as a full disk.
     """
@@ -122,7 +122,7 @@ class CampaignResult:
         return self.error.exit_code
 
     def finish(self, exit_code: int | None = None) -> int:
-        """End a command that has printed its results, and put its exit code on the manifest.
+        """Finish a command that has printed its results, and put its exit code on the manifest.
 
         Args:
             exit_code: Replaces `self.exit_code`, where the command knows more: findings that are known, for example.

@@ -1,6 +1,7 @@
-"""The process in which a case runs. `supervisor.py` starts it, and kills it if it hangs.
+"""The process in which a planned run executes. `supervisor.py` starts it, and kills it if it hangs.
 
-It receives a case and a run directory. It sends a `HardLimit` whenever the run makes progress, and then the result.
+It receives a planned run and a run directory. It sends a `HardLimit` whenever the run makes progress, and then the
+result.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from typing import Any, Final
 
 from splitbrain.base import clock, output, redaction, shutdown, system_files
 from splitbrain.base.errors import SplitbrainError
-from splitbrain.harness.campaigns.cases import STUCK_S, Case, CaseResult, MistakeInPlanError, WorkerContext
+from splitbrain.harness.campaigns.planned_runs import STUCK_S, InvalidPlanError, PlannedRun, WorkerContext, WorkerResult
 from splitbrain.harness.runs.audit import limit_final_audit_s
 from splitbrain.harness.runs.cpu_limit import estimate_cost_s
 from splitbrain.harness.runs.deadlines import DEADLINES_S
@@ -28,7 +29,7 @@ from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.plan import Plan
 
 IDLE_S: Final = 300.0
-"""A worker without a case for this long exits. On a Dask cluster, nothing else ends it if the client was killed."""
+"""A worker without a run for this long exits. On a Dask cluster, nothing else ends it if the client was killed."""
 RENEW_NS: Final = 1_000_000_000
 """While a run records events, its worker renews the limit this often."""
 GRACE_S: Final = 10.0
@@ -45,14 +46,14 @@ class HardLimit:
     seconds: float
 
 
-def compute_hard_limit(case: Case[Any], lifecycle: Lifecycle, phase: str) -> HardLimit:
+def compute_hard_limit(planned_run: PlannedRun[Any], lifecycle: Lifecycle, phase: str) -> HardLimit:
     """Return a limit well beyond the phase's own deadline, so that only code that hangs can exceed it."""
-    plan = case.plan
+    plan = planned_run.plan
     if phase == "analyze":
-        seconds = 2 * plan.check_timeout_s  # a check ends within twice its budget
+        seconds = 2 * plan.check_timeout_s  # a check ends within twice its timeout
     elif phase == "report":
         seconds = SLOW_PHASE_S
-    elif case.is_simulated:
+    elif planned_run.is_simulated:
         wait_s = lifecycle.recovery.seconds if lifecycle.recovery.kind == "set" else 0.0
         return HardLimit(phase, STUCK_S + estimate_cost_s(plan, wait_s))
     elif phase == "main":
@@ -67,7 +68,7 @@ def compute_hard_limit(case: Case[Any], lifecycle: Lifecycle, phase: str) -> Har
 
 
 def _sum_up_limits_s(plan: Plan, lifecycle: Lifecycle) -> float:
-    """Return how long the limits of a server's life may prolong any one phase. An upgrade stops every node."""
+    """Return how long the server lifecycle's timeouts may prolong any one phase. An upgrade stops every node."""
     limits = [lifecycle.start, lifecycle.recovery, *[lifecycle.stop] * plan.nodes]
     return sum(limit.seconds for limit in limits if limit.kind == "set")
 
@@ -75,8 +76,8 @@ def _sum_up_limits_s(plan: Plan, lifecycle: Lifecycle) -> float:
 class _Watchdog(Observer):
     """Tells the supervisor that the run makes progress."""
 
-    def __init__(self, case: Case[Any], connection: Connection) -> None:
-        self._case = case
+    def __init__(self, planned_run: PlannedRun[Any], connection: Connection) -> None:
+        self._run = planned_run
         self._connection = connection
         self._phase = ""
         self._sent_ns = 0
@@ -84,12 +85,12 @@ class _Watchdog(Observer):
 
     def on_start(self, environment: Environment) -> None:
         assert environment.system is not None
-        self._lifecycle = environment.system.lifecycle  # a rerun may have longer limits than the case's plan
+        self._lifecycle = environment.system.lifecycle  # a rerun may have longer limits than the original plan
 
     def on_phase(self, name: str) -> None:
         self._phase = name
         self._sent_ns = clock.monotonic_ns()
-        self._connection.send(compute_hard_limit(self._case, self._lifecycle, name))
+        self._connection.send(compute_hard_limit(self._run, self._lifecycle, name))
 
     def on_event(self, _op: Op) -> None:
         # A run that still records events is slow, not hung. Events are frequent, so most of them send nothing.
@@ -98,23 +99,23 @@ class _Watchdog(Observer):
 
 
 def serve(connection: Connection, on: str) -> None:
-    """Make cases until the supervisor closes the connection.
+    """Execute runs until the supervisor closes the connection.
 
     Args:
-        on: The environment of the first case.
+        on: The environment of the first run.
     """
-    with suppress(SplitbrainError):  # the case fails for the same reason, and reports it
-        enter_namespace(on)  # this may start the program again, so it comes before the first case is read
+    with suppress(SplitbrainError):  # the run fails for the same reason, and reports it
+        enter_namespace(on)  # this may re-execute the program, so it comes before the first run is read
     os.set_inheritable(connection.fileno(), False)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     shutdown.start_watchdog()
     output.guard_streams()
     with connection, suppress(EOFError, KeyboardInterrupt):
         while connection.poll(IDLE_S):
-            case, run, cut_off_by = connection.recv()
-            context = WorkerContext(run=run, watchdog=_Watchdog(case, connection), cut_off_by=cut_off_by)
-            result = _make_case(case, context)
-            if isinstance(result, CaseResult):
+            planned_run, run, cut_off_by = connection.recv()
+            context = WorkerContext(run=run, watchdog=_Watchdog(planned_run, connection), cut_off_by=cut_off_by)
+            result = _execute(planned_run, context)
+            if isinstance(result, WorkerResult):
                 result = replace(
                     result,
                     reason=redaction.redact(result.reason),
@@ -124,22 +125,22 @@ def serve(connection: Connection, on: str) -> None:
             connection.send(result)
 
 
-def _make_case(case: Case[Any], context: WorkerContext) -> CaseResult[Any] | MistakeInPlanError:
-    """Make a case. Errors become results, because the campaign's other cases must go on."""
-    if system_files.is_file(case.plan.system):  # the user allowed it on the client, which may be another machine
-        os.environ[system_files.VARIABLE] = case.plan.system
+def _execute(planned_run: PlannedRun[Any], context: WorkerContext) -> WorkerResult[Any] | InvalidPlanError:
+    """Execute a planned run. Errors become results, because the campaign's other runs must continue."""
+    if system_files.is_file(planned_run.plan.system):  # the user allowed it on the client, which may be another machine
+        os.environ[system_files.VARIABLE] = planned_run.plan.system
     try:
-        return case.make(context)
-    except MistakeInPlanError as mistake:
-        return mistake
+        return planned_run.make(context)
+    except InvalidPlanError as plan_error:
+        return plan_error
     except SplitbrainError as error:
-        return CaseResult(outcome="infrastructure", reason=str(error), is_worth_keeping=True)
+        return WorkerResult(outcome="infrastructure", reason=str(error), is_worth_keeping=True)
     except (Exception, SystemExit) as error:
-        mistake_in_file = system_files.describe_failure(error)
-        if mistake_in_file:
-            return CaseResult(outcome="infrastructure", reason=mistake_in_file, is_worth_keeping=True)
+        error_in_file = system_files.describe_failure(error)
+        if error_in_file:
+            return WorkerResult(outcome="infrastructure", reason=error_in_file, is_worth_keeping=True)
         if isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT):
             reason = f"The run cannot be written to {error.filename or context.run.path}: {error.strerror}."
-            return CaseResult(outcome="infrastructure", reason=reason, is_worth_keeping=True)
+            return WorkerResult(outcome="infrastructure", reason=reason, is_worth_keeping=True)
         reason = f"The harness itself failed: {type(error).__name__}: {error}"
-        return CaseResult(outcome="harness", reason=reason, is_worth_keeping=True)
+        return WorkerResult(outcome="harness", reason=reason, is_worth_keeping=True)

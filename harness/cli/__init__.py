@@ -3,7 +3,7 @@
 Exit codes: 0 valid, 1 violation, 2 inconclusive or untested, 130 interrupted, 254 bad arguments, 255
 infrastructure or harness. Standard output is for results, standard error for progress.
 
-This module imports next to nothing when it is loaded, so that `splitbrain --help` answers at once.
+This module imports almost nothing when it is loaded, so that `splitbrain --help` is fast.
 """
 
 from __future__ import annotations
@@ -22,23 +22,23 @@ if TYPE_CHECKING:
 
 GROUPS: Final = {
     "test": {
-        "run": "test a system: once, many times, or against all its guarantees",
-        "hunt": "search for bugs, with other faults and settings in each round",
-        "nightly": "run many configurations, and say in one summary what is new",
+        "run": "test a system once, with many seeds, or against its guarantee table",
+        "hunt": "search for bugs, varying faults and settings from run to run",
+        "nightly": "run many configurations and report new failures",
         "check": "check a history file or a stored run, or convert it",
     },
     "understand": {
-        "show": "show a run in the terminal, in the browser, or as text",
-        "replay": "repeat a simulated run and check that it is identical",
-        "shrink": "reduce a failing run to the steps that matter, and write a test",
+        "show": "show a run in the terminal viewer, as an HTML report, or as text",
+        "replay": "rerun a simulated run and verify that it is identical",
+        "shrink": "minimize a failing run and write a regression test",
         "runs": "list and summarize stored runs, and mark known findings",
     },
     "set up": {
-        "demo": "see a valid run and a violation, or published anomalies",
-        "init": "write a short plan for this directory, such as for its Compose file",
+        "demo": "demonstrate a valid run and a violation, or published anomalies",
+        "init": "create a starter plan, from a Compose file if there is one",
         "list": "list systems, workloads, faults, checkers, models or environments",
         "doctor": "show which environments and faults work on this machine",
-        "cleanup": "remove what a killed run left behind",
+        "cleanup": "remove resources left behind by a killed run",
     },
 }
 COMMANDS: Final = {name: summary for group in GROUPS.values() for name, summary in group.items()}
@@ -52,16 +52,16 @@ OBJECTS_PER_COLLECTION: Final = 1_000_000
 
 USAGE: Final = """usage: splitbrain COMMAND [OPTIONS]
 
-Find out whether your database loses data when networks split or nodes die.
+Test a distributed system for consistency and durability under injected faults.
 
-  splitbrain demo                 two simulated runs, which need nothing else
+  splitbrain demo                 two simulated runs; no Docker required
   splitbrain run etcd             test etcd in containers
-  splitbrain init                 write a plan for your own system
+  splitbrain init                 create a plan for your system
   splitbrain check history.jsonl  check any history
 {groups}
 
 `splitbrain COMMAND --help` lists the options of a command.
-`splitbrain --completion bash` (or zsh, fish) prints a script for the Tab key.
+`splitbrain --completion bash` (or zsh, fish) prints a tab completion script.
 exit codes: 0 valid, 1 violation, 2 inconclusive or untested, 130 interrupted,
   254 bad arguments, 255 infrastructure or harness
 """
@@ -79,7 +79,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     if len(arguments) > 1 and arguments[0] == "help":  # `help run` means `run --help`
         arguments = [*arguments[1:], "--help"]
     if arguments and arguments[0] in HELP:
-        # Answer before anything else is imported.
+        # Print the help before anything else is imported.
         try:
             sys.stdout.write(_format_usage())
             sys.stdout.flush()
@@ -160,7 +160,7 @@ def _report_error(error: BaseException, *, debug: bool) -> int:
             traceback.print_exception(error)
     elif isinstance(error, SplitbrainError):
         _print_error(str(error))
-    elif failure := system_files.describe_failure(error):  # a mistake in the user's own Python file
+    elif failure := system_files.describe_failure(error):  # an error in the user's Python file
         _print_error(failure)
         return UsageError.exit_code
     elif isinstance(error, MemoryError):
@@ -169,7 +169,7 @@ def _report_error(error: BaseException, *, debug: bool) -> int:
         _print_error(f"The path {str(error.filename)[:100]!r} cannot be used: {error.strerror}.")
         return UsageError.exit_code
     else:
-        _print_error(f"The harness itself failed ({type(error).__name__}: {error}); --debug shows where.")
+        _print_error(f"The harness itself failed ({type(error).__name__}: {error}); --debug shows the traceback.")
 
     if shutdown.exit_code == 1:
         return 1  # a violation was found, and a full disk or any other later failure must not hide it
@@ -233,7 +233,7 @@ def _dispatch(arguments: list[str]) -> int:
 
 
 def _describe_unknown(word: str) -> str:
-    """Say that a word is no command, and which command was probably meant."""
+    """Report an unknown command, and suggest the closest one."""
     from difflib import get_close_matches
 
     from splitbrain.base import registry

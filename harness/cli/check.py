@@ -21,7 +21,7 @@ from splitbrain.harness.campaigns.options import parse_executor
 from splitbrain.harness.cli import convert
 from splitbrain.harness.cli.check_result import (
     CheckResult,
-    validate_page,
+    validate_report_path,
     with_counterexample,
     with_counterexample_of_excerpt,
     without_history,
@@ -46,8 +46,8 @@ def build_parser() -> Parser:
         "path", type=Path, nargs="?", help="a history file, or a run directory (docs/reference/histories.md)"
     )
 
-    add = parser.add_argument_group("what the operations mean, if the file doesn't say, or is wrong").add_argument
-    add("--model", choices=arguments.Choices(suites.list_models), metavar="MODEL", help="kind of object: %(choices)s")
+    add = parser.add_argument_group("history semantics (override the file's header)").add_argument
+    add("--model", choices=arguments.Choices(suites.list_models), metavar="MODEL", help="data model: %(choices)s")
     add(
         "--initial",
         help="state before the first operation, as JSON; unknown lets each key start with any value (default: empty)",
@@ -69,8 +69,8 @@ def build_parser() -> Parser:
         type=arguments.names,
         default=(),
         metavar="OURS=THEIRS",
-        help="what the file calls our fields, operations and outcomes, comma-separated, as in"
-        " key=k,start=t0,end=t1,get=0,type=code,ok=200; ignore=FIELD leaves a field out",
+        help="map the file's field, operation and outcome names, comma-separated, as in"
+        " key=k,start=t0,end=t1,get=0,type=code,ok=200; ignore=FIELD skips a field",
     )
     add(
         "--sessions",
@@ -94,7 +94,7 @@ def build_parser() -> Parser:
         dest="budget",
         metavar="TIME",
         type=arguments.seconds,
-        help="time for reading, checking and verifying (default: 120 s, 1 s per MiB of a longer history, or that of the"
+        help="time limit, including reading (default: 120 s, 1 s per MiB of a longer history, or that of the"
         " run's plan); the check takes at most twice as long",
     )
     add(
@@ -102,27 +102,32 @@ def build_parser() -> Parser:
         type=arguments.count,
         default=0,
         metavar="MIB",
-        help="memory for the check, or for each job; a longer history is checked in groups of keys (default: no limit)",
+        help="memory limit, per job; a longer history is checked in groups of keys (default: no limit)",
     )
-    add("--jobs", type=arguments.jobs, metavar="N", help="processes that share the keys (default: 1, or all of Dask's)")
+    add(
+        "--jobs",
+        type=arguments.jobs,
+        metavar="N",
+        help="number of processes that check keys in parallel (default: 1, or all of Dask's)",
+    )
     add(
         "--executor",
         type=parse_executor,
         metavar="URL",
-        help="share the keys among the workers of a Dask cluster: dask://HOST:PORT or tls://HOST:PORT",
+        help="distribute the keys over a Dask cluster: dask://HOST:PORT or tls://HOST:PORT",
     )
     add(
         "--verify",
         choices=("quick", "all", "none"),
         default="quick",
         help="how many certificates to verify: as many as fit in about the time of the check plus one second (quick),"
-        " as many as the budget allows (all), or none (default: %(default)s)",
+        " as many as --check-timeout allows (all), or none (default: %(default)s)",
     )
 
     add = parser.add_argument_group("convert instead of checking").add_argument
     add("--convert-to", type=Path, metavar="FILE", help="write the history to FILE.jsonl, or to Jepsen's FILE.edn")
 
-    parser.add_argument("--html", type=Path, metavar="PAGE", help="also write a page with findings and timeline")
+    parser.add_argument("--html", type=Path, metavar="PAGE", help="also write an HTML report")
     parser.add_argument(
         "--format",
         choices=("terminal", "details"),
@@ -139,13 +144,13 @@ def main(argv: Sequence[str]) -> int:
     parser = build_parser()
     args = parser.parse_args(argv)
     if args.path is None:
-        parser.error("which history? Name a file or a run directory")
+        parser.error("specify a history file or a run directory")
     args.path = _find_path(args.path)
     if args.convert_to is not None:
         return _convert(parser, args)
     _apply_check(parser, args)
     if args.html is not None:
-        validate_page(args.html, args.path)
+        validate_report_path(args.html, args.path)
     try:
         with _open_pool(args.jobs, args.executor) as pool, show_progress("reading the history") as step:
             options = CheckOptions.of(args, pool)
@@ -153,8 +158,8 @@ def main(argv: Sequence[str]) -> int:
             if checked.warning:
                 sys.stderr.write(f"{checked.warning}\n")
             if args.html is not None:
-                step("writing the page")
-                checked.write_page(args.html, options)
+                step("writing the HTML report")
+                checked.write_report(args.html, options)
     except BudgetError as error:
         if not args.json:
             raise
@@ -164,7 +169,7 @@ def main(argv: Sequence[str]) -> int:
         checked.run, checked.result, checked.counterexample, as_json=args.json, details=args.format == "details"
     )
     if args.html is not None and not args.json:
-        sys.stdout.write(f" page    {args.html}\n")
+        sys.stdout.write(f" report      {args.html}\n")
     return checked.result.exit_code
 
 
@@ -174,7 +179,7 @@ def check(path: str | Path, *, model: str | None = None) -> Result:
     Args:
         path: A history file, a run directory, or a directory of runs, which stands for its latest. A run's verdict
             and reports are written again, unless `model` is given.
-        model: As `--model`, for a history that does not say what its operations mean.
+        model: As `--model`, for a history whose header specifies no model.
 
     Returns:
         What `--json` prints. Its `outcome` is "valid", "violation", "inconclusive" or "untested"; for a run that
@@ -198,7 +203,7 @@ def _apply_check(parser: Parser, args: argparse.Namespace) -> None:
     suites.check_guarantee_names([part for name in args.check for part in name.split("+")])
     levels = [name for name in args.check if is_isolation_level(name)]
     if levels and len(args.check) > 1:
-        parser.error("--check takes an isolation level only by itself")
+        parser.error("--check cannot combine an isolation level with other names")
     if levels:
         args.level = levels[0]
     else:
@@ -207,7 +212,7 @@ def _apply_check(parser: Parser, args: argparse.Namespace) -> None:
 
 @contextmanager
 def _open_pool(jobs: int | None, address: str | None) -> Iterator[Pool | None]:
-    """Open the workers that --jobs and --executor ask for. Yields None if they ask for none."""
+    """Open the worker pool for --jobs and --executor. Yields None if neither is given."""
     if address is None and jobs in (None, 1):
         yield None
         return
@@ -230,7 +235,7 @@ def _check(options: CheckOptions, progress: Progress) -> CheckResult:
     """
     path = options.path
     if options.sessions:
-        parse_session_definition(options.sessions)  # rejects a mistake before anything is read
+        parse_session_definition(options.sessions)  # rejects invalid options before anything is read
     # Without its plan, a run would be checked as a plain history, and would pass despite a crash or a hang.
     is_run = any((path / name).is_file() for name in ("plan.json", "log.jsonl"))
     run = open_run(path) if is_run else None
@@ -252,12 +257,12 @@ def _check(options: CheckOptions, progress: Progress) -> CheckResult:
 
 
 def _find_path(path: Path) -> Path:
-    """Take `-` for standard input, and a directory of runs for its latest."""
+    """Resolve `-` to standard input, and a directory of runs to its latest run."""
     if str(path) == "-":
         return Path("/dev/stdin")
     latest = follow_latest(path)
     if latest != path:
-        sys.stderr.write(f"This is a directory of runs, so its latest is taken: {escape_line(str(latest))}\n")
+        sys.stderr.write(f"Using the latest run in this directory: {escape_line(str(latest))}\n")
     return latest
 
 
@@ -266,7 +271,7 @@ def _convert(parser: Parser, args: argparse.Namespace) -> int:
     for name, value in vars(args).items():
         if name not in ("path", "convert_to", "names", "json") and value != parser.get_default(name):
             flag = "--check-timeout" if name == "budget" else format_flag(name)
-            parser.error(f"--convert-to checks nothing: leave out {flag}")
+            parser.error(f"--convert-to does not check the history: remove {flag}")
     events = convert.convert(args.path, args.convert_to, args.names)
     if args.json:
         arguments.print_json({"file": str(args.convert_to), "events": events})

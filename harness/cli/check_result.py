@@ -1,4 +1,4 @@
-"""What `splitbrain check` returns, and how it writes that as a page."""
+"""What `splitbrain check` returns, and how it writes that as an HTML report."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 REPORTS_END: Final = 1.6
-"""The time at which to give up writing reports, as a multiple of the budget."""
+"""The time at which to give up writing reports, as a multiple of the time limit."""
 
 
 @dataclass(frozen=True)
@@ -31,7 +31,7 @@ class CheckResult:
         result, counterexample: The verdict, and what happened.
         run: The run directory, if it was checked as a whole.
         history: None if it is not in memory, or is in the run directory.
-        warning: A sentence for the user if a stored result stands, or this check shows less; otherwise "".
+        warning: A sentence for the user if a stored result is retained, or this check is less conclusive; otherwise "".
     """
 
     result: Result
@@ -40,33 +40,33 @@ class CheckResult:
     history: History | None = None
     warning: str = ""
 
-    def write_page(self, page: Path, options: CheckOptions) -> None:
-        """Write the HTML page of the check that had these options."""
-        from splitbrain.harness.publishing import pages
+    def write_report(self, page: Path, options: CheckOptions) -> None:
+        """Write the HTML report of the check that had these options."""
+        from splitbrain.harness.publishing import html_reports
 
         if self.run is not None:
             _, html = counterexamples.render_run(self.run, self.result)
-            pages.save_page(page, html)
+            html_reports.save_report(page, html)
         else:
             arguments = [str(options.path), *options.meaning_arguments()]
-            pages.write_history_page(page, arguments, self.result, self.counterexample, self.history)
+            html_reports.write_history_report(page, arguments, self.result, self.counterexample, self.history)
 
 
-def validate_page(page: Path, history: Path) -> None:
-    """Validate the path of the page before any time is spent on the history.
+def validate_report_path(page: Path, history: Path) -> None:
+    """Validate the path of the HTML report before any time is spent on the history.
 
     Raises:
-        UsageError: The page would replace the history, or its directory does not exist.
+        UsageError: The HTML report would replace the history, or its directory does not exist.
     """
     reject_planted_link(page)
     if page.exists() and history.exists() and page.samefile(history):
-        raise UsageError(f"{page} is the history itself, which the page would replace: use another name.")
+        raise UsageError(f"{page} is the history itself, which the HTML report would overwrite: use another name.")
     if not page.parent.is_dir():
-        raise UsageError(f"{page}: the page cannot be written, since there is no directory {page.parent}.")
+        raise UsageError(f"{page}: cannot write the HTML report: there is no directory {page.parent}.")
 
 
 def with_counterexample(history: History, result: Result, budget: Budget, progress: Progress) -> CheckResult:
-    """Add the counterexample to the result of a history, in the time that the budget leaves for reports."""
+    """Add the counterexample to the result of a history, within the time left for reports."""
     progress("looking for the simplest example")
     counterexample = counterexamples.build_counterexample_within(budget.limit_s(REPORTS_END), result, history)
     return CheckResult(result=result, counterexample=counterexample, history=history)
@@ -75,7 +75,7 @@ def with_counterexample(history: History, result: Result, budget: Budget, progre
 def with_counterexample_of_excerpt(
     excerpt: History | None, result: Result, budget: Budget, progress: Progress
 ) -> CheckResult:
-    """Like `with_counterexample`, if only the operations on the broken keys are in memory. The page gets no timeline."""
+    """Like `with_counterexample`, if only the violating keys are in memory, so there is no timeline."""
     if excerpt is None:
         return without_history(result)
     return replace(with_counterexample(excerpt, result, budget, progress), history=None)

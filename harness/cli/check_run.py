@@ -1,6 +1,6 @@
-"""Checks a run directory again. A stored violation is never lost to a check that shows less.
+"""Checks a run directory again. A less conclusive check never overwrites a stored violation.
 
-The run is checked as `splitbrain run` checked it, and its reports are written anew. With options that change the
+The run is checked as `splitbrain run` checked it, and its reports are regenerated. With options that change the
 meaning of the history, nothing is written.
 """
 
@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from splitbrain.archive.store import Run
 from splitbrain.base.errors import BudgetError, HistoryError, UsageError
 from splitbrain.checkers.core.protocol import Budget, Checker
-from splitbrain.harness.analysis.choosing import apply_process_options, warn_of_idle_pool
+from splitbrain.harness.analysis.checker_selection import apply_process_options, warn_of_idle_pool
 from splitbrain.harness.analysis.loading import load_history, read_within
 from splitbrain.harness.analysis.long_history import check_long_file
 from splitbrain.harness.analysis.options import CheckOptions
@@ -26,7 +26,7 @@ from splitbrain.harness.cli.check_result import (
     with_counterexample,
     with_counterexample_of_excerpt,
 )
-from splitbrain.harness.publishing import counterexamples, keep, records
+from splitbrain.harness.publishing import counterexamples, records, saving
 from splitbrain.harness.runs.read_back import read_and_check
 from splitbrain.harness.runs.resolve import Test, find_system, resolve_stored
 from splitbrain.verdicts.fault_facts import require_facts
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from splitbrain.interfaces.protocols import Progress
 
 _LESS_CONCLUSIVE: Final = "This check was less conclusive than an earlier one, so the stored violation stands."
-_NO_EXEMPTIONS: Final = "Telling bugs from expected anomalies needs the whole history, which exceeds --memory."
+_NO_EXEMPTIONS: Final = "Distinguishing bugs from expected anomalies needs the whole history, which exceeds --memory."
 
 
 def check_run(run: Run, options: CheckOptions, progress: Progress) -> CheckResult:
@@ -59,8 +59,8 @@ def check_run(run: Run, options: CheckOptions, progress: Progress) -> CheckResul
 def _check_by_options(run: Run, options: CheckOptions, progress: Progress) -> CheckResult:
     """Check a run's history and logs with the checkers that the options choose.
 
-    The options ask a different question than the run did. So the run's workload need not be installed, and neither its
-    guarantees nor the system's guarantees are considered.
+    The options define a different check than the plan did. So the run's workload need not be installed, and neither its
+    checkers nor the system's guarantee table apply.
     """
     budget = options.new_budget(progress)
     history = read_within(budget, run.history_path, load_history, run.history_path, options)
@@ -87,13 +87,13 @@ def _check_as_planned(run: Run, options: CheckOptions, progress: Progress) -> Ch
     if stored is not None and not _may_replace(stored, result, budget):
         return _keep_stored(run, stored, _LESS_CONCLUSIVE)
     progress("writing the reports")
-    result, counterexample = keep.write_result(run, result, budget.limit_s(REPORTS_END))
+    result, counterexample = saving.write_result(run, result, budget.limit_s(REPORTS_END))
     records.update_record(run, plan, result, counterexample)
     return CheckResult(result=result, counterexample=counterexample, run=run)
 
 
 def _check_long_run_as_planned(run: Run, options: CheckOptions, progress: Progress) -> CheckResult:
-    """Exemptions need the whole history, so this check cannot tell a bug from an anomaly that they cover."""
+    """Exemptions need the whole history, so this check cannot distinguish a bug from an anomaly that they cover."""
     stored = _read_result(run)
     if stored is not None and any(finding.guaranteed is False for finding in stored.findings):
         return _keep_stored(run, stored, f"{_NO_EXEMPTIONS} The run was not checked again: this is its stored result.")
@@ -105,7 +105,7 @@ def _check_long_run_as_planned(run: Run, options: CheckOptions, progress: Progre
 
 
 def _check_long_run(run: Run, checkers: Sequence[Checker], options: CheckOptions, progress: Progress) -> CheckResult:
-    """Check a run whose history does not fit into --memory. That shows less than the run did, so nothing is written."""
+    """Check a run whose history does not fit into --memory. That is less conclusive, so nothing is written."""
     budget = options.new_budget(progress)
     broken_keys, result = check_long_file(options, budget, checkers, is_run=True, failure=read_failure(run))
     return with_counterexample_of_excerpt(broken_keys, result, budget, progress)
@@ -132,7 +132,7 @@ def _read_violation(run: Run) -> Result | None:
 
 
 def _may_replace(stored: Result, result: Result, budget: Budget) -> bool:
-    """Whether a result may take the place of a stored violation: it must disprove it, or show at least as much."""
+    """Whether a result may replace a stored violation: it must refute it, or be at least as conclusive."""
     if result.outcome == "valid" or result.reason == REFUTED:
         return True
     decided = {verdict.checker for verdict in result.verdicts if verdict.answer != "unknown"}

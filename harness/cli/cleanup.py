@@ -4,7 +4,7 @@
     splitbrain cleanup --on ssh --machines root@10.0.0.1,root@10.0.0.2   on remote machines
 
 Resources of live runs on this machine are left alone. A machine reached over SSH does not know whether it is in use, so
-cleaning it ends any run there.
+cleaning it terminates any run there.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ def _choose_environment() -> str:
     from splitbrain.harness.environments.docker.engine import DEFAULT_SOCKET, find_engine
 
     if find_engine()["base_url"] == DEFAULT_SOCKET and not os.access(DEFAULT_SOCKET.removeprefix("unix://"), os.W_OK):
-        output.warn("No Docker engine is accessible, so leftover containers are not looked for.")
+        output.warn("No Docker engine is accessible, so containers are not cleaned up.")
         return "local"
     return "docker"
 

@@ -35,11 +35,11 @@ def convert(source: Path, target: Path, names: Sequence[str] = ()) -> int:
     """
     file_format = target.suffix.removeprefix(".")
     if file_format not in FORMATS:
-        raise UsageError(f"{target}: the name does not say which format to write. End it with .jsonl or .edn.")
+        raise UsageError(f"{target}: unknown output format. Use the extension .jsonl or .edn.")
     reject_planted_link(target)
     file = Path(os.path.realpath(target))  # write through a link instead of replacing it
     if os.path.lexists(file) and not file.is_file():
-        raise UsageError(f"{target}: is not a regular file, so it cannot be replaced; name another target.")
+        raise UsageError(f"{target}: is not a regular file, so it cannot be replaced; choose another path.")
     history = _read(source, parse_names(names))
     write = write_edn if file_format == "edn" else write_jsonl
     temporary = file.with_name(f"{file.name}.{os.getpid()}.part")
@@ -69,7 +69,7 @@ def _read(source: Path, names: Names) -> History:
     histories = apply_directory(read_history(source, preferred=directory.models, names=names), directory, path)
     if len(histories) > 1:
         raise UsageError(
-            f"{path} asks for several isolation levels, and a file has only one: copy the history out of the directory,"
+            f"{path} specifies several isolation levels, but a file has only one: copy the history elsewhere,"
             " convert that, and check it with each --check."
         )
     return histories[0]

@@ -48,7 +48,7 @@ def build_parser() -> Parser:
 
 
 def main(argv: Sequence[str]) -> int:
-    """Make both runs, or one of `COMMANDS`; returns 0 if all came out as it should."""
+    """Execute both runs, or one of `COMMANDS`; returns 0 if every outcome is as expected."""
     if argv and argv[0] in COMMANDS:
         code: int = import_module(module_of(argv[0])).main(argv[1:])
         return code

@@ -1,8 +1,9 @@
-"""`splitbrain hunt`: search for a bug with many short runs, each with other faults, workloads and settings."""
+"""`splitbrain hunt`: search for a bug with many short runs, each with different faults, workloads and settings."""
 
 from __future__ import annotations
 
 import argparse
+import shlex
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -11,14 +12,14 @@ from typing import Any, Final, TextIO
 import msgspec
 
 from splitbrain.archive.store import Run, default_store
-from splitbrain.base import shutdown
+from splitbrain.base import plugin_files, shutdown
 from splitbrain.base.errors import SplitbrainError, UsageError
 from splitbrain.base.output import escape_line
 from splitbrain.harness.campaigns.executors import open_workers
-from splitbrain.harness.campaigns.hunt.campaign import FinishedRound, Hunt, HuntOptions, write_report
+from splitbrain.harness.campaigns.hunt.campaign import FinishedHuntRun, Hunt, HuntOptions, write_report
 from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options
-from splitbrain.harness.campaigns.reduction import reduce_finding
 from splitbrain.harness.campaigns.runner import run_campaign
+from splitbrain.harness.campaigns.shrinking import shrink_finding
 from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.publishing.progress import StatusLine
@@ -32,8 +33,8 @@ from splitbrain.reports.terminal.hunt import format_summary, wrap
 from splitbrain.reports.terminal.report import print_verdict
 from splitbrain.verdicts.verdict import EXIT_CODES, FAILED
 
-REDUCED_MAX: Final = 3
-"""How many rounds with findings are reduced. Each may take minutes."""
+SHRUNK_MAX: Final = 3
+"""How many runs with findings are shrunk. Each may take minutes."""
 _ONLY_FOR_RUN: Final = {
     "dry_run": "`splitbrain run --dry-run` checks a plan",
     "keep": "`splitbrain run --keep` removes old runs",
@@ -54,20 +55,20 @@ def build_parser() -> Parser:
     parser = Parser(
         prog="splitbrain hunt",
         usage="splitbrain hunt [SYSTEM | FILE.py | PLAN.toml] [OPTIONS]",
-        description="Search for a bug with many short runs. Each round has other faults, another workload and other"
+        description="Search for a bug with many short runs. Each run has different faults, workload and"
         " server settings. The options of `splitbrain run` that describe a plan work here too, such as --server,"
-        " --client, --on and --seed. What you set stays as it is: --nemesis, --workload and --nodes restrict it.",
+        " --client, --on and --seed. Options that you set, such as --nemesis or --nodes, are not varied.",
         epilog=_EXAMPLES,
     )
     add = parser.add_argument
     add("--time-limit", type=arguments.seconds, metavar="TIME", help="length of the search (default: 5m)")
-    add("--runs", type=arguments.count, metavar="N", help="end after N rounds, without a default time limit")
-    add("--run-time", type=arguments.seconds, metavar="TIME", help="length of a round (default: suits the system)")
-    add("--keep-going", action="store_true", help="go on after the first finding")
+    add("--runs", type=arguments.count, metavar="N", help="stop after N runs (disables the default time limit)")
+    add("--run-time", type=arguments.seconds, metavar="TIME", help="length of a run (default: suits the system)")
+    add("--keep-going", action="store_true", help="continue after the first finding")
     add(
         "--no-shrink",
         action="store_true",
-        help="do not reduce findings; they are still repeated without strace",
+        help="do not shrink findings; they are still rerun without strace",
     )
     add_campaign_options(parser, usual_jobs="one per core on sim, else up to 4 while cores are idle")
     arguments.add_store(parser)
@@ -76,7 +77,7 @@ def build_parser() -> Parser:
 
 
 def main(argv: Sequence[str]) -> int:
-    """Hunt; returns 1 for a finding, else 255 if a round failed, 2 if too few were decided, else 0."""
+    """Hunt; returns 1 for a finding, else 255 if a run failed, 2 if too few were decided, else 0."""
     parser = build_parser()
     args, rest = parser.parse_known_args(argv)
     run_args, fields = _parse_plan(rest, args, parser)
@@ -84,7 +85,7 @@ def main(argv: Sequence[str]) -> int:
         enter_namespace(select(fields).plan.on)
     options = HuntOptions(
         time_limit_s=args.time_limit,
-        rounds=args.runs,
+        runs=args.runs,
         keep_going=args.keep_going,
     )
     hunt = Hunt(
@@ -92,7 +93,7 @@ def main(argv: Sequence[str]) -> int:
         options,
         shard=args.shard or WHOLE,
         base_image=run_args.base_image,
-        on_round=lambda ended: _print_round(ended, as_json=args.json, keeps_going=args.keep_going),
+        on_run=lambda ended: _print_run(ended, as_json=args.json, keeps_going=args.keep_going),
     )
     given = GivenSettings(run_args.given, hunt.swarm.list_tests(), varies_options=True)
     plan_arguments.warn_of_ignored(given)
@@ -104,24 +105,35 @@ def main(argv: Sequence[str]) -> int:
     if result.manifest is None:  # the store cannot be written
         return result.finish()
     if hunt.findings and result.is_complete and not args.no_shrink:
-        _reduce_findings(hunt, result, args)
+        _shrink_findings(hunt, result, args)
 
-    has_rounds = hunt.size != 0  # a shard may get none
-    exit_code = EXIT_CODES[hunt.report.outcome] if has_rounds else 0
+    has_runs = hunt.size != 0  # a shard may get none
+    exit_code = EXIT_CODES[hunt.report.outcome] if has_runs else 0
     if args.json:
         data = msgspec.to_builtins(hunt.report)
         data["interrupted"] = result.is_interrupted
         data["exit_code"] = result.final_exit_code(exit_code)
         arguments.print_json(data)
-    elif has_rounds and (hunt.report.rounds or result.error is None):
-        sys.stdout.write(format_summary(hunt.report))
+    elif has_runs and (hunt.report.runs or result.error is None):
+        sys.stdout.write(format_summary(hunt.report, command=_format_command(argv, hunt)))
     return result.finish(exit_code)
+
+
+def _format_command(argv: Sequence[str], hunt: Hunt) -> str:
+    """Return the command line without --time-limit and --runs. If it may contain a password, it is elided."""
+    if hunt.swarm.plan.masked() != hunt.swarm.plan:
+        return "splitbrain hunt ..."
+    limits = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
+    limits.add_argument("--time-limit")
+    limits.add_argument("--runs")
+    _, others = limits.parse_known_args(argv)
+    return plugin_files.add_to_command(shlex.join(["splitbrain", "hunt", *others]))
 
 
 def _parse_plan(
     words: Sequence[str], args: argparse.Namespace, parser: Parser
 ) -> tuple[argparse.Namespace, dict[str, Any]]:
-    """Parse the words that the hunt's parser left over. Return them as arguments of `run`, and as a plan's fields."""
+    """Parse the remaining arguments, and return them both as arguments of `run` and as the fields of a plan."""
     if args.shard is not None:
         words = [*words, "--shard", str(args.shard)]  # shards must agree on their first seed
     run_args, fields = plan_arguments.parse_fields(words, {}, caller=parser)
@@ -133,14 +145,14 @@ def _parse_plan(
     return run_args, fields
 
 
-def _print_round(ended: FinishedRound, *, as_json: bool, keeps_going: bool) -> None:
-    """Print a line for each real round, but only for those simulated ones that matter. A finding gets its counterexample."""
+def _print_run(ended: FinishedHuntRun, *, as_json: bool, keeps_going: bool) -> None:
+    """Print a line for each real, failed or violating run, and the counterexample of each new finding."""
     out: TextIO = sys.stderr if as_json else sys.stdout
-    case = ended.round
+    planned_run = ended.planned_run
     has_failed = ended.outcome in FAILED
-    if ended.findings or has_failed or not case.is_simulated:
-        lead = f"{ended.seconds:6.0f} s  round {case.number:<3} {ended.outcome:<9} "
-        _write_line(out, lead, ended.draw.describe(briefly=True))
+    if ended.findings or has_failed or not planned_run.is_simulated:
+        lead = f"{ended.seconds:6.0f} s  run {planned_run.number:<3} {ended.outcome:<9} "
+        _write_line(out, lead, ended.sample.describe(briefly=True))
     if has_failed:
         _write_line(out, " " * 10, ended.result.reason)
     if ended.findings:
@@ -148,7 +160,7 @@ def _print_round(ended: FinishedRound, *, as_json: bool, keeps_going: bool) -> N
         if not as_json:
             _print_counterexample(Run(Path(ended.findings[0].run)))
         if keeps_going:  # the summary, which names it, may be hours away
-            out.write(f"It is kept in {escape_line(ended.findings[0].run)}\n")
+            out.write(f"Saved in {escape_line(ended.findings[0].run)}\n")
     out.flush()
 
 
@@ -165,21 +177,23 @@ def _print_counterexample(run: Run) -> None:
         sys.stdout.write("\n")
 
 
-def _reduce_findings(hunt: Hunt, result: CampaignResult, args: argparse.Namespace) -> None:
-    """Repeat and reduce the first rounds with findings, and add what that showed to the hunt's report."""
+def _shrink_findings(hunt: Hunt, result: CampaignResult, args: argparse.Namespace) -> None:
+    """Reproduce and shrink the first runs with findings, and add the results to the hunt's report."""
     assert result.directory is not None
     findings = list(hunt.report.findings)
     status = StatusLine()
     usual_jobs = hunt.choose_jobs(args.executor)
     jobs = args.jobs or (usual_jobs.least if usual_jobs else None)
-    for number in list(hunt.plans)[:REDUCED_MAX]:
-        if number in hunt.slow_rounds:
-            sys.stderr.write(f"Round {number} is not reduced: each failing run would wait for its recovery limit.\n")
+    for number in list(hunt.plans)[:SHRUNK_MAX]:
+        if number in hunt.slow_runs:
+            sys.stderr.write(f"Run {number} is not shrunk: each failing run would wait for its recovery limit.\n")
             continue
-        first = next(finding for finding in findings if finding.round == number)
-        sys.stderr.write(f"Repeating and reducing round {number}.\nCtrl-C keeps the finding; --no-shrink skips this.\n")
+        first = next(finding for finding in findings if finding.run_number == number)
+        sys.stderr.write(
+            f"Reproducing and shrinking run {number}.\nCtrl-C keeps the finding; --no-shrink skips this.\n"
+        )
         try:
-            reduced = reduce_finding(
+            reduced = shrink_finding(
                 Run(Path(first.run)),
                 hunt.plans[number],
                 result.directory.path / "runs",
@@ -192,13 +206,13 @@ def _reduce_findings(hunt: Hunt, result: CampaignResult, args: argparse.Namespac
             result.is_interrupted = True
             break
         except SplitbrainError as error:  # the finding stands
-            sys.stderr.write(f"Round {number} could not be reduced. {error}\n")
+            sys.stderr.write(f"Run {number} could not be shrunk. {error}\n")
             continue
         finally:
             status.clear()
         is_other_run = reduced.run.path != Path(first.run)
         for position, finding in enumerate(findings):
-            if finding.round == number:
+            if finding.run_number == number:
                 findings[position] = msgspec.structs.replace(
                     finding,
                     plan=str(reduced.plan_path),

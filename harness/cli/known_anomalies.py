@@ -24,7 +24,7 @@ EPILOG: Final = """examples:
   splitbrain demo anomalies etcd postgres-write-skew
 
 exit codes: 0 all found and all controls valid, 1 a control showed a violation,
-  2 an anomaly was not found or a control proved nothing, 255 a run failed
+  2 an anomaly was not found or a control was untested, 255 a run failed
 """
 
 

@@ -22,7 +22,7 @@ GROUPS: Final = ("systems", "workloads", "faults", "checkers", "models", "enviro
 def build_parser() -> Parser:
     parser = Parser(
         prog="splitbrain list",
-        description="List what is installed, with one line about each.",
+        description="List the installed systems, workloads, faults, checkers, models or environments.",
         epilog="`splitbrain list mysql` lists the versions and workloads of one system.",
     )
     parser.add_argument("what", choices=GROUPS, nargs="?", help="(default: the systems)")
@@ -77,15 +77,15 @@ def find_workloads(system: str) -> list[str]:
 
 
 def _supports(system: str, workload: str) -> bool:
-    """Whether the system's clients can do all that the workload asks with its default options."""
-    from splitbrain.harness.runs.resolve import fill_in_options, find_misfit, select
+    """Whether the system's clients can do all that the workload needs with its default options."""
+    from splitbrain.harness.runs.resolve import fill_in_options, find_incompatibility, select
 
     try:
         selection = select({"system": system, "workload": workload})
     except PlanError:  # a plugin that cannot be loaded
         return False
     plan = msgspec.structs.replace(selection.plan, options=fill_in_options(selection))
-    return not find_misfit(plan, selection.system, selection.workload)
+    return not find_incompatibility(plan, selection.system, selection.workload)
 
 
 def _describe_group(group: str) -> list[dict[str, str]]:

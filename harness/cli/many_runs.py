@@ -1,4 +1,4 @@
-"""Runs and prints a nightly run without a summary page: `run --runs N`, `run --matrix` and `demo anomalies`."""
+"""Runs and prints a nightly run without an HTML summary: `run --runs N`, `run --matrix` and `demo anomalies`."""
 
 from __future__ import annotations
 
@@ -10,10 +10,15 @@ from typing import Any, Final
 from splitbrain.archive.store import Run, default_store
 from splitbrain.base.output import escape_line
 from splitbrain.base.words import format_count
-from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.executors import open_workers
-from splitbrain.harness.campaigns.nightly.campaign import ConfigurationRuns, Nightly, NightlyCase, NightlyConfiguration
+from splitbrain.harness.campaigns.nightly.campaign import (
+    ConfigurationProgress,
+    ConfigurationRun,
+    Nightly,
+    NightlyConfiguration,
+)
 from splitbrain.harness.campaigns.options import WHOLE
+from splitbrain.harness.campaigns.planned_runs import WorkerResult
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.campaigns.statistics import compute_interval, compute_upper_bound
 from splitbrain.harness.campaigns.tally import (
@@ -32,7 +37,7 @@ STATES: Final = {
     INCONCLUSIVE_CODE: "not shown",
     FAILED_CODE: "failed",
 }
-"""The word for a configuration, by its exit code."""
+"""The label of a configuration, by its exit code."""
 
 
 class ManyRuns:
@@ -54,13 +59,13 @@ class ManyRuns:
         self._rows: list[dict[str, Any]] = []
 
     def run(self, earlier_code: int = AS_EXPECTED_CODE) -> tuple[CampaignResult, int]:
-        """Make and print the runs. The caller then passes the exit code to the result's `finish`.
+        """Execute and print the runs. The caller then passes the exit code to the result's `finish`.
 
         Args:
             earlier_code: The exit code for what has gone wrong before the nightly run began.
         """
         args = self._args
-        plans = [part.configuration.case.plan for part in self._nightly.parts]
+        plans = [part.configuration.planned_run.plan for part in self._nightly.parts]
         with open_workers(args.jobs, args.executor, plans) as workers:
             result = run_campaign(self._nightly, workers, args.store or default_store())
         exit_code = pick_most_urgent(earlier_code, self._nightly.exit_code)
@@ -70,7 +75,7 @@ class ManyRuns:
             self._print_totals(result)
         return result, exit_code
 
-    def _add(self, case: NightlyCase, result: CaseResult[None]) -> None:
+    def _add(self, planned_run: ConfigurationRun, result: WorkerResult[None]) -> None:
         run = result.run
         assert run is not None, "a nightly run keeps every run"
         self.made.append(run)
@@ -79,8 +84,8 @@ class ManyRuns:
         if self._args.json:
             self._rows.append(
                 {
-                    "configuration": case.name,
-                    "seed": case.plan.seed,
+                    "configuration": planned_run.name,
+                    "seed": planned_run.plan.seed,
                     "outcome": result.outcome,
                     "reason": result.reason,
                     "untested": untested,
@@ -88,12 +93,12 @@ class ManyRuns:
                 }
             )
             return
-        if self._has_headings and case.configuration != self._last_configuration:
-            self._last_configuration = case.configuration
-            _print(f"{case.name} ({_describe_expectation(case)})")
-        _print(f"seed {case.plan.seed:<8} {result.outcome:<14} {run.path}")
+        if self._has_headings and planned_run.configuration != self._last_configuration:
+            self._last_configuration = planned_run.configuration
+            _print(f"{planned_run.name} ({_describe_expectation(planned_run)})")
+        _print(f"seed {planned_run.plan.seed:<8} {result.outcome:<14} {run.path}")
         if result.outcome == "violation" and record:
-            _print(f"{'':14}{record.headline}{_describe_allowance(case, result)}")
+            _print(f"{'':14}{record.headline}{_describe_allowance(planned_run, result)}")
         if result.reason:
             _print(f"{'':14}{result.reason}")
         elif untested:
@@ -111,7 +116,8 @@ class ManyRuns:
         _print(f"{len(parts) - len(unexpected)} of {format_count(len(parts), 'configuration')} went as expected.")
         for part in unexpected:
             if part.tally.runs:  # after Ctrl-C, many have none
-                _print(f"  {STATES[part.exit_code]:<10} {part.configuration.case.name}: {part.tally.format_outcomes()}")
+                name = part.configuration.planned_run.name
+                _print(f"  {STATES[part.exit_code]:<10} {name}: {part.tally.format_outcomes()}")
 
     def _to_json(self, result: CampaignResult, exit_code: int) -> dict[str, Any]:
         total = result.total
@@ -132,28 +138,28 @@ class ManyRuns:
         }
 
 
-def _part_to_json(part: ConfigurationRuns) -> dict[str, Any]:
-    case = part.configuration.case
+def _part_to_json(part: ConfigurationProgress) -> dict[str, Any]:
+    planned_run = part.configuration.planned_run
     return {
-        "name": case.name,
-        "expect": case.expect,
-        "finds": case.finds,
+        "name": planned_run.name,
+        "expect": planned_run.expect,
+        "finds": planned_run.finds,
         "outcomes": dict(sorted(part.tally.outcomes.items())),
         "exit_code": part.exit_code,
     }
 
 
-def _describe_expectation(case: NightlyCase) -> str:
-    if case.expect == "shows":
-        return f"must show {' or '.join(case.finds)}"
-    return "must hold" if case.expect == "holds" else "may break what it does not guarantee"
+def _describe_expectation(planned_run: ConfigurationRun) -> str:
+    if planned_run.expect == "shows":
+        return f"must show {' or '.join(planned_run.finds)}"
+    return "must hold" if planned_run.expect == "holds" else "may break what it does not guarantee"
 
 
-def _describe_allowance(case: NightlyCase, result: CaseResult[None]) -> str:
-    """Say in brackets why a violation does not count; "" if it counts."""
+def _describe_allowance(planned_run: ConfigurationRun, result: WorkerResult[None]) -> str:
+    """Explain in parentheses why a violation does not count; "" if it counts."""
     if result.is_surprising:
         return ""
-    if case.expect == "shows":
+    if planned_run.expect == "shows":
         return " (as expected)" if result.is_decided else " (not the expected anomaly)"
     return " (not guaranteed)"
 

@@ -28,7 +28,7 @@ def build_parser() -> Parser:
         epilog=_EXAMPLES,
     )
     add = parser.add_argument
-    add("system", help="a system that says what it guarantees, such as leader-follower")
+    add("system", help="a system with a guarantee table, such as leader-follower")
     # Each row starts servers with its own settings, and the command has no options that name machines.
     environments = [name for name, kind in all_environments().items() if not (kind.attaches or kind.is_remote)]
     add("--on", choices=environments, help="where nodes run (default: sim, for products docker)")
@@ -54,7 +54,7 @@ def main(argv: Sequence[str]) -> int:
     cells = [cell for cell in list_rows(args.system, on) if args.only in cell.describe()]
     if not cells:
         raise UsageError(f"No row of the table contains {args.only!r}; --dry-run without --only lists them.")
-    # If the system cannot run in this environment, say so once instead of in every row.
+    # If the system cannot run in this environment, report it once instead of in every row.
     test = resolve({"system": args.system, "on": on, "nemesis": ()})
     if args.dry_run:
         _print_guarantees(cells, as_json=args.json)
@@ -83,7 +83,7 @@ def _print_guarantees(cells: Sequence[Cell], *, as_json: bool) -> None:
 
 
 _EXAMPLES: Final = """examples:
-  splitbrain run --matrix        the built-in store, simulated
+  splitbrain run --matrix        leader-follower, simulated
   splitbrain run --matrix --dry-run  list its guarantees; run nothing
   splitbrain run --matrix --only replication=async --json
   splitbrain run etcd --matrix

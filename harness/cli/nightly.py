@@ -1,4 +1,4 @@
-"""`splitbrain nightly`: many configurations in one go, and one summary that says what is new."""
+"""`splitbrain nightly`: run many configurations, and report which failures are new."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from splitbrain.archive.evidence import NightlyEvidence, find_gaps
+from splitbrain.archive.evidence import NightlyEvidence, find_problems
 from splitbrain.archive.jobs import read_job
-from splitbrain.archive.marks import KNOWN, find_marks, read_marks
+from splitbrain.archive.known_findings import KNOWN, find_known_file, read_known_findings
 from splitbrain.archive.record import name_faults
 from splitbrain.archive.store import Run
 from splitbrain.base import clock, system_files
@@ -56,26 +56,28 @@ class _NightlyPart:
 
 
 def build_parser() -> Parser:
-    """Build a parser of the nightly run's own options. Any other is one of `splitbrain run`, and applies to every plan."""
+    """Build the parser. Any other option belongs to `splitbrain run`, and applies to every plan."""
     parser = Parser(
         prog="splitbrain nightly",
         usage="splitbrain nightly FILE [OPTIONS] [options of splitbrain run]",
-        description="Run many configurations, and write one summary as a page, as Markdown and as JUnit.",
+        description="Run many configurations, and write one summary as HTML, Markdown and JUnit.",
         epilog="example:\n  splitbrain nightly examples/nightly.toml --jobs 4 --fail-on new\n",
     )
-    parser.add_argument("file", type=Path, help="the nightly run's description, or a plan (TOML)")
+    parser.add_argument("file", type=Path, help="a nightly file or a plan (TOML)")
     parser.add_argument("--dry-run", action="store_true", help="check the file and list what would run; start nothing")
     add_campaign_options(parser)
-    parser.add_argument("--known", type=Path, metavar="FILE", help=f"marks (default: {KNOWN} beside FILE, else here)")
+    parser.add_argument(
+        "--known", type=Path, metavar="FILE", help=f"known findings (default: {KNOWN} by FILE, or in .)"
+    )
     summary.add_options(parser)
     return parser
 
 
 def main(argv: Sequence[str]) -> int:
-    """Run the nightly run; returns 1 for findings that count, 2 if something proved nothing, else 0."""
+    """Return 1 for findings that match --fail-on, 2 if results are missing or untested, else 0."""
     args, rest = build_parser().parse_known_args(argv)
-    args.known = args.known or find_marks(args.file)
-    read_marks(args.known)  # reject a broken file now, not after hours of runs
+    args.known = args.known or find_known_file(args.file)
+    read_known_findings(args.known)  # reject a broken file now, not after hours of runs
     nightly = read_nightly(args.file)
     seed = first_seed(clock.utc_now().date())
     configurations = parse_configurations(nightly, args.file.parent, rest, seed)
@@ -86,7 +88,7 @@ def main(argv: Sequence[str]) -> int:
     environments = {select(written.fields).plan.on for written in [*configurations, *hunt_configurations]}
     if len(environments) == 1 and args.executor is None:
         enter_namespace(*environments)
-    # Mistakes are rejected now, not hours into the nightly run.
+    # Invalid input is rejected now, not hours into the nightly run.
     shard = args.shard or WHOLE
     resolved = [written.resolve(nightly.runs) for written in configurations]
     given = [GivenSettings(written.given, [resolve(written.fields)]) for written in configurations]
@@ -98,13 +100,13 @@ def main(argv: Sequence[str]) -> int:
     plan_arguments.warn_of_ignored(*given)
     if args.dry_run:
         _print_nightly(resolved, hunts, nightly.hunts)
-        if args.executor is None:  # otherwise the runs are made on other machines
-            for plan in [*(each.case.plan for each in resolved), *(hunt.swarm.plan for hunt in hunts)]:
+        if args.executor is None:  # otherwise the runs execute on other machines
+            for plan in [*(each.planned_run.plan for each in resolved), *(hunt.swarm.plan for hunt in hunts)]:
                 require_available(resolve(plan))
         return 0
 
     runs = _build_nightly(resolved, hunts, shard, args.store)
-    plans = [configuration.case.plan for configuration in resolved]
+    plans = [configuration.planned_run.plan for configuration in resolved]
     parts = []
     if plans:
         parts.append(_NightlyPart(campaign=runs, plans=plans, jobs=args.jobs))
@@ -118,9 +120,9 @@ def main(argv: Sequence[str]) -> int:
 
     made = [directory for result in results for directory in result.made]
     manifests = [part.campaign.manifest_directory.name_in_store for part in parts if part.campaign.manifest_directory]
-    gaps = find_gaps(NightlyEvidence([read_job(args.store, [*manifests, *made])], is_one_shard=True))
+    problems = find_problems(NightlyEvidence([read_job(args.store, [*manifests, *made])], is_one_shard=True))
     kept = [Run(args.store / directory) for directory in made]
-    return last.finish(summary.finish_nightly(runs.nightly, kept, gaps, args))
+    return last.finish(summary.finish_nightly(runs.nightly, kept, problems, args))
 
 
 def _print_nightly(
@@ -128,12 +130,12 @@ def _print_nightly(
 ) -> None:
     """Print a line for each configuration under each set of faults, and for each hunt."""
     for configuration in configurations:
-        case = configuration.case
+        planned_run = configuration.planned_run
         runs = format_count(configuration.runs, "run")
-        expectation = " ".join([case.expect, ", ".join(case.finds)]).strip()
-        sys.stdout.write(f"{runs} of {case.plan.time_limit_s:g} s: {case.name} ({expectation})\n")
+        expectation = " ".join([planned_run.expect, ", ".join(planned_run.finds)]).strip()
+        sys.stdout.write(f"{runs} of {planned_run.plan.time_limit_s:g} s: {planned_run.name} ({expectation})\n")
     for hunt, limit in zip(hunts, limits, strict=True):
-        length = format_count(limit.rounds, "round") if limit.rounds else f"{limit.time_limit_s or DEFAULT_LIMIT_S:g} s"
+        length = format_count(limit.runs, "run") if limit.runs else f"{limit.time_limit_s or DEFAULT_LIMIT_S:g} s"
         sys.stdout.write(f"a hunt of {length}: {describe_hunt_configuration(hunt.describe_plan()).key}\n")
     sys.stdout.flush()
 
@@ -141,7 +143,7 @@ def _print_nightly(
 def _build_nightly(
     configurations: Sequence[NightlyConfiguration], hunts: Sequence[Hunt], shard: Shard, store: Path
 ) -> Nightly:
-    """Build the campaign of the nightly run's runs. Its hunts are campaigns of their own, and get the same name."""
+    """Build the campaign for the configurations. Hunts are separate campaigns, and get the same name."""
     hunted = []
     for hunt in hunts:
         plan = hunt.describe_plan()
@@ -176,7 +178,7 @@ def parse_configurations(
     """Return each configuration under each set of faults, with the options of the command line.
 
     Args:
-        directory: Where the nightly run's file is. The paths of plan files and of a system's file are relative to it.
+        directory: The directory of the nightly file. The paths of plan files and of a system's file are relative to it.
         words: Further options of `splitbrain run`, for all configurations.
         seed: The first seed, unless a configuration or `words` sets one.
 

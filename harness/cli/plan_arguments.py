@@ -38,7 +38,7 @@ def parse_fields(
     Args:
         argv: The arguments after the command's name.
         base: The fields that the plan file and the options change.
-        caller: The parser of another command that has left these arguments over. Errors then name that command.
+        caller: The parser of another command that passes these arguments on. Errors then name that command.
 
     Returns:
         The options with the plan file as `plan`, and the fields of the plan that are set, for `resolve`. The seed is
@@ -135,7 +135,7 @@ def _read_subject(subject: Subject, base: Fields) -> dict[str, Any]:
     if subject.system is not None:
         fields["system"] = subject.system
     elif system_files.is_file(fields.get("system", "")) and not is_stored:
-        # The user's own plan may name a file beside it. A stored run may be someone else's, so it allows nothing.
+        # The user's plan may name a file beside it. A stored run may be someone else's, so it allows nothing.
         fields["system"] = allow_system_file(directory / fields["system"])
     return fields
 
@@ -156,11 +156,11 @@ def _find_typed(args: argparse.Namespace, names: Iterable[str]) -> dict[str, Any
 
 def _choose_seed(*, is_shard: bool) -> int:
     text = os.environ.get("SPLITBRAIN_SEED", "")
-    if not text and is_shard:  # shards divide one range of seeds, so they must not each draw their own
+    if not text and is_shard:  # shards divide one range of seeds, so they must not each choose their own
         return 1
     if not text:
         return secrets.randbelow(1_000_000) + 1
     try:
         return int(text)
     except ValueError as error:
-        raise UsageError(f"SPLITBRAIN_SEED must be a whole number, not {text!r}.") from error
+        raise UsageError(f"SPLITBRAIN_SEED must be an integer, not {text!r}.") from error

@@ -1,4 +1,4 @@
-"""`splitbrain replay`: repeat a simulated run and check that it is identical."""
+"""`splitbrain replay`: rerun a simulated run and verify that it is identical."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from splitbrain.interfaces.arguments import Parser
 def build_parser() -> Parser:
     parser = Parser(
         prog="splitbrain replay",
-        description="Repeat a simulated run and check that it is identical.",
+        description="Rerun a simulated run and verify that it is identical.",
         epilog=_EXAMPLES,
     )
     parser.add_argument("run", type=Path, nargs="?", metavar="RUN", help="a run directory (default: the latest run)")
@@ -26,7 +26,7 @@ def build_parser() -> Parser:
     arguments.add_store(parser)
     arguments.add_json(parser)
     parser.warn_if_ignored(
-        "--store", reason="RUN is a path, and is not looked up in a store", when=lambda args: args.run is not None
+        "--store", reason="RUN is a path, not a name in a store", when=lambda args: args.run is not None
     )
     return parser
 
@@ -36,7 +36,7 @@ def main(argv: Sequence[str]) -> int:
     args = build_parser().parse_args(argv)
     trace_format, trace_file = args.trace or (None, "")
     if trace_format not in (None, "text", "chrome"):
-        raise UsageError(f"The form of --trace must be text or chrome, not {trace_format!r}.")
+        raise UsageError(f"The format of --trace must be text or chrome, not {trace_format!r}.")
     path = args.run or find_latest(args.store or default_store())
     run = open_run(find_run(path))
     facts, trace = replay(run, trace_format)

@@ -1,4 +1,4 @@
-"""`splitbrain run`: run a test once, or hand over to the module for many seeds or a matrix.
+"""`splitbrain run`: run a test once, or delegate to the module for many seeds or a matrix.
 
 Most imports are inside functions, so that `--help` and `--dry-run` do not wait for the controller and the reports.
 """
@@ -14,7 +14,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from splitbrain.archive.marks import find_marks
+from splitbrain.archive.known_findings import find_known_file
 from splitbrain.archive.store import default_store
 from splitbrain.base import shutdown
 from splitbrain.base.errors import PlanError, StoreError, UsageError
@@ -31,7 +31,7 @@ from splitbrain.interfaces.arguments import Parser
 from splitbrain.plan import Plan
 
 if TYPE_CHECKING:
-    from splitbrain.harness.publishing.keep import KeptRun
+    from splitbrain.harness.publishing.saving import SavedRun
 
 
 def build_parser() -> Parser:
@@ -52,7 +52,7 @@ def main(argv: Sequence[str]) -> int:
     if args.executor is None:  # a namespace has no route to a scheduler; each worker enters its own
         enter_namespace(select(fields).plan.on)
     test = resolve(fields, base_image=args.base_image)
-    _check_combination(args, test)
+    _check_combination(args)
     if test.plan.check and "workload" not in fields:
         _require_one_workload(test)
     plan_arguments.warn_of_ignored(GivenSettings(args.given, [test]))
@@ -62,7 +62,7 @@ def main(argv: Sequence[str]) -> int:
         sys.stdout.flush()
         for line in test.build_environment().describe_source(test.system, test.plan.options):
             sys.stderr.write(f"{line}\n")
-    if args.executor is None:  # otherwise the runs are made on other machines
+    if args.executor is None:  # otherwise the runs execute on other machines
         require_available(test)
 
     store = args.store or default_store()
@@ -88,8 +88,8 @@ def _replace_help_all(options: Sequence[str]) -> list[str]:
     return ["--help" if word == "--help-all" else word for word in options]
 
 
-def _check_combination(args: argparse.Namespace, test: Test) -> None:
-    """Reject options that contradict each other, or that would have no effect."""
+def _check_combination(args: argparse.Namespace) -> None:
+    """Reject the options for many runs if there is only one."""
     for name in ("jobs", "executor", "shard"):
         if getattr(args, name) is not None and args.runs is None:
             raise UsageError(f"--{name} divides many runs: add --runs N, or --matrix.")
@@ -114,21 +114,21 @@ def _require_writable(store: Path) -> None:
         tempfile.TemporaryFile(dir=existing).close()
     except OSError as error:
         raise StoreError(
-            f"No run can be kept in {store}: {existing} cannot be written ({error.strerror}). Name another --store."
+            f"Cannot store runs in {store}: {existing} cannot be written ({error.strerror}). Choose another --store."
         ) from error
 
 
 def _run_seeds(plan: Plan, store: Path, args: argparse.Namespace) -> int:
-    """Make a nightly run with one configuration, which must hold."""
-    from splitbrain.harness.campaigns.nightly.campaign import NightlyCase, NightlyConfiguration
+    """Run the seeds as a nightly run with one configuration, which must pass."""
+    from splitbrain.harness.campaigns.nightly.campaign import ConfigurationRun, NightlyConfiguration
     from splitbrain.harness.cli.many_runs import ManyRuns
     from splitbrain.harness.publishing import overview
 
-    case = NightlyCase(name=short_name(plan.system), plan=plan, expect="holds", base_image=args.base_image)
+    case = ConfigurationRun(name=short_name(plan.system), plan=plan, expect="holds", base_image=args.base_image)
     runs = ManyRuns([NightlyConfiguration(case, args.runs)], args)
     result, exit_code = runs.run()
     if args.keep:
-        overview.prune(store, args.keep, find_marks(args.plan), runs.made)
+        overview.prune(store, args.keep, find_known_file(args.plan), runs.made)
         overview.refresh(store, after_batch=True)
     return result.finish(exit_code)
 
@@ -136,19 +136,19 @@ def _run_seeds(plan: Plan, store: Path, args: argparse.Namespace) -> int:
 def _run_once(test: Test, store: Path, args: argparse.Namespace) -> int:
     from splitbrain.harness.publishing import overview
 
-    kept = _run_and_keep(test, store, quiet=args.json)
+    kept = _run_and_save(test, store, quiet=args.json)
     print_result(kept.run, kept.result, kept.counterexample, as_json=args.json)
     if args.keep:
-        overview.prune(store, args.keep, find_marks(args.plan), [kept.run])
+        overview.prune(store, args.keep, find_known_file(args.plan), [kept.run])
     overview.refresh(store)
     if kept.failure:
         raise StoreError(kept.failure)
     return kept.result.exit_code
 
 
-def _run_and_keep(test: Test, store: Path, *, quiet: bool) -> KeptRun:
-    """Run a test with the live panel. It is kept even if Ctrl-C ends it."""
-    from splitbrain.harness.publishing.keep import begin_run, keep
+def _run_and_save(test: Test, store: Path, *, quiet: bool) -> SavedRun:
+    """Run a test with the live panel. It is saved even after Ctrl-C."""
+    from splitbrain.harness.publishing.saving import begin_run, save_run
     from splitbrain.harness.publishing.terminal import observe_in_terminal
     from splitbrain.harness.runs.execute import execute
 
@@ -168,4 +168,4 @@ def _run_and_keep(test: Test, store: Path, *, quiet: bool) -> KeptRun:
         finished = replace(finished, history=None)  # the reports read it again, and it may be huge
         with shutdown.deferring_interrupt():
             begin_phase("report")
-            return keep(finished, store)
+            return save_run(finished, store)

@@ -69,7 +69,7 @@ def build_parser(selection: Selection, defaults: Plan) -> Parser:
     _add_load(parser, defaults)
     _add_faults(parser, defaults, has_scenarios=not names_faults(selection.system.defaults))
     _add_guarantees(parser, defaults)
-    title = "server lifecycle (docs/reference/lifecycle.md)"
+    title = "server lifecycle (docs/reference/custom-server.md)"
     arguments.add_options(parser, title, _apply_defaults(selection.lifecycle_options, defaults))
     _add_runs(parser)
     for owner, options in (
@@ -93,7 +93,7 @@ def _add_subject(parser: Parser, defaults: Plan) -> None:
         help=f"where nodes run (default: {defaults.on}): {', '.join(registry.names('environments'))}",
     )
     add("--nodes", type=arguments.count, metavar="N", help=f"number of nodes (default: {defaults.nodes})")
-    add("--workload", "-w", metavar="NAME", help=f"what clients do (default: {defaults.workload})")
+    add("--workload", "-w", metavar="NAME", help=f"client workload (default: {defaults.workload})")
     add("--base-image", metavar="IMAGE", help="docker: image that the node images are built from")
     add(
         "--world",
@@ -106,10 +106,16 @@ def _add_subject(parser: Parser, defaults: Plan) -> None:
 def _add_load(parser: Parser, defaults: Plan) -> None:
     group = parser.add_argument_group("load")
     add = group.add_argument
-    _add_time(group, "--time-limit", "time_limit_s", "length of the run, such as 90 or 5m", defaults)
-    add("--concurrency", "-c", type=arguments.count, metavar="N", help=f"clients (default: {defaults.concurrency})")
+    _add_time(group, "--time-limit", "time_limit_s", "test duration, such as 90 or 5m", defaults)
+    add(
+        "--concurrency",
+        "-c",
+        type=arguments.count,
+        metavar="N",
+        help=f"number of clients (default: {defaults.concurrency})",
+    )
     add("--rate", type=arguments.positive, metavar="N", help=f"operations per second (default: {defaults.rate:g})")
-    add("--seed", type=int, metavar="N", help=f"decides every random choice (default: {defaults.seed or 'random'})")
+    add("--seed", type=int, metavar="N", help=f"random seed (default: {defaults.seed or 'random'})")
     _add_time(group, "--op-timeout", "op_timeout_s", "timeout of one operation", defaults)
     add(
         "--quiet-period",
@@ -122,7 +128,7 @@ def _add_load(parser: Parser, defaults: Plan) -> None:
 
 
 def _add_faults(parser: Parser, defaults: Plan, *, has_scenarios: bool) -> None:
-    default_kinds = "aimed scenarios" if has_scenarios else format_value(defaults.nemesis)
+    default_kinds = "fault scenarios" if has_scenarios else format_value(defaults.nemesis)
     failover = find_failover(defaults.system)
     others = f"{failover} to change the leader, or none" if failover else "or none"
     group = parser.add_argument_group("faults")
@@ -131,18 +137,18 @@ def _add_faults(parser: Parser, defaults: Plan, *, has_scenarios: bool) -> None:
         "--nemesis",
         type=arguments.names,
         metavar="KINDS",
-        help=f"what to inject (default: {default_kinds}), {others}; see `splitbrain list faults`",
+        help=f"fault types (default: {default_kinds}), {others}; see `splitbrain list faults`",
     )
     add(
         "--target",
         metavar="NODES",
-        help=f"such as leader, n1,n2 or leader:PROGRAM (default: {defaults.target})",
+        help=f"e.g. leader, n1,n2 or leader:PROGRAM (default: {defaults.target})",
         separator=",",
     )
-    _add_time(group, "--interval", "interval_s", "average pause between faults", defaults)
-    _add_time(group, "--fault-duration", "duration_s", "average length of one fault", defaults)
+    _add_time(group, "--interval", "interval_s", "mean time between faults", defaults)
+    _add_time(group, "--fault-duration", "duration_s", "mean duration of a fault", defaults)
     add("--partition", choices=SHAPES, metavar="SHAPE", help=f"%(choices)s (default: {defaults.partition})")
-    add("--combine", action="store_true", default=None, help="let faults of different kinds overlap")
+    add("--combine", action="store_true", default=None, help="let faults of different types overlap")
 
 
 def _add_guarantees(parser: Parser, defaults: Plan) -> None:
@@ -158,7 +164,7 @@ def _add_guarantees(parser: Parser, defaults: Plan) -> None:
         metavar = "TIME"
         if name == "success_share_min":
             parse = arguments.share
-            metavar = "SHARE"
+            metavar = "FRACTION"
         group.add_argument(
             option,
             type=parse,
@@ -166,12 +172,12 @@ def _add_guarantees(parser: Parser, defaults: Plan) -> None:
             dest=f"threshold:{name}",
             help=f"{meaning} (default: {getattr(defaults.thresholds, name) or 'any'})",
         )
-    _add_time(group, "--check-timeout", "check_timeout_s", "time for all checkers", defaults)
+    _add_time(group, "--check-timeout", "check_timeout_s", "time limit for all checkers", defaults)
 
 
 def _add_runs(parser: Parser) -> None:
     many = parser.add_argument_group("many runs")
-    many.add_argument("--runs", type=arguments.count, metavar="N", help="make N runs, each with the next seed")
+    many.add_argument("--runs", type=arguments.count, metavar="N", help="run N times, with consecutive seeds")
     many.add_argument("--matrix", action="store_true", help="test the system's whole guarantee table")
     add_campaign_options(many)
 
@@ -180,7 +186,7 @@ def _add_runs(parser: Parser) -> None:
     arguments.add_store(results)
     add("--keep", type=_parse_limit, metavar="LIMIT", help="afterwards, remove the oldest runs beyond 30d, 500 or 20GB")
     arguments.add_json(results)
-    add("--dry-run", action="store_true", help="check and print the plan; executes a .py system")
+    add("--dry-run", action="store_true", help="validate and print the plan (imports a .py system)")
     add("--plugin", metavar="FILE", help="load faults, models or checkers from a Python file")
     add("--debug", action="store_true", help="show the traceback of an error")
 
@@ -211,17 +217,19 @@ def _apply_defaults(options: Sequence[Option], defaults: Plan) -> list[Option]:
 
 
 def _add_custom_server(parser: Parser) -> None:
-    """Add the options of the system `custom` if another system is chosen: the help lists them, but they are rejected."""
-    group = parser.add_argument_group("your own server, in any language (docs/how-to/test-your-system.md)")
+    """Add the options of the system `custom` for another system: the help lists them, but they are rejected."""
+    group = parser.add_argument_group("custom system, in any language (docs/how-to/test-your-system.md)")
     for option in (CLIENT, CHECK_CLIENT, *CustomServer.options):
         if parser.find_option(format_flag(option.name)) is None:
             metavar = type(option.default).__name__.upper()
-            group.add_argument(format_flag(option.name), action=_NeedsOwnServer, metavar=metavar, help=option.help)
+            group.add_argument(format_flag(option.name), action=_NeedsCustomSystem, metavar=metavar, help=option.help)
 
 
-class _NeedsOwnServer(argparse.Action):
+class _NeedsCustomSystem(argparse.Action):
     def __call__(self, parser: argparse.ArgumentParser, *_: Any, **__: Any) -> None:
-        parser.error(f"{self.option_strings[0]} is for your own server: use it with --client CMD, and name no system")
+        parser.error(
+            f"{self.option_strings[0]} is for a custom system: use it with --client CMD, and without a system name"
+        )
 
 
 def _advise_on_option(option: str, selection: Selection) -> str:
@@ -241,7 +249,7 @@ def _advise_on_option(option: str, selection: Selection) -> str:
     if not owners:
         return ""
     system = system_files.short_name(selection.plan.system)
-    return f"{option} is no option of {system} with the workload {selection.plan.workload}, but {' and '.join(owners)}."
+    return f"{option} is not an option of {system} with -w {selection.plan.workload}, but {' and '.join(owners)}."
 
 
 def _find_plugins_with(group: str, option: str) -> list[str]:
@@ -274,7 +282,7 @@ def _format_epilog() -> str:
 def print_short_help(parser: Parser, selection: Selection) -> None:
     """Print the examples, the common options, and as many options of the system as fit into `HELP_LINES`.
 
-    The options of the user's own server are how one describes it, so all of them are shown.
+    A custom system is defined by its options, so all of them are shown.
     """
     is_own = isinstance(selection.system, CustomServer)
     lines = [f"usage: {USAGE}", "", *EXAMPLES.splitlines()]
@@ -334,7 +342,7 @@ def _format_option(parser: Parser, option: str, *, is_own: bool = False) -> list
 
 
 _CUSTOM_SERVER_HELP: Final = {
-    "--server": "starts a node of your own server; see `run custom --help`. Fills in {node} {host} {port} {peers} {data}",
+    "--server": "command that starts a node; see `run custom --help`. Fills in {node} {host} {port} {peers} {data}",
     "--client": "a URL such as redis://{host}:{port}, or your program",
 }
-"""What the short help says about the options for the user's own server."""
+"""The short help texts of the options for a custom system."""

@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING, Final
 from splitbrain.archive.store import Run, default_store, find_runs, latest_run, open_run
 from splitbrain.base import system_files
 from splitbrain.base.errors import UsageError
-from splitbrain.harness.cli import fresh_pages
+from splitbrain.harness.cli import web_reports
 from splitbrain.harness.cli.check_result import CheckResult
 from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.cli.runs.index import write_index
 from splitbrain.harness.cli.runs.listing import print_runs
 from splitbrain.harness.cli.stored_runs import find_latest, find_run, read_hunt
-from splitbrain.harness.publishing import counterexamples, keep, overview
+from splitbrain.harness.publishing import counterexamples, overview, saving
 from splitbrain.interfaces import arguments
 from splitbrain.interfaces.arguments import Parser
 
@@ -31,12 +31,12 @@ if TYPE_CHECKING:
     from splitbrain.verdicts.result import Result
 
 FORMATS: Final = ("terminal", "details", "markdown", "junit", "json", "files")
-DESCRIPTION: Final = """Show a stored run. In a terminal, this opens a viewer with the counterexample, the
-operations, the timeline and the logs; ? lists its keys, and q ends it. Without
+DESCRIPTION: Final = """Show a stored run. In a terminal, open a viewer with the counterexample, the
+operations, the timeline and the logs; ? lists its keys, and q quits. Without
 a terminal, it prints the verdict."""
 EXAMPLES: Final = """examples:
   splitbrain show                      the latest run
-  splitbrain show --web                its page, in the browser
+  splitbrain show --web                its HTML report, in the browser
   splitbrain show --format markdown    its summary, for an issue
   splitbrain show store                all runs of a store
   splitbrain show history.jsonl        any history, checked first
@@ -53,18 +53,18 @@ def build_parser() -> Parser:
         help="a run directory, a hunt, a store, or a history file (default: the latest run or hunt)",
     )
     add = parser.add_mutually_exclusive_group().add_argument
-    add("--web", action="store_true", help="open the page in the browser, and print where it is")
+    add("--web", action="store_true", help="open the HTML report in a browser, and print its path")
     add(
         "--format",
         choices=FORMATS,
         metavar="FORMAT",
-        help="print the verdict (terminal), with what every checker says (details), or as markdown, junit or json;"
-        " or write the run's report files again (files)",
+        help="print the verdict (terminal), with every checker's result (details), or as markdown, junit or json;"
+        " or regenerate the run's report files (files)",
     )
     arguments.add_store(parser)
     arguments.add_known(parser)
     parser.warn_if_ignored(
-        "--store", reason="RUN is a path, and is not looked up in a store", when=lambda args: args.run is not None
+        "--store", reason="RUN is a path, not a name in a store", when=lambda args: args.run is not None
     )
     parser.warn_if_ignored(
         "--known",
@@ -88,9 +88,9 @@ def main(argv: Sequence[str]) -> int:
         path = find_latest(path)
     hunt = read_hunt(path)
     if hunt is not None:
-        # Show the hunt itself if its page is asked for, or if it found nothing. Otherwise show its first finding.
-        if args.web or not (hunt.findings or args.format):
-            _show_hunt(hunt, web=args.web)
+        # By default, a hunt with findings stands for its first finding.
+        if args.web or args.format == "details" or not (hunt.findings or args.format):
+            _show_hunt(hunt, web=args.web, details=args.format == "details")
             return 0
         path = find_run(path)
     if path.is_file():
@@ -107,19 +107,21 @@ def main(argv: Sequence[str]) -> int:
 
 
 def _has_terminal() -> bool:
-    """Whether a full-screen viewer can be drawn, and somebody can end it."""
+    """Whether a full-screen viewer can be displayed, and a user can quit it."""
     return os.environ.get("TERM") != "dumb" and all(stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr))
 
 
 def _show_history(file: Path, form: str | None, *, web: bool) -> int:
     """Check a history file, and show it like a run."""
-    from splitbrain.harness.cli.check_page import check_file, write_temporary_page
+    from splitbrain.harness.cli.history_report import check_file, write_temporary_report
 
     if form == "files":
-        raise UsageError(f"{file} is a history file. To write its page: splitbrain check {file} --html page.html")
+        raise UsageError(
+            f"{file} is a history file. To write its HTML report: splitbrain check {file} --html page.html"
+        )
     checked = check_file(file)
     if web:
-        page = write_temporary_page(file, checked)
+        page = write_temporary_report(file, checked)
         _open_in_browser(page)
         sys.stdout.write(f"{page}\n")
     elif form or not _has_terminal():
@@ -129,18 +131,18 @@ def _show_history(file: Path, form: str | None, *, web: bool) -> int:
     return 0
 
 
-def _show_hunt(hunt: HuntReport, *, web: bool) -> None:
+def _show_hunt(hunt: HuntReport, *, web: bool, details: bool) -> None:
     from splitbrain.reports.terminal.hunt import format_summary
 
     if web:
         target = Path(hunt.page).parent
         if has_browser(os.environ, sys.platform):
-            target = fresh_pages.make_directory() / "hunt" / "latest"  # as deep as in a store: it links two levels up
-        page = fresh_pages.write_hunt(hunt, target)
+            target = web_reports.make_directory() / "hunt" / "latest"  # as deep as in a store: it links two levels up
+        page = web_reports.write_hunt(hunt, target)
         _open_in_browser(page)
         sys.stdout.write(f"{page}\n")
     else:
-        sys.stdout.write(format_summary(hunt))
+        sys.stdout.write(format_summary(hunt, details=details))
 
 
 def _show_store(store: Path, form: str | None, known: Path | None, *, web: bool) -> int:
@@ -149,7 +151,7 @@ def _show_store(store: Path, form: str | None, known: Path | None, *, web: bool)
     if web:
         page = write_index(store, known)
         if has_browser(os.environ, sys.platform):
-            page = fresh_pages.write_store(store, known, fresh_pages.make_directory())
+            page = web_reports.write_store(store, known, web_reports.make_directory())
         _open_in_browser(page)
         sys.stdout.write(f"{page}\n")
     elif _has_terminal():
@@ -164,7 +166,7 @@ def _print_run(path: Path, form: str) -> None:
     result = counterexamples.read_result(run)
     system_files.warn_unless_loaded(str(result.plan.get("system", "")))
     if form == "files":
-        keep.write_reports(run, result)
+        saving.write_reports(run, result)
         sys.stdout.write(f"{run.report_path}\n{run.path / 'junit.xml'}\n")
         return
     _print_in_format(run, result, counterexamples.build_run_counterexample(run, result), form)
@@ -189,7 +191,7 @@ def _print_in_format(run: Run | None, result: Result, counterexample: Counterexa
 def open_page(path: Path) -> Path:
     """Render the report of a run directory, open it if there is a browser, and return its path."""
     run = open_run(path)
-    page = fresh_pages.write_run(run, run.path)
+    page = web_reports.write_run(run, run.path)
     _open_in_browser(page)
     return page
 
@@ -200,7 +202,7 @@ def _open_in_browser(page: Path) -> None:
 
 
 def has_browser(environment: Mapping[str, str], platform: str) -> bool:
-    """Whether a page can be shown to somebody: never in CI, and on Linux only on a graphical desktop."""
+    """Whether an HTML report can be shown to somebody: never in CI, and on Linux only on a graphical desktop."""
     if environment.get("CI", "").lower() not in ("", "0", "false"):
         return False
     if environment.get("BROWSER"):
@@ -233,18 +235,18 @@ def make_viewer(run: Path | None, store: Path, known: Path | None = None) -> Vie
         return Viewer(RunScreen(run, commands))
     triage = overview.triage_store(store, known)
     if not triage.records:
-        raise UsageError(f"There is no run in {store} yet. Make one with splitbrain run, or name a directory.")
+        raise UsageError(f"There is no run in {store} yet. Start one with splitbrain run, or specify a directory.")
     return Viewer(RunsScreen(store, triage, commands))
 
 
 def make_history_viewer(file: Path, checked: CheckResult) -> Viewer:
     """Create the viewer of a history file, which has no logs."""
-    from splitbrain.harness.cli.check_page import write_temporary_page
+    from splitbrain.harness.cli.history_report import write_temporary_report
     from splitbrain.reports.viewer.app import Commands, RunScreen, Viewer
     from splitbrain.reports.viewer.loaded import LoadedRun
 
     def open_history_page(_file: Path) -> Path:
-        page = write_temporary_page(file, checked)
+        page = write_temporary_report(file, checked)
         _open_in_browser(page)
         return page
 

@@ -1,4 +1,4 @@
-"""`splitbrain shrink`: reduce a failing run to the few steps that matter, and write a test for it."""
+"""`splitbrain shrink`: minimize a failing run, and write a regression test for it."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ import msgspec
 from splitbrain.archive import trust
 from splitbrain.archive.store import Run, default_store, open_run
 from splitbrain.base.errors import UsageError
-from splitbrain.harness.campaigns.reduction import (
+from splitbrain.harness.campaigns.shrinking import (
     REAL_LIMIT_S,
     SIMULATED_LIMIT_S,
-    ReducedFinding,
-    reduce_finding,
+    ShrunkFinding,
+    shrink_finding,
     shrink_simulated,
 )
 from splitbrain.harness.cli.plan_arguments import warn_of_ignored
@@ -39,8 +39,8 @@ COUNTEREXAMPLE_LINES_MAX: Final = 60
 def build_parser() -> Parser:
     parser = Parser(
         prog="splitbrain shrink",
-        description="Repeat a failing run, and reduce it to the faults that it needs. A simulated run also loses"
-        " operations, clients and nodes, and gets a test.",
+        description="Shrink a failing run to the faults that it needs. For a simulated run, also minimize"
+        " operations, clients and nodes, and write a regression test.",
         epilog=_EXAMPLES,
     )
     add = parser.add_argument
@@ -55,12 +55,12 @@ def build_parser() -> Parser:
     add(
         "--time-limit",
         type=arguments.seconds,
-        help=f"for the search (default: {REAL_LIMIT_S:g} s; on sim, {SIMULATED_LIMIT_S:g} s of CPU time)",
+        help=f"time limit for the search (default: {REAL_LIMIT_S:g} s; on sim, {SIMULATED_LIMIT_S:g} s of CPU time)",
     )
-    add("--jobs", "-j", type=arguments.jobs, default=1, help="runs at once (default: 1)")
+    add("--jobs", "-j", type=arguments.jobs, default=1, help="number of parallel runs (default: 1)")
     arguments.add_store(parser)
     arguments.add_json(parser)
-    commands = [Option(name, "", "replaces that of the run") for name in COMMANDS]
+    commands = [Option(name, "", "overrides the run's value") for name in COMMANDS]
     arguments.add_options(parser, "commands, if the run has masked a password in them", commands)
     return parser
 
@@ -83,7 +83,7 @@ def main(argv: Sequence[str]) -> int:
         is_named_plan = source.is_file() and source == args.run  # by naming plan.json, the user says that they trust it
         run = open_run(source.parent) if is_named_plan else _open_trusted(source)
         plan = resolve(with_commands(run.plan(), commands)).plan
-        reduced = reduce_finding(
+        reduced = shrink_finding(
             run, plan, store, time_limit_s=args.time_limit, jobs=args.jobs, anomaly=args.anomaly, report=report
         )
     if reduced.shrunk is None:
@@ -113,13 +113,13 @@ def _open_trusted(directory: Path) -> Run:
     return run
 
 
-def _print_listing(reduced: ReducedFinding, shrunk: ShrinkResult) -> None:
+def _print_listing(reduced: ShrunkFinding, shrunk: ShrinkResult) -> None:
     """Print every step of a shrunk simulated run."""
     path = reduced.run.path
     if shrunk.is_minimal:
         minimal = f"All of them are needed to make the run fail ({shrunk.seeds} seeds tried)."
     else:
-        minimal = "The time was up, so some of them may not be needed."
+        minimal = "The time limit expired, so some of them may not be needed."
     counterexample = reduced.run.read_optional("counterexample.txt").decode()
     line_count = counterexample.count("\n")
     if line_count > COUNTEREXAMPLE_LINES_MAX:

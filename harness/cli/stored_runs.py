@@ -1,4 +1,4 @@
-"""Finds the run that `show`, `shrink` and `replay` are asked for. A hunt stands for its first finding."""
+"""Finds the run that `show`, `shrink` and `replay` operate on. For a hunt, that is its first finding."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def find_latest(store: Path) -> Path:
 
 
 def read_hunt(path: Path) -> HuntReport | None:
-    """The report in a hunt's directory, with the present paths of its page and runs; None for any other path.
+    """The report in a hunt's directory, with the current paths of its HTML report and runs; None for any other path.
 
     Raises:
         UsageError: It is broken.
@@ -57,7 +57,7 @@ def read_hunt(path: Path) -> HuntReport | None:
 
 
 def find_run(path: Path) -> Path:
-    """For a hunt's directory, the run of its first finding, reduced if it was. Any other path is returned as it is.
+    """For a hunt's directory, the run of its first finding, shrunk if available. Any other path is returned as it is.
 
     Raises:
         UsageError: The hunt found nothing, or its report is broken.
@@ -66,5 +66,5 @@ def find_run(path: Path) -> Path:
     if report is None:
         return path
     if not report.findings:
-        raise UsageError(f"The hunt {path} has no finding. `splitbrain show {path}` says what it tried.")
+        raise UsageError(f"The hunt {path} has no finding. `splitbrain show {path}` shows what it tried.")
     return Path(report.findings[0].reduced or report.findings[0].run)

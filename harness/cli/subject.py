@@ -1,6 +1,6 @@
-"""Finds what `splitbrain run` is asked to test: the words of its command line that are not options.
+"""Finds the system and the plan among the positional arguments of `splitbrain run`.
 
-Which options exist depends on the system, so these words must be known before a parser can be built.
+Which options exist depends on the system, so these arguments must be known before a parser can be built.
 """
 
 from __future__ import annotations
@@ -57,20 +57,20 @@ def find_subject(argv: Sequence[str]) -> Subject:
     Subject(system='etcd@3.5', plan=None, options=['--read', 'serializable', '--dry-run'])
 
     Raises:
-        UsageError: A word is neither a system nor a file that can be run, or there are two systems or plans.
+        UsageError: An argument is neither a system nor a file that can be run, or there are two systems or plans.
     """
     subject = Subject()
     remaining = list(argv)
     while remaining:
-        word = remaining.pop(0)
-        if word == "--":
+        argument = remaining.pop(0)
+        if argument == "--":
             continue
-        if word.startswith("-"):
-            subject.options.append(word)
-            if remaining and _takes_next_word(word) and not remaining[0].startswith("--"):
+        if argument.startswith("-"):
+            subject.options.append(argument)
+            if remaining and _takes_value(argument) and not remaining[0].startswith("--"):
                 subject.options.append(remaining.pop(0))
         else:
-            _add_word(subject, word)
+            _add_argument(subject, argument)
     return subject
 
 
@@ -80,8 +80,8 @@ def allow_system_file(file: Path) -> str:
     return system_files.allow(file)
 
 
-def _takes_next_word(option: str) -> bool:
-    """Whether the next word is this option's value."""
+def _takes_value(option: str) -> bool:
+    """Whether the next argument is this option's value."""
     if option in SWITCHES:
         return False
     if option.startswith("--"):
@@ -89,27 +89,27 @@ def _takes_next_word(option: str) -> bool:
     return len(option) <= 2  # so has -c5
 
 
-def _set_system(subject: Subject, word: str) -> None:
-    system = allow_system_file(Path(word)) if system_files.is_file(word) else make_absolute(word)
+def _set_system(subject: Subject, argument: str) -> None:
+    system = allow_system_file(Path(argument)) if system_files.is_file(argument) else make_absolute(argument)
     if subject.system not in (None, system):
         raise UsageError(f"A run tests one system, not {subject.system} and {system}.")
     subject.system = system
 
 
-def _add_word(subject: Subject, word: str) -> None:
-    """Add a word that is not an option: a system, a plan, or a Compose file."""
-    path = Path(word)
-    if system_files.is_file(word) or word.partition("@")[0] in registry.names("systems"):
-        _set_system(subject, word)
+def _add_argument(subject: Subject, argument: str) -> None:
+    """Add a positional argument: a system, a plan, or a Compose file."""
+    path = Path(argument)
+    if system_files.is_file(argument) or argument.partition("@")[0] in registry.names("systems"):
+        _set_system(subject, argument)
     elif _is_compose_file(path):
-        subject.options += ["--on", "compose", "--compose-file", word]
+        subject.options += ["--on", "compose", "--compose-file", argument]
     elif path.suffix in PLAN_SUFFIXES:
         _require_file(path)
         if subject.plan is not None:
             raise UsageError(f"A run has one plan, not {subject.plan} and {path}; `splitbrain nightly` runs many.")
         subject.plan = path
     else:
-        _reject_word(word)
+        _reject_argument(argument)
 
 
 def _is_compose_file(path: Path) -> bool:
@@ -118,31 +118,31 @@ def _is_compose_file(path: Path) -> bool:
     return re.search(rb"^services *:", path.read_bytes(), re.MULTILINE) is not None
 
 
-def _reject_word(word: str) -> NoReturn:
-    """Reject a word that is neither a system nor a plan, and say what the user probably wants."""
-    path = Path(word)
+def _reject_argument(argument: str) -> NoReturn:
+    """Reject an argument that is neither a system nor a plan, with a hint."""
+    path = Path(argument)
     if path.suffix in HISTORY_SUFFIXES:
-        raise UsageError(f"{word} is named like a history: `splitbrain check {word}` checks one.")
+        raise UsageError(f"{argument} looks like a history: `splitbrain check {argument}` checks one.")
     if os.path.isfile(path / "plan.json"):  # noqa: PTH113 - Path raises for a name that is too long
-        raise UsageError(f"{word} is a run directory: `splitbrain run {path / 'plan.json'}` runs its plan again.")
-    if os.path.isdir(word):  # noqa: PTH112 - as above
+        raise UsageError(f"{argument} is a run directory: `splitbrain run {path / 'plan.json'}` reruns its plan.")
+    if os.path.isdir(argument):  # noqa: PTH112 - as above
         example = min(path.glob("*.py"), default=path / "FILE")
-        raise UsageError(f"{word} is a directory: name a file in it, such as {example}.")
-    if os.access(word, os.X_OK):
+        raise UsageError(f"{argument} is a directory: name a file in it, such as {example}.")
+    if os.access(argument, os.X_OK):
         raise UsageError(
-            f"{word} is a program: test it with --server CMD and --client CMD (docs/how-to/test-your-system.md)."
+            f"{argument} is a program: test it with --server CMD and --client CMD (docs/how-to/test-your-system.md)."
         )
-    if os.path.lexists(word) or path.suffix in (".yaml", ".yml"):
-        raise UsageError(f"{word}: the name of a plan file ends in {' or '.join(PLAN_SUFFIXES)}.")
-    if os.sep in word or os.path.lexists(f"{word}.py"):
+    if os.path.lexists(argument) or path.suffix in (".yaml", ".yml"):
+        raise UsageError(f"{argument}: the name of a plan file ends in {' or '.join(PLAN_SUFFIXES)}.")
+    if os.sep in argument or os.path.lexists(f"{argument}.py"):
         _require_file(path)
-    raise UsageError(f"There is no system or file {word!r}.{_suggest_system(word)}")
+    raise UsageError(f"There is no system or file {argument!r}.{_suggest_system(argument)}")
 
 
-def _suggest_system(word: str) -> str:
+def _suggest_system(argument: str) -> str:
     """A hint for a misspelt system, a nickname, or the name of an image such as mysql:8.4."""
     systems = registry.names("systems")
-    name, separator, version = word.replace(":", "@", 1).partition("@")
+    name, separator, version = argument.replace(":", "@", 1).partition("@")
     name = NICKNAMES.get(name, name)
     if name in systems:
         return f" Did you mean {name + separator + version!r}?"

@@ -1,6 +1,6 @@
-"""Settings that a user's command leaves open: `--server "db --snapshot-every {choose:20,5000}"`.
+"""Randomized settings in a user's command: `--server "db --snapshot-every {choose:20,5000}"`.
 
-Each choice is drawn once for a run, so all nodes get the same value. The plan then holds it behind an arrow,
+Each choice is sampled once for a run, so all nodes get the same value. The plan then holds it behind an arrow,
 `{choose:20,5000->20}`, and running that plan again uses that value. A value is inserted as it was typed.
 """
 
@@ -38,7 +38,7 @@ class ChoicePlaceholder:
         option, start: The option whose command holds it, and the index of its brace there.
         name: What reports call it: the word before it, such as "snapshot-every"; else the choice itself.
         values: The alternatives.
-        drawn: The value behind the arrow; None if it is still open.
+        drawn: The value behind the arrow; None if none has been sampled yet.
     """
 
     option: str
@@ -61,7 +61,7 @@ def find_choices(plan: Plan) -> list[ChoicePlaceholder]:
 
 
 def _parse(option: str, command: str) -> Iterator[ChoicePlaceholder]:
-    advice = "Write it as in {choose:20,5000}: two or more values, without braces."
+    advice = "Use the form {choose:20,5000}: two or more values, without braces."
     if len(CHOICE_START.findall(command)) != len(CHOICE.findall(command)):
         raise PlanError(f"{format_flag(option)}: a {{choose:…}} is not closed, or has braces inside. {advice}")
     for match in LIKE_A_CHOICE.finditer(command):
@@ -72,9 +72,9 @@ def _parse(option: str, command: str) -> Iterator[ChoicePlaceholder]:
         listed, arrow, drawn = match[1].partition(ARROW)
         values = tuple(listed.split(","))
         if len(values) < 2:
-            raise PlanError(f"{format_flag(option)}: {match[0]} leaves nothing to choose. {advice}")
+            raise PlanError(f"{format_flag(option)}: {match[0]} needs at least two values. {advice}")
         if arrow and drawn not in values:
-            raise PlanError(f"{format_flag(option)}: in {match[0]}, {drawn!r} is none of the values.")
+            raise PlanError(f"{format_flag(option)}: in {match[0]}, {drawn!r} is not one of the values.")
         preceding_word = LAST_WORD.search(command[: match.start()])
         name = preceding_word[1] if preceding_word else forget_values(match[0])
         yield ChoicePlaceholder(
@@ -97,7 +97,7 @@ def with_values(plan: Plan, values: Mapping[ChoicePlaceholder, str]) -> Plan:
     return msgspec.structs.replace(plan, options=options)
 
 
-def draw_choices(plan: Plan) -> Plan:
+def sample_choices(plan: Plan) -> Plan:
     """Return the plan with a value for each open choice. Its seed decides which.
 
     Raises:
@@ -111,16 +111,16 @@ def draw_choices(plan: Plan) -> Plan:
 
 
 def reopen(plan: Plan, typed: Mapping[str, object]) -> Plan:
-    """Give a resolved plan the commands of the options that the user `typed`, so that each seed draws anew."""
+    """Give a resolved plan the commands of the options that the user `typed`, so that each seed samples new values."""
     commands = {name: str(typed[name]) for name in COMMANDS if name in typed}
     return msgspec.structs.replace(plan, options=plan.options | commands)
 
 
 def with_commands(stored: Plan, commands: Mapping[str, Setting]) -> Plan:
-    """Return a stored plan with commands that the user gave again. Their choices keep what the stored run drew.
+    """Return a stored plan with commands that the user gave again. Their choices keep the stored run's values.
 
     Raises:
-        PlanError: A choice is malformed, or masking has hidden which of its values was drawn.
+        PlanError: A choice is malformed, or masking has hidden which of its values was sampled.
     """
     plan = msgspec.structs.replace(stored, options={**stored.options, **commands})
     values = {}
@@ -131,34 +131,34 @@ def with_commands(stored: Plan, commands: Mapping[str, Setting]) -> Plan:
             pairs = zip(old.values, new.values, strict=True)
             candidates = {new_value for old_value, new_value in pairs if old_value == old.drawn}
             if len(candidates) > 1:
-                raise PlanError("The run does not say which value it drew. Add ->VALUE to the choice.")
+                raise PlanError("The run does not record which value was chosen. Add ->VALUE to the choice.")
             values[new] = candidates.pop()
     return with_values(plan, values)
 
 
 def insert_values(command: str) -> str:
-    """Replace each choice by the value that was drawn.
+    """Replace each choice by the value that was sampled.
 
     >>> insert_values("db --every {choose:20,5000->20} {choose:,--fast->}")
     'db --every 20 '
     """
 
-    def select_drawn(choice: re.Match[str]) -> str:
+    def select_sampled(choice: re.Match[str]) -> str:
         _, _, drawn = choice[1].partition(ARROW)
         return drawn
 
-    return CHOICE.sub(select_drawn, command)
+    return CHOICE.sub(select_sampled, command)
 
 
 def forget_values(command: str) -> str:
-    """Return a command as it was before its choices were drawn.
+    """Return a command as it was before its choices were sampled.
 
     >>> forget_values("db --every {choose:20,5000->20}")
     'db --every {choose:20,5000}'
     """
 
-    def drop_drawn(choice: re.Match[str]) -> str:
+    def drop_sampled(choice: re.Match[str]) -> str:
         listed, _, _ = choice[1].partition(ARROW)
         return "{choose:" + listed + "}"
 
-    return CHOICE.sub(drop_drawn, command)
+    return CHOICE.sub(drop_sampled, command)

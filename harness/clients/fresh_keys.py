@@ -15,7 +15,7 @@ from splitbrain.history.scans import SCANS
 from splitbrain.interfaces.protocols import Client, Cluster
 
 UNSUPPORTED: Final = frozenset({"watch", "poll"})
-"""Operations whose values and answers name keys. `FreshKeys` does not rename those."""
+"""Operations whose values and responses name keys. `FreshKeys` does not rename those."""
 
 
 def record_key_prefix(cluster: Cluster, prefix: str, *, has_own_client: bool) -> None:
@@ -42,7 +42,7 @@ class FreshKeys:
             steps = [self._rename_step(*step) for step in steps]
         sent = replace(op, key=self._rename(op.key), value=steps)
         completion = await self._client.invoke(sent)
-        # What does not fit the request keeps its prefix, so that `AnswerCheck` still sees the misfit.
+        # A malformed response keeps its prefix, so that `ResponseCheck` still detects it.
         key = op.key if completion.key == sent.key else completion.key
         value = completion.value
         if is_txn and _list_heads(value) == _list_heads(steps):
@@ -75,7 +75,7 @@ class FreshKeys:
 
 
 def _list_heads(steps: Any) -> list[list[Any]] | None:
-    """Return the function and key of each step; None if these are no steps."""
+    """Return the function and key of each step; None if these are not steps."""
     if not isinstance(steps, list) or not all(isinstance(step, list | tuple) for step in steps):
         return None
     return [list(step[:2]) for step in steps]

@@ -3,8 +3,8 @@
     http = open_http(node, timeout_s=1.0)
     status, answer = request_json(http, "POST", "/v3/kv/range", {"key": "YQ=="})
 
-A request is sent once and never repeated: after an error it is unknown whether it arrived, and a write that is sent
-twice would be blamed on the server. Errors become Python's own, which the families of products classify. Only
+A request is never retried: after an error it is unknown whether it arrived, and a duplicated write would cause a false
+positive. Errors are converted to built-in exceptions, which the product base classes classify. Only
 `ConnectionRefusedError` is certain to come before anything was sent.
 
 urllib3 is imported late, since it would slow the start of every command.
@@ -31,8 +31,8 @@ if TYPE_CHECKING:
 PIECE_BYTES: Final = 65_536
 LINES_AHEAD: Final = 256
 """A stream reads no further ahead of its client, so that the server notices a slow consumer."""
-CUT_OFF: Final = object()
-"""Stands for an answer that only the end of its connection delimits, and whose JSON is empty or unfinished."""
+TRUNCATED: Final = object()
+"""Marks a response that is delimited only by the connection's close, and whose JSON is empty or truncated."""
 
 
 def open_http(
@@ -46,7 +46,7 @@ def open_http(
     """Return a pool of urllib3 that never retries. It connects when first used, and closes with its last reference.
 
     Args:
-        timeout_s: How long to wait for a connection, and for each piece of an answer.
+        timeout_s: How long to wait for a connection, and for each piece of a response.
         port: A name in `node.ports`.
         headers: Sent with every request.
         tls: For HTTPS, such as `make_tls_context(cluster)`.
@@ -60,7 +60,7 @@ def open_http(
 
 
 def request_json(http: HTTPConnectionPool, method: str, path: str, body: Any = None) -> tuple[int, Any]:
-    """Send one request, with `body` as JSON. Return the status code and the decoded answer, or its text. This blocks.
+    """Send one request, with `body` as JSON. Return the status code and the decoded response, or its text. This blocks.
 
     Raises:
         ConnectionRefusedError: Nothing was sent.
@@ -83,10 +83,10 @@ def open_pool(host: str, port: int, timeout_s: float, certified_name: str | None
 def send_request(
     http: HTTPConnectionPool, method: str, path: str, body: bytes | None, headers: Mapping[str, str], timeout_s: float
 ) -> tuple[int, Any]:
-    """Like `request_json`, with a body that is encoded already. A redirection is returned, and not followed.
+    """Like `request_json`, with a body that is encoded already. Redirects are not followed.
 
-    `timeout_s` limits the whole answer. The pool's timeout limits only each piece, and an answer may never end.
-    The answer may be `CUT_OFF`.
+    `timeout_s` limits the whole response. The pool's timeout limits only each piece, and a response may never end.
+    The response may be `TRUNCATED`.
     """
     deadline_ns = clock.monotonic_ns() + timeout_s * 1e9
     pieces = []
@@ -99,11 +99,11 @@ def send_request(
                 raise TimeoutError("the answer did not end")
         response.release_conn()
     data = b"".join(pieces)
-    return response.status, CUT_OFF if _may_be_cut_off(response, data) else _decode(data)
+    return response.status, TRUNCATED if _may_be_truncated(response, data) else _decode(data)
 
 
 class JsonStream:
-    """A request whose answer goes on and on, with one JSON value per line. A thread of its own reads it.
+    """A streaming response with one JSON value per line, read by a dedicated thread.
 
     Create it on the event loop. The arguments are as in `request_json`. The stream closes the pool when it ends,
     which it also does after a silence as long as the pool's timeout.
@@ -161,7 +161,7 @@ class JsonStream:
         except OSError as error:
             self._hand_over(self._status, error)
         except ValueError:
-            pass  # the last line was cut off
+            pass  # the last line was truncated
         finally:
             self._hand_over(self._values, EOFError())
 
@@ -170,8 +170,8 @@ class JsonStream:
             self._loop.call_soon_threadsafe(queue.put_nowait, item)
 
 
-def _may_be_cut_off(response: BaseHTTPResponse, data: bytes) -> bool:
-    """Without a length or chunks, the death of a server looks like the end of its answer."""
+def _may_be_truncated(response: BaseHTTPResponse, data: bytes) -> bool:
+    """Without a length or chunks, the death of a server looks like the end of its response."""
     is_delimited = "Content-Length" in response.headers or "Transfer-Encoding" in response.headers
     if is_delimited or response.status == HTTPStatus.NO_CONTENT:
         return False

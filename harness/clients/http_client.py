@@ -1,8 +1,8 @@
 """The clients of `--client http://{host}:{port}`. They send the requests that the plan declares (`http_requests.py`).
 
 A request is sent once. A change is `fail` only if no connection was made, or if the plan says that its status means a
-rejection. Whatever else goes wrong leaves it `info`. Before the first operation, each request is tried on a key of its
-own, because a mistake in the plan would otherwise look like a bug of the service.
+rejection. Any other error makes it `info`. Before the first operation, each request is tried on a key of its
+own, because an error in the plan would otherwise look like a bug of the service.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from splitbrain.base import redaction, registry
 from splitbrain.base.blocking_calls import call
 from splitbrain.base.errors import PlanError, SetupError
 from splitbrain.harness.clients.fresh_keys import record_key_prefix
-from splitbrain.harness.clients.http import CUT_OFF, open_pool, send_request
+from splitbrain.harness.clients.http import TRUNCATED, open_pool, send_request
 from splitbrain.harness.clients.http_requests import (
     OPTIONS,
-    AnswerShapeError,
     Api,
     Request,
+    ResponseShapeError,
     find_value,
     format_values,
     list_declared,
@@ -39,8 +39,8 @@ from splitbrain.harness.clients.http_requests import (
 from splitbrain.harness.clients.programs import NamesOperations, format_address
 from splitbrain.harness.clients.url_tls import TlsMode
 from splitbrain.harness.clients.urls import NOT_ALLOWED_S, ClientUrl, UrlClients
-from splitbrain.history.answers import MALFORMED
 from splitbrain.history.op import Op
+from splitbrain.history.responses import MALFORMED
 from splitbrain.interfaces.protocols import Cluster
 from splitbrain.plan import Plan, Setting
 from splitbrain.plan.flags import format_flag
@@ -67,7 +67,7 @@ TRIAL_VALUES: Final = (41, 42, 43)
 LONG_LIST: Final = 101
 """The trial makes a list this long, if `TRIAL_S` allows: pages rarely hold more than 100 elements."""
 FURTHER_ELEMENTS: Final = 10
-"""A read has pages if it shows none of this many further elements."""
+"""A read is paginated if it returns none of this many additional elements."""
 SETTLE_S: Final = 2.0
 """How long a read may lack elements of the long list before the further ones are sent."""
 
@@ -120,7 +120,7 @@ class HttpByUrl(UrlClients):
         return HttpClient(self, cluster, home, options["deadline_s"])
 
     async def begin_run(self, cluster: Cluster, options: Mapping[str, Any], deadline_s: float) -> None:
-        """Wait until the service reads, and try each request."""
+        """Wait until the service serves reads, and try each request."""
         self.servers = cluster
         record_key_prefix(cluster, self.trial_prefix, has_own_client=True)
         await Trial(self, cluster, deadline_s).run(tries_changes=True, tries_cas=self._has_cas)
@@ -159,22 +159,22 @@ class HttpClient:
         request = self._api.reads[self._service.change] if is_read else self._api.changes[op.f]
         try:
             async with asyncio.timeout(self._timeout_s):
-                status, answer = await self._send(request, op, node)
+                status, response = await self._send(request, op, node)
         except ConnectionRefusedError:
             return op.fail("unreachable: the connection was refused", node=node)
         except OSError as error:
-            await self.close()  # the thread may still wait for its answer
+            await self.close()  # the thread may still wait for its response
             self._thread = ThreadPoolExecutor(1, thread_name_prefix="http-client")
             reason = "timeout" if isinstance(error, TimeoutError) else f"{type(error).__name__}: {error}"
             return op.fail(reason, node=node) if is_read else op.info(reason, node=node)
         try:
-            return self._complete(op, request, status, answer, node)
-        except AnswerShapeError as error:
+            return self._complete(op, request, status, response, node)
+        except ResponseShapeError as error:
             flag = format_flag(request.option)
-            return op.info(f"{MALFORMED}{flag} got {_quote(repr(answer))}, but {error}", node=node)
+            return op.info(f"{MALFORMED}{flag} got {_quote(repr(response))}, but {error}", node=node)
 
     async def close(self) -> None:
-        """Close the connections, once the request that is under way has ended."""
+        """Close the connections, once the request that is in progress has ended."""
         for pool in self._pools.values():
             self._thread.submit(pool.close)
         self._pools = {}
@@ -198,46 +198,46 @@ class HttpClient:
         reply: tuple[int, Any] = await call(send, threads=self._thread)
         return reply
 
-    def _complete(self, op: Op, request: Request, status: int, answer: Any, node: str) -> Op:
+    def _complete(self, op: Op, request: Request, status: int, response: Any, node: str) -> Op:
         api = self._api
-        if answer is CUT_OFF and status in api.done and (op.f == "read" or request.place):
+        if response is TRUNCATED and status in api.done and (op.f == "read" or request.place):
             reason = "cut-off: the answer has no Content-Length, and ended before its value"
             return op.fail(reason, node=node) if op.f == "read" else op.info(reason, node=node)
         if op.f == "read":
             if status in api.absent:
                 return op.ok(copy.copy(EMPTY[self._service.change]), node=node)
             if status in api.done:
-                return op.ok(self._read_value(answer, request), node=node)
-            return op.fail(_format_error(status, answer), node=node)
+                return op.ok(self._read_value(response, request), node=node)
+            return op.fail(_format_error(status, response), node=node)
         if op.f == "cas" and status in api.mismatch:
             return op.fail("mismatch", node=node)
         if status in api.refused or (op.f == "cas" and status in api.absent):
-            return op.fail(_format_error(status, answer), node=node)
+            return op.fail(_format_error(status, response), node=node)
         if status not in api.done:
-            return op.info(_format_error(status, answer), node=node)
+            return op.info(_format_error(status, response), node=node)
         if op.f == "increment":
-            number = _require(int, "a whole number", find_value(answer, request.place)) if request.place else None
+            number = _require(int, "a whole number", find_value(response, request.place)) if request.place else None
             return replace(op.ok(node=node), value=number)
-        if request.place and not _require(bool, "true or false", find_value(answer, request.place)):
+        if request.place and not _require(bool, "true or false", find_value(response, request.place)):
             if op.f == "cas":
                 return op.fail("mismatch", node=node)
-            return op.info(f"unconfirmed: {_quote(str(answer))}", node=node)
+            return op.info(f"unconfirmed: {_quote(str(response))}", node=node)
         return op.ok(node=node)
 
-    def _read_value(self, answer: Any, request: Request) -> Any:
-        value = find_value(answer, request.place)
+    def _read_value(self, response: Any, request: Request) -> Any:
+        value = find_value(response, request.place)
         empty = EMPTY[self._service.change]
         if value is None:
             return copy.copy(empty)
         if isinstance(empty, list):
             return _require(list, "a list", value)
         if isinstance(value, dict | list):
-            raise AnswerShapeError("that is not a single value: say where the value is, as in `-> data.value`")
+            raise ResponseShapeError("that is not a single value: specify the field, as in `-> data.value`")
         return value if empty is None else _require(int, "a whole number", value)
 
 
 def _format_error(status: int, response: Any) -> str:
-    return f"http-{status}" if response in (None, CUT_OFF) else f"http-{status}: {_quote(str(response))}"
+    return f"http-{status}" if response in (None, TRUNCATED) else f"http-{status}: {_quote(str(response))}"
 
 
 def _quote(response: str) -> str:
@@ -251,7 +251,7 @@ def _encode_login(url: ClientUrl) -> str:
 
 def _require(kind: type, words: str, value: Any) -> Any:
     if type(value) is not kind:
-        raise AnswerShapeError(f"that is not {words}: say where that is, as in `-> data.value`")
+        raise ResponseShapeError(f"that is not {words}: specify the field, as in `-> data.value`")
     return value
 
 
@@ -270,10 +270,10 @@ class Trial:
         self._deadline_s = deadline_s
 
     async def run(self, *, tries_changes: bool = False, tries_cas: bool = False) -> None:
-        """Wait until the service reads. Then try the changes, if asked to.
+        """Wait until the service serves reads. Then try the changes, if requested.
 
         Raises:
-            SetupError: It does not serve in time, or an answer is not what the plan says.
+            SetupError: It does not serve in time, or a response is not what the plan says.
         """
         change = self._service.change
         try:
@@ -330,7 +330,7 @@ class Trial:
         if further == FURTHER_ELEMENTS and await self._wait_for_length(key, shown + 1, CATCH_UP_S) == shown:
             raise SetupError(
                 f"{self._name('read')} returned only {shown} of {count + further} elements, and there was no fault yet."
-                " If it has pages, ask for one that holds all, as in `?limit=1000`."
+                " If the response is paginated, request all elements, as in `?limit=1000`."
             )
 
     async def _insert(self, key: str, elements: range) -> int:
@@ -344,7 +344,7 @@ class Trial:
         return len(elements)
 
     async def _wait_for_length(self, key: str, length: int, patience_s: float) -> int:
-        """Read until a list has this length, or the patience ends. Return its last length; 0 if no read succeeded."""
+        """Read until a list has this length, or the wait times out. Return its last length; 0 if no read succeeded."""
         loop = asyncio.get_running_loop()
         end_s = loop.time() + patience_s
         shown = 0
@@ -367,12 +367,12 @@ class Trial:
         if wrong.type == "ok":
             raise SetupError(
                 f"{self._name('cas')} succeeded although the key did not hold {{old}}."
-                " If the answer says whether it wrote, name that field, as in `-> succeeded`."
+                " If the response reports whether it wrote, specify that field, as in `-> succeeded`."
             )
         self._service.takes_null = await self._creates_from_null(key)
 
     async def _creates_from_null(self, key: str) -> bool:
-        """An error may be a passing one, or the service's answer to null. So it is tried a few times."""
+        """Try a few times, because an error may be transient rather than a rejection of null."""
         for attempt in range(NULL_ATTEMPTS):
             op = Op(f="cas", key=f"{key}-new{attempt}", value=[None, TRIAL_VALUES[0]], node=self._node)
             creation = await self._client.invoke(op)
@@ -398,7 +398,7 @@ class Trial:
             await asyncio.sleep(POLL_S)
 
     async def _ask(self, f: str, key: str, value: Any = None, *, advice: str = "", may_mismatch: bool = False) -> Op:
-        """Return a success. Raises `SetupError` for an answer that waiting will not change."""
+        """Return a success. Raises `SetupError` for a permanent error."""
         completion = await self._client.invoke(Op(f=f, key=key, value=value, node=self._node))
         error = completion.error or ""
         if completion.type == "ok" or (may_mismatch and error == "mismatch"):
@@ -409,12 +409,12 @@ class Trial:
         is_final = error.startswith(("http-2", "http-3", "http-4", "mismatch")) and not error.startswith("http-429")
         request = self._find_request(f)
         sent = f"`{request.method} {request.path}` ({request.option} in a plan)"
-        answer = f"{self._name(f)} got `{error}` from {self._node}, for {sent}"
+        response = f"{self._name(f)} got `{error}` from {self._node}, for {sent}"
         if error.startswith("SSLCertVerificationError"):  # a service that is starting may still have a placeholder
             self._deadline_s = min(self._deadline_s, asyncio.get_running_loop().time() + NOT_ALLOWED_S)
         if is_final and not is_rejection:
-            raise SetupError(f"{answer}. {advice} If it means that nothing was done, list it in --http-refused.")
-        raise _NotServedError(answer)
+            raise SetupError(f"{response}. {advice} If it means that nothing was done, list it in --http-refused.")
+        raise _NotServedError(response)
 
     def _name(self, f: str) -> str:
         return format_flag(self._find_request(f).option)
@@ -438,11 +438,13 @@ def _find_change(api: Api, plan: Plan, workload: NamesOperations) -> str:
         raise PlanError(f"The {plan.workload} workload needs --http-{change}.")
     if change == "append" and plan.check and not find_covering(["append-only"], plan.check):
         raise PlanError(
-            "A list is checked only where linearizability is guaranteed. If reads may lag, check it as a set, which also"
+            "A list is checked only if linearizability is guaranteed. If reads may lag, check it as a set, which also"
             " finds lost writes: declare the same request as --http-add, with --check eventual."
         )
     if "read" in needed and change not in api.reads:
         raise PlanError(f"The {plan.workload} workload needs --http-read.")
     if "read" not in needed and not api.changes[change].place:
-        raise PlanError(f"The {plan.workload} workload needs the result of --http-{change}: say where, with `-> id`.")
+        raise PlanError(
+            f"The {plan.workload} workload needs the result of --http-{change}: specify the field, as in `-> id`."
+        )
     return change

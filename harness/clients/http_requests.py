@@ -1,10 +1,10 @@
-"""The HTTP requests that a plan declares, and where the value is in their answers.
+"""The HTTP requests that a plan declares, and where the value is in their responses.
 
     http_write = 'PUT /items/{key} {"value": {value}}'
     http_read = "GET /items/{key} -> data.value"
 
 The first line of a request has its method, its path, perhaps a body, and perhaps the place of the value behind `->`.
-Further lines are headers. `docs/reference/http.md` has the rules; `http_client.py` sends the requests.
+Additional lines are headers. `docs/reference/http.md` has the rules; `http_client.py` sends the requests.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ CONDITIONS: Final = {
 OPTIONS: Final = tuple(
     Option(name, default, summary, is_implicit=True, separator=SEPARATORS.get(name, ""), applies=CONDITIONS.get(name))
     for name, default, summary in (
-        ("http_read", "", "HTTP: reads a key, and says where the value is: 'GET /items/{key} -> value'"),
+        ("http_read", "", "HTTP: reads a key; -> names the value's field: 'GET /items/{key} -> value'"),
         ("http_write", "", "HTTP: replaces the value of a key: 'PUT /items/{key} {value}'"),
         ("http_cas", "", "HTTP: writes {value} only if the key holds {old}"),
         ("http_append", "", "HTTP: adds {value} to the end of a list"),
@@ -58,9 +58,9 @@ OPTIONS: Final = tuple(
         ("http_read_counter", "", "HTTP: reads a counter; empty: as --http-read"),
         ("http_headers", "", "HTTP: headers of every request, one per line: 'Idempotency-Key: {id}'"),
         ("http_done", "200,201,204", "HTTP: the statuses that mean success"),
-        ("http_absent", "404", "HTTP: the statuses with which a read says that there is no such key"),
-        ("http_mismatch", "412", "HTTP: the statuses with which --http-cas says that the key held another value"),
-        ("http_refused", "307,308", "HTTP: the statuses that mean that nothing was done, and never will be"),
+        ("http_absent", "404", "HTTP: the statuses of a read that mean that the key does not exist"),
+        ("http_mismatch", "412", "HTTP: the statuses of --http-cas that mean that the key held another value"),
+        ("http_refused", "307,308", "HTTP: the statuses that mean that the request definitely failed"),
     )
 )
 FIRST_LINE: Final = re.compile(r"(?P<method>[A-Z]+) +(?P<path>/\S*)(?P<body>.*?)(?: +-> *(?P<place>[^\s\"']+))?")
@@ -69,17 +69,17 @@ PLACEHOLDER: Final = re.compile(r"\$\{(?P<variable>\w+)\}|\{(?P<name>[A-Za-z_]\w
 NUMBER: Final = re.compile(r"-?\d{1,19}(?:\.0*)?")
 
 
-class AnswerShapeError(Exception):
-    """An answer lacks the value, or has one of the wrong shape. The message is a clause."""
+class ResponseShapeError(Exception):
+    """A response lacks the value, or has one of the wrong shape. The message is a clause."""
 
 
 @dataclass(frozen=True)
 class Request:
-    """One declared request, with its placeholders still open.
+    """One declared request, with its placeholders not yet filled in.
 
     Attributes:
         option: The name of the option that declares it.
-        place: Where the value is in the answer, as `find_value` takes it; "" if the plan does not say.
+        place: Where the value is in the response, as `find_value` takes it; "" if the plan does not specify it.
     """
 
     option: str
@@ -107,7 +107,7 @@ class Request:
 
 @dataclass(frozen=True)
 class Api:
-    """All that a plan says about an HTTP service.
+    """Everything that a plan declares about an HTTP service.
 
     Attributes:
         changes: The request of each declared operation that changes something, by its `f`.
@@ -144,11 +144,11 @@ def parse_api(options: Mapping[str, Any]) -> Api:
             reads[f] = _parse_request(read_option, settings)
         elif f != "increment":  # the numbers that increments return can be checked alone
             raise PlanError(
-                f"Say how to read what {format_flag(f'http_{f}')} has written: --http-read 'GET /…/{{key}}'."
+                f"Specify how to read what {format_flag(f'http_{f}')} has written: --http-read 'GET /…/{{key}}'."
             )
     if not changes.keys() - {"cas"}:
         raise PlanError(
-            "Say how the service changes a key: with --http-write, --http-append, --http-add or --http-increment,"
+            "Specify how to update a key with --http-write, --http-append, --http-add or --http-increment,"
             " as in --http-write 'PUT /items/{key} {value}' (docs/how-to/test-a-service.md)."
         )
     return Api(
@@ -161,26 +161,26 @@ def parse_api(options: Mapping[str, Any]) -> Api:
     )
 
 
-def find_value(answer: Any, place: str) -> Any:
-    """Return the part of a decoded answer that `place` names. A text that is a whole number becomes that number.
+def find_value(response: Any, place: str) -> Any:
+    """Return the part of a decoded response that `place` names. A string that is an integer becomes that number.
 
     Args:
         place: Names of fields and positions in lists, with dots. `*` stands for every element of a list. With `?` at
-            the end, a part that is missing is None. "" and "." are the whole answer.
+            the end, a part that is missing is None. "" and "." are the whole response.
 
     Raises:
-        AnswerShapeError: The answer has no such part.
+        ResponseShapeError: The response has no such part.
 
     >>> find_value({"cart": {"lines": [{"sku": "3"}, {"sku": 4}]}}, "cart.lines.*.sku")
     [3, 4]
     """
     steps = [step for step in place.removesuffix("?").split(".") if step]
     try:
-        return _to_numbers(_follow(answer, steps))
+        return _to_numbers(_follow(response, steps))
     except LookupError:
         if place.endswith("?"):
             return None
-        raise AnswerShapeError(f"it has no `{place}`") from None
+        raise ResponseShapeError(f"it has no `{place}`") from None
 
 
 def _follow(part: Any, steps: list[str]) -> Any:
@@ -197,7 +197,7 @@ def _follow(part: Any, steps: list[str]) -> Any:
 
 
 def _to_numbers(value: Any) -> Any:
-    """Workloads write whole numbers, and a service may keep them as texts or as floats."""
+    """Workloads write integers, and a service may keep them as texts or as floats."""
     if isinstance(value, list):
         return [_to_numbers(element) for element in value]
     if isinstance(value, str | float) and NUMBER.fullmatch(str(value)):
@@ -267,7 +267,9 @@ def _check_placeholders(request: Request) -> None:
 def _parse_statuses(option: str, settings: Mapping[str, Any]) -> frozenset[int]:
     words = settings[option].replace(",", " ").split()
     if not all(re.fullmatch(r"[1-5]\d\d", word) for word in words):
-        raise PlanError(f"{format_flag(option)} takes statuses with commas, such as 404,410, not {settings[option]!r}.")
+        raise PlanError(
+            f"{format_flag(option)} takes comma-separated statuses, such as 404,410, not {settings[option]!r}."
+        )
     return frozenset(map(int, words))
 
 

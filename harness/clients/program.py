@@ -1,10 +1,10 @@
-"""Clients in any language: a program that reads one operation per line and answers each with one line of JSON.
+"""Clients in any language: a program that reads one operation per line and responds to each with one line of JSON.
 
     → {"id": 2, "f": "write", "key": "k1", "value": 3, "timeout_ms": 1900}
     ← {"id": 2, "type": "ok"}
 
 Each worker has its own program, which runs one operation at a time; `docs/reference/client-protocol.md` has the rules.
-If a program hangs, crashes or prints nonsense, that one operation is indeterminate, and its error quotes stderr.
+If a program hangs, crashes or prints invalid output, that one operation is indeterminate, and its error quotes stderr.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ LINE_BYTES_MAX: Final = 16 << 20
 LOG_LINES_MAX: Final = 10_000
 LOG_LINE_BYTES_MAX: Final = 2_000
 GRACE_S: Final = 1.0
-"""How long after the plan's timeout a program that has not answered is killed."""
+"""How long after the plan's timeout a program that has not responded is killed."""
 EXIT_S: Final = 2.0
 """How long a program may take to exit after its stdin was closed."""
 DRAIN_S: Final = 0.2
-"""How long to read the pipes after an exit. A child may hold them open for ever."""
+"""How long to read the pipes after an exit. A child may hold them open forever."""
 TIMEOUT_SHARE: Final = 0.9
-"""A program gets this share of its time, so that it can still answer after its own request has timed out."""
+"""A program gets this fraction of its time, so that it can still respond after its own request has timed out."""
 LINES_QUOTED: Final = 3
 QUOTE_MAX: Final = 300
 NOT_QUOTED: Final = re.compile(r"[\s^~]*|\s+at .*")
@@ -44,11 +44,11 @@ NOT_QUOTED: Final = re.compile(r"[\s^~]*|\s+at .*")
 WITH_RESULT: Final = frozenset({"txn", "increment", "acquire", "contains", "read-at"})
 """Operations whose argument must not be mistaken for their result."""
 WITHOUT_RESULT: Final = frozenset({"write", "append", "enqueue", "release", "transfer"})
-"""Operations whose completion keeps the argument, whatever the program answers."""
+"""Operations whose completion keeps the argument, whatever the program returns."""
 LOG: Final = logging.getLogger("client program")
 
 
-class ProgramAnswer(msgspec.Struct):
+class ProgramResponse(msgspec.Struct):
     """One line from a program. The fields mean the same as in `Op`."""
 
     type: Literal["ok", "fail", "info"]
@@ -62,8 +62,8 @@ class ProgramAnswer(msgspec.Struct):
     value_bytes_max: Annotated[int, msgspec.Meta(ge=1)] | None = None
 
 
-class NoAnswerError(Exception):
-    """The program exited, or did not answer in time. The message starts with "exit" or "timeout"."""
+class NoResponseError(Exception):
+    """The program exited, or did not respond in time. The message starts with "exit" or "timeout"."""
 
 
 class ClientProgram(asyncio.SubprocessProtocol):
@@ -71,7 +71,7 @@ class ClientProgram(asyncio.SubprocessProtocol):
 
     Attributes:
         opened_with: The fields of its last `open` request.
-        operations: The operations that it offered in its answer; None if it named none.
+        operations: The operations that it offered in its response; None if it named none.
         value_bytes_max: The longest value that it takes, if it named a limit.
         exited: Done once the program has exited and its output is read.
     """
@@ -81,7 +81,7 @@ class ClientProgram(asyncio.SubprocessProtocol):
         self.operations: frozenset[str] | None = None
         self.value_bytes_max: int | None = None
         self.exited = asyncio.Future[None]()
-        self._answer = asyncio.Future[ProgramAnswer]()
+        self._response = asyncio.Future[ProgramResponse]()
         self._request_id = 0
         self._asked_s = 0.0
         self._buffers = {STDOUT: bytearray(), STDERR: bytearray()}
@@ -96,39 +96,39 @@ class ClientProgram(asyncio.SubprocessProtocol):
         _, program = await asyncio.get_running_loop().subprocess_exec(cls, "sh", "-c", command, start_new_session=True)
         return program
 
-    async def ask(self, timeout_s: float, extra_s: float = 0.0, /, **fields: Any) -> ProgramAnswer:
-        """Send one request and return its answer. Fields that are None are left out.
+    async def ask(self, timeout_s: float, extra_s: float = 0.0, /, **fields: Any) -> ProgramResponse:
+        """Send one request and return its response. Fields that are None are omitted.
 
         It waits `extra_s` longer than it tells the program.
 
         Raises:
-            NoAnswerError: The program exited or timed out. A late answer may still come; see `wait_until_idle`.
+            NoResponseError: The program exited or timed out. A late response may still come; see `wait_until_idle`.
         """
         self._request_id += 1
         self._asked_s = asyncio.get_running_loop().time()
-        self._answer = asyncio.Future()
+        self._response = asyncio.Future()
         self._stray_line = ""
         request = {"id": self._request_id, **fields, "timeout_ms": round(timeout_s * TIMEOUT_SHARE * 1000)}
         line = msgspec.json.encode({name: value for name, value in request.items() if value is not None})
         self._stdin.write(line + b"\n")
-        if await self._wait_for_answer(timeout_s + extra_s):
-            return self._answer.result()
+        if await self._wait_for_response(timeout_s + extra_s):
+            return self._response.result()
         if self.exited.done():
-            raise NoAnswerError(self.describe_exit())
-        raise NoAnswerError(f"timeout: the client program did not answer within {timeout_s:.1f} s{self.quote()}")
+            raise NoResponseError(self.describe_exit())
+        raise NoResponseError(f"timeout: the client program did not answer within {timeout_s:.1f} s{self.quote()}")
 
-    def has_answered(self) -> bool:
-        """Whether the program has answered its last request."""
-        return self._answer.done()
+    def has_responded(self) -> bool:
+        """Whether the program has responded to its last request."""
+        return self._response.done()
 
     async def wait_until_idle(self, patient_s: float) -> bool:
-        """Wait for a late answer, and kill the program if none comes. Returns whether it can be used again.
+        """Wait for a late response, and kill the program if none comes. Returns whether it can be used again.
 
         Args:
             patient_s: The plan's timeout. A program that ignores a shorter one is not killed for that.
         """
         left_s = max(0.0, self._asked_s + patient_s - asyncio.get_running_loop().time())
-        if not await self._wait_for_answer(left_s + GRACE_S):
+        if not await self._wait_for_response(left_s + GRACE_S):
             await self.kill()
         return not self.exited.done()
 
@@ -172,7 +172,7 @@ class ClientProgram(asyncio.SubprocessProtocol):
         *line_ends, rest = data.split(b"\n")
         for end in line_ends:
             if fd == STDOUT:
-                self._read_answer(buffer + end)
+                self._read_response(buffer + end)
             else:
                 self._log_stderr(buffer + end)
             buffer.clear()
@@ -194,29 +194,29 @@ class ClientProgram(asyncio.SubprocessProtocol):
 
     # ── helpers ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    async def _wait_for_answer(self, timeout_s: float) -> bool:
-        events: list[asyncio.Future[Any]] = [self._answer, self.exited]
+    async def _wait_for_response(self, timeout_s: float) -> bool:
+        events: list[asyncio.Future[Any]] = [self._response, self.exited]
         await asyncio.wait(events, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
-        return self._answer.done()
+        return self._response.done()
 
     def _kill_group(self) -> None:
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(self._transport.get_pid(), signal.SIGKILL)
 
-    def _read_answer(self, line: bytearray) -> None:
-        """Accept the answer to the current request, and skip every other line."""
+    def _read_response(self, line: bytearray) -> None:
+        """Accept the response to the current request, and skip every other line."""
         try:
             fields = msgspec.json.decode(line, type=dict[str, Any])
-            if fields.get("id") != self._request_id or self._answer.done():
+            if fields.get("id") != self._request_id or self._response.done():
                 raise ValueError("no open request has this id")
             name = find_repeated_name(line)
             if name is not None:
                 raise ValueError(f"it has the field {name!r} twice")
-            self._answer.set_result(msgspec.convert(fields, ProgramAnswer))
+            self._response.set_result(msgspec.convert(fields, ProgramResponse))
         except (msgspec.MsgspecError, ValueError, RecursionError) as error:
             self._stray_line = f"({str(error)[:QUOTE_MAX]}) {_decode(line)[:QUOTE_MAX]}"
             if not self._has_logged_stray_line:
-                LOG.warning("Skipping lines on stdout that are not answers. The first: %s", self._stray_line)
+                LOG.warning("Skipping lines on stdout that are not responses. The first: %s", self._stray_line)
             self._has_logged_stray_line = True
 
     def _log_stderr(self, line: bytearray) -> None:
@@ -234,27 +234,27 @@ def _decode(line: bytearray) -> str:
     return redact(line[:LOG_LINE_BYTES_MAX].decode(errors="replace")).replace("\r", " ").rstrip()
 
 
-def lacks_result(op: Op, answer: ProgramAnswer) -> bool:
-    """Whether the program answered `ok` without the result that the operation must return."""
+def lacks_result(op: Op, response: ProgramResponse) -> bool:
+    """Whether the program returned `ok` without the result that the operation must return."""
     needs_result = (op.value is None and op.f != "delete") or op.f in WITH_RESULT
-    return needs_result and answer.type == "ok" and answer.value is msgspec.UNSET
+    return needs_result and response.type == "ok" and response.value is msgspec.UNSET
 
 
-def complete(op: Op, answer: ProgramAnswer, home: str) -> Op:
-    """Build the completion of an operation from the program's answer.
+def complete(op: Op, response: ProgramResponse, home: str) -> Op:
+    """Build the completion of an operation from the program's response.
 
     Args:
         op: The invocation.
-        answer: The program's answer. Many JSON libraries write null for an unset field, so null counts as left out.
-        home: The node that answered, unless the program names another.
+        response: The program's response. Many JSON libraries write null for an unset field, so null counts as left out.
+        home: The node that responded, unless the program names another.
     """
-    is_result = answer.type == "ok" and op.f in WITH_RESULT
-    keeps_argument = op.f in WITHOUT_RESULT or (answer.value is None and not is_result)
-    value = op.value if keeps_argument else answer.value
-    completion = op.ok(value, version=answer.version, node=redact_report(answer.node) if answer.node else home)
+    is_result = response.type == "ok" and op.f in WITH_RESULT
+    keeps_argument = op.f in WITHOUT_RESULT or (response.value is None and not is_result)
+    value = op.value if keeps_argument else response.value
+    completion = op.ok(value, version=response.version, node=redact_report(response.node) if response.node else home)
     error = None
-    if answer.type != "ok":
-        error = redact(answer.error or answer.type)[:QUOTE_MAX]
+    if response.type != "ok":
+        error = redact(response.error or response.type)[:QUOTE_MAX]
     return msgspec.structs.replace(
-        completion, type=answer.type, error=error, token=answer.token, applied=answer.applied
+        completion, type=response.type, error=error, token=response.token, applied=response.applied
     )

@@ -1,16 +1,17 @@
-"""Checks a client program against the rules, before the history begins. A wrong client would get a server accused.
+"""Checks a client program's protocol conformance before the run. A buggy client would cause false positives.
 
-The check sends the workload's examples (`client_examples.py`), each on a key that no workload uses. It must not blame
-the program for what a server does. So a wrong answer is a mistake only if the program gives it every time:
+The check sends the workload's examples (`client_examples.py`), each on a key that no workload uses. It must not
+attribute a server's behavior to the program. So a wrong response counts as a client bug only if it is reproducible:
 
-- It comes `ATTEMPTS` times, each time on a new key, with every node asked, and a right one never comes.
-- If a replica that lags could explain it, the request is repeated for `LAG_S` seconds, and the answer stays wrong.
+- It occurs `ATTEMPTS` times, each time on a new key and across all nodes, and no response is correct.
+- If a replica that lags could explain it, the request is repeated for `LAG_S` seconds, and the response stays wrong.
 
-A rejection or a timeout shows nothing, and the next node is asked. A server that is wrong every single time, even for
-one client and without faults, cannot be told from a wrong program. The message says so, and how to skip the check.
+A rejection or a timeout is inconclusive, so the next node is tried. A server that is wrong every single time, even for
+one client and without faults, is indistinguishable from a buggy program. The message says so, and how to skip the
+check.
 
-Last, a proxy loses the answer to a write that the server has carried out. The program must neither call that `fail`,
-nor make it happen twice.
+Finally, a proxy drops the response to a write that the server has applied. The program must neither report `fail` nor
+apply the write twice.
 """
 
 from __future__ import annotations
@@ -29,8 +30,8 @@ from msgspec.structs import replace
 
 from splitbrain.harness.clients.program import LOG
 from splitbrain.harness.faults.client_proxy import ClientProxy, Connection, Direction
-from splitbrain.history.answers import MALFORMED
 from splitbrain.history.op import Op
+from splitbrain.history.responses import MALFORMED
 from splitbrain.interfaces.product_protocol import members_at
 from splitbrain.interfaces.protocols import Cluster
 from splitbrain.workloads.client_examples import Example, Exchange, insert_key
@@ -38,18 +39,20 @@ from splitbrain.workloads.client_examples import Example, Exchange, insert_key
 ATTEMPTS: Final = 8
 LAG_S: Final = 10.0
 FIRST_SUCCESS_S: Final = 3.0
-"""How long a cluster may reject everything, as while it elects a leader. After that, the run goes on unchecked."""
+"""How long a cluster may reject everything, as while it elects a leader. After that, the run continues unchecked."""
 PAUSE_S: Final = 0.2
 REQUEST_S: Final = 2.0
 SILENCE_S: Final = 0.3
-"""The timeout of a write whose answer is held back. Every run waits this long, so it is short."""
+"""The timeout of a write whose response is held back. Every run waits this long, so it is short."""
 HANDSHAKE_MAX: Final = 10
-"""How many answers, such as a login's, may come before the write's."""
+"""How many responses, such as a login's, may come before the write's."""
 OTHER_VALUE: Final = 58
 QUOTE_MAX: Final = 120
 UNSUPPORTED: Final = "unsupported"
-WRONG_FAIL: Final = 'Only what certainly did not happen is "fail"; after a timeout or a reset, answer "info".'
-NO_RETRY: Final = "A client never sends a request again, since the first one may have happened."
+WRONG_FAIL: Final = (
+    'Return "fail" only if the operation definitely did not happen; after a timeout or a reset, return "info".'
+)
+NO_RETRY: Final = "A client must not retry a request, since the first attempt may have taken effect."
 
 
 class Caller(Protocol):
@@ -63,8 +66,8 @@ class Caller(Protocol):
 
 
 @dataclass(frozen=True)
-class WrongAnswer:
-    """An answer that differs from the example.
+class WrongResponse:
+    """A response that differs from the example.
 
     Attributes:
         may_be_lag: Whether a replica that has not yet seen the example's earlier requests could give it.
@@ -90,11 +93,11 @@ class ClientCheck:
 
     Args:
         open_caller: Opens a session with the addresses of a cluster, at one node.
-        sanitize: Takes a request and its completion, and turns a malformed one into an `info`, as `AnswerCheck` does.
-        may_lag_forever: Whether the system guarantees no fresh reads, so that even a long lag is no mistake.
+        sanitize: Takes a request and its completion, and turns a malformed one into an `info`, as `ResponseCheck` does.
+        may_lag_forever: Whether the system guarantees no fresh reads, so that even a long lag is not a client bug.
 
     Attributes:
-        mistakes: What `find_mistakes` has found so far, by cause: the rule, and what the program answered.
+        bugs: What `find_client_bugs` has found so far, by cause: the rule, and the program's response.
     """
 
     def __init__(
@@ -106,9 +109,9 @@ class ClientCheck:
         *,
         may_lag_forever: bool,
     ) -> None:
-        self.mistakes: dict[tuple[str, str], str] = {}
+        self.bugs: dict[tuple[str, str], str] = {}
         self._cluster = cluster
-        self._nodes = list(nodes)  # the one that answered last comes first
+        self._nodes = list(nodes)  # the one that responded last comes first
         self._open_caller = open_caller
         self._sanitize = sanitize
         self._may_lag_forever = may_lag_forever
@@ -116,52 +119,52 @@ class ClientCheck:
         self._has_lag = False
         self._lag_deadline_s: float | None = None
 
-    async def find_mistakes(self, examples: Sequence[Example]) -> None:
-        """Send the examples, and note each mistake at once. The first example is a write and a read."""
+    async def find_client_bugs(self, examples: Sequence[Example]) -> None:
+        """Send the examples, and record each bug immediately. The first example is a write and a read."""
         loop = asyncio.get_running_loop()
         give_up_s = loop.time() + FIRST_SUCCESS_S
         for example in examples:
-            wrong = await self._find_repeated_mistake(example)
+            wrong = await self._find_reproducible_bug(example)
             while wrong is None and not self._has_success and loop.time() < give_up_s:
                 await asyncio.sleep(PAUSE_S)
-                wrong = await self._find_repeated_mistake(example)
+                wrong = await self._find_reproducible_bug(example)
             if wrong is not None and _is_rejection(wrong):
                 wrong = await self._confirm_rejection(example, control=examples[0])
             if wrong is not None:
                 cause = (wrong.request.f, _describe_kind(wrong))  # one cause often shows in several examples
-                self.mistakes.setdefault(cause, _describe(wrong, example))
+                self.bugs.setdefault(cause, _describe(wrong, example))
             elif not self._has_success:
                 break
-        if examples and self._has_success and (wrong := await self._lose_answers(examples[0])):
-            self.mistakes.setdefault((wrong.request.f, _describe_kind(wrong)), _describe(wrong, examples[0]))
+        if examples and self._has_success and (wrong := await self._drop_responses(examples[0])):
+            self.bugs.setdefault((wrong.request.f, _describe_kind(wrong)), _describe(wrong, examples[0]))
 
     # ── on a healthy system ──────────────────────────────────────────────────────────────────────────────────────────
 
-    async def _find_repeated_mistake(self, example: Example) -> WrongAnswer | None:
-        """Return a wrong answer to the example, if the program never gives a right one."""
-        wrong_answers: list[WrongAnswer] = []
+    async def _find_reproducible_bug(self, example: Example) -> WrongResponse | None:
+        """Return a wrong response to the example, if the program never returns a correct one."""
+        wrong_responses: list[WrongResponse] = []
         nodes = list(self._nodes)
-        while nodes and len(wrong_answers) < ATTEMPTS:
+        while nodes and len(wrong_responses) < ATTEMPTS:
             for node in list(nodes):
                 result = await self._attempt(example, node)
                 if result == RIGHT:
                     self._nodes.sort(key=lambda other: other != node)
                     return None
-                if isinstance(result, WrongAnswer):
-                    wrong_answers.append(result)
+                if isinstance(result, WrongResponse):
+                    wrong_responses.append(result)
                 else:
                     nodes.remove(node)
-        if len(wrong_answers) < ATTEMPTS:
+        if len(wrong_responses) < ATTEMPTS:
             return None
-        lagging = [wrong for wrong in wrong_answers if wrong.may_be_lag]
+        lagging = [wrong for wrong in wrong_responses if wrong.may_be_lag]
         if lagging and await self._catches_up(lagging):
             return None
         if lagging and self._may_lag_forever:
-            LOG.warning("Either your system lags, or the program has a mistake. %s", _describe(lagging[0], example))
+            LOG.warning("Either your system lags, or the program has a bug. %s", _describe(lagging[0], example))
             return None
-        return next((wrong for wrong in wrong_answers if not wrong.may_be_lag), wrong_answers[0])
+        return next((wrong for wrong in wrong_responses if not wrong.may_be_lag), wrong_responses[0])
 
-    async def _confirm_rejection(self, example: Example, control: Example) -> WrongAnswer | None:
+    async def _confirm_rejection(self, example: Example, control: Example) -> WrongResponse | None:
         """Return the rejection of an example if it comes between two successes, and so is not due to an election."""
         if example is control:
             return None
@@ -169,37 +172,37 @@ class ClientCheck:
         before = await self._attempt(control, node)
         result = await self._attempt(example, node)
         after = await self._attempt(control, node)
-        return result if isinstance(result, WrongAnswer) and UNCLEAR not in (before, after) else None
+        return result if isinstance(result, WrongResponse) and UNCLEAR not in (before, after) else None
 
-    async def _attempt(self, example: Example, node: str) -> WrongAnswer | str:
-        """Send an example on a new key. Returns its first wrong answer, or else `RIGHT` or `UNCLEAR`."""
+    async def _attempt(self, example: Example, node: str) -> WrongResponse | str:
+        """Send an example on a new key. Returns its first wrong response, or else `RIGHT` or `UNCLEAR`."""
         key = self._make_key()
         async with aclosing(self._open_caller(self._cluster, node)) as caller:
             for index, exchange in enumerate(example.exchanges):
                 request = _build_request(exchange, key)
                 completion = await self._call(caller, request)
-                judgement = _check(exchange, key, completion)
-                if judgement == RIGHT:
+                assessment = _check(exchange, key, completion)
+                if assessment == RIGHT:
                     continue
-                if judgement == WRONG or (example.must_succeed and not _is_silence(completion)):
+                if assessment == WRONG or (example.must_succeed and not _is_silence(completion)):
                     may_be_lag = index > 0 and _could_be_stale(exchange, key, completion)
-                    return WrongAnswer(node, exchange, request, completion, may_be_lag=may_be_lag)
+                    return WrongResponse(node, exchange, request, completion, may_be_lag=may_be_lag)
                 if completion.type == "fail" and index == 0 and await self._has_happened(example, key, caller):
-                    return WrongAnswer(node, exchange, request, completion, rule=WRONG_FAIL)
+                    return WrongResponse(node, exchange, request, completion, rule=WRONG_FAIL)
                 return UNCLEAR
         return RIGHT
 
-    async def _catches_up(self, wrong_answers: Sequence[WrongAnswer]) -> bool:
-        """Repeat these requests until one gets the right answer. All examples together wait for at most `LAG_S`.
+    async def _catches_up(self, wrong_responses: Sequence[WrongResponse]) -> bool:
+        """Repeat these requests until one gets the right response. All examples together wait for at most `LAG_S`.
 
-        Once one has caught up, the system is known to lag, and later stale answers are excused without a repeat.
+        Once one has caught up, the system is known to lag, and later stale responses are accepted without a retry.
         """
         loop = asyncio.get_running_loop()
         if self._lag_deadline_s is None:
             self._lag_deadline_s = loop.time() + LAG_S
         while not self._has_lag and loop.time() < self._lag_deadline_s:
             await asyncio.sleep(PAUSE_S)
-            for wrong in wrong_answers:
+            for wrong in wrong_responses:
                 async with aclosing(self._open_caller(self._cluster, wrong.node)) as caller:
                     completion = await self._call(caller, wrong.request)
                 if _check(wrong.exchange, _find_key(wrong.request), completion) == RIGHT:
@@ -215,15 +218,15 @@ class ClientCheck:
         completion = await self._call(caller, _build_request(read, key))
         return completion.type == "ok" and _contains(completion.value, read, key)
 
-    # ── with a lost answer ───────────────────────────────────────────────────────────────────────────────────────────
+    # ── with a lost response ──────────────────────────────────────────────────────────────────────────────────────────
 
-    async def _lose_answers(self, example: Example) -> WrongAnswer | None:
-        """Lose the answer to a write, once by a reset and once by silence. Returns the program's mistake."""
+    async def _drop_responses(self, example: Example) -> WrongResponse | None:
+        """Drop the response to a write, once with a reset and once silently. Returns the program's bug, if any."""
         if len(example.exchanges) != 2:
             return None
         addresses = {node: self._cluster.address(node) for node in self._cluster.called}
         async with ClientProxy.listen(self._cluster, members_at(addresses, {})) as proxy:
-            # Resets cost no time, so they find out which of the answers is the write's.
+            # Resets cost no time, so they find out which of the responses is the write's.
             for spared in range(HANDSHAKE_MAX):
                 result = await self._write_through(proxy, example, spared, is_silent=False)
                 if result == RIGHT:
@@ -231,15 +234,15 @@ class ClientCheck:
                     break
                 if result != UNCLEAR:
                     break
-        return result if isinstance(result, WrongAnswer) else None
+        return result if isinstance(result, WrongResponse) else None
 
     async def _write_through(
         self, proxy: ClientProxy, example: Example, spared: int, *, is_silent: bool
-    ) -> WrongAnswer | str:
-        """Write through the proxy, which loses the answer after the `spared` ones. Read directly from the server.
+    ) -> WrongResponse | str:
+        """Write through the proxy, which loses the response after the `spared` ones. Read directly from the server.
 
         Returns:
-            The mistake, `RIGHT`, `BYPASSED`, or `UNCLEAR` if the loss came before the write had happened.
+            The bug, `RIGHT`, `BYPASSED`, or `UNCLEAR` if the loss came before the write had happened.
         """
         write, read = example.exchanges
         key = self._make_key()
@@ -254,7 +257,7 @@ class ClientCheck:
                     await self._call(direct, replace(request, value=OTHER_VALUE))
                 settled = await self._call(direct, _build_request(read, key))
 
-        loss = _AnswerLoss(spared, read_after_loss, silence_s=2 * SILENCE_S if is_silent else 0.0)
+        loss = _ResponseLoss(spared, read_after_loss, silence_s=2 * SILENCE_S if is_silent else 0.0)
         proxy.disturbances = [loss]
         async with (
             aclosing(self._open_caller(self._cluster, node)) as direct,
@@ -267,13 +270,13 @@ class ClientCheck:
             if settled is None:
                 return UNCLEAR
             if completion.type == "fail":
-                return WrongAnswer(node, write, request, completion, rule=WRONG_FAIL)
+                return WrongResponse(node, write, request, completion, rule=WRONG_FAIL)
             if not loss.has_seen_more:
                 return RIGHT
             last = await self._call(direct, _build_request(read, key))
         # A repeated write has replaced `OTHER_VALUE` again; a repeated append or increment has changed the value.
         if settled.type == last.type == "ok" and settled.value != last.value and last.value not in (None, OTHER_VALUE):
-            return WrongAnswer(node, write, request, completion, rule=NO_RETRY)
+            return WrongResponse(node, write, request, completion, rule=NO_RETRY)
         return RIGHT
 
     # ── helpers ──────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -288,11 +291,11 @@ class ClientCheck:
         return f"{self._cluster.key_prefix}k{1_000_000_000 + secrets.randbelow(1_000_000_000)}"
 
 
-class _AnswerLoss:
-    """A `Disturbance` that lets some answers pass, and loses the next one. Before the client notices, it calls `read`.
+class _ResponseLoss:
+    """A `Disturbance` that lets some responses pass, and drops the next. It calls `read` before the client notices.
 
     Attributes:
-        reading: That call; None while no answer is lost.
+        reading: That call; None while no response is lost.
         has_seen_more: Whether the client has used another connection since.
     """
 
@@ -326,7 +329,7 @@ def _find_key(request: Op) -> str:
 
 
 def _check(exchange: Exchange, key: str, completion: Op) -> str:
-    """Return `RIGHT`, `UNCLEAR` for an error that says nothing about the data, or `WRONG` for a wrong answer."""
+    """Return `RIGHT`, `UNCLEAR` for an error that says nothing about the data, or `WRONG` for a wrong response."""
     error = completion.error or ""
     if error.startswith((MALFORMED, UNSUPPORTED)):
         return WRONG
@@ -334,46 +337,46 @@ def _check(exchange: Exchange, key: str, completion: Op) -> str:
     if exchange.f == "cas" and (is_mismatch or completion.type == "ok"):
         return _check_cas(exchange, completion, is_mismatch=is_mismatch)
     if completion.type == "fail" and error == "empty":  # the same as an `ok` with null
-        return RIGHT if exchange.answer is None else WRONG
+        return RIGHT if exchange.result is None else WRONG
     if completion.type != "ok":
         return UNCLEAR
-    if exchange.answer is UNSET:
+    if exchange.result is UNSET:
         return RIGHT
     if exchange.may_vary:
-        return RIGHT if type(completion.value) is type(exchange.answer) else WRONG
-    right = [json.dumps(insert_key(value, key)) for value in (exchange.answer, *exchange.also)]
+        return RIGHT if type(completion.value) is type(exchange.result) else WRONG
+    right = [json.dumps(insert_key(value, key)) for value in (exchange.result, *exchange.also)]
     found = completion.value
-    if isinstance(found, dict) and isinstance(exchange.answer, dict):  # its order and further entries do no harm
-        found = {name: found.get(name) for name in exchange.answer}
+    if isinstance(found, dict) and isinstance(exchange.result, dict):  # its order and further entries do no harm
+        found = {name: found.get(name) for name in exchange.result}
     return RIGHT if json.dumps(found) in right else WRONG
 
 
 def _check_cas(exchange: Exchange, completion: Op, *, is_mismatch: bool) -> str:
     """A mismatch may name the value that it found, after the old and the new one. That must be right too."""
     names_found = is_mismatch and isinstance(completion.value, list) and len(completion.value) == 3
-    if names_found and exchange.error and json.dumps(completion.value[2]) != json.dumps(exchange.answer):
+    if names_found and exchange.error and json.dumps(completion.value[2]) != json.dumps(exchange.result):
         return WRONG
     return RIGHT if is_mismatch == bool(exchange.error) else WRONG
 
 
 def _list_numbers(value: Any, key: str) -> list[str]:
-    """List the numbers in a value, also those inside a text."""
+    """List the numbers in a value, also those inside a string."""
     return re.findall(r"\d+", json.dumps(insert_key(value, "")).replace(key, ""))
 
 
 def _contains(found: Any, exchange: Exchange, key: str) -> bool:
-    """Whether a value has the numbers of the right answer, in whatever form."""
-    wanted = _list_numbers(exchange.answer, key) if exchange.answer is not UNSET else []
+    """Whether a value has the numbers of the right response, in whatever form."""
+    wanted = _list_numbers(exchange.result, key) if exchange.result is not UNSET else []
     return bool(wanted) and set(wanted) <= set(_list_numbers(found, key))
 
 
 def _could_be_stale(exchange: Exchange, key: str, completion: Op) -> bool:
-    """Whether a wrong answer is well-formed, and not merely the right one in another type."""
+    """Whether a wrong response is well-formed, and not merely the right one in another type."""
     is_formal = (completion.error or "").startswith((MALFORMED, UNSUPPORTED))
     return not is_formal and not _contains(completion.value, exchange, key)
 
 
-def _is_rejection(wrong: WrongAnswer) -> bool:
+def _is_rejection(wrong: WrongResponse) -> bool:
     return not wrong.rule and _check(wrong.exchange, _find_key(wrong.request), wrong.completion) == UNCLEAR
 
 
@@ -381,8 +384,8 @@ def _is_silence(completion: Op) -> bool:
     return (completion.error or "").startswith("timeout")
 
 
-def _describe_kind(wrong: WrongAnswer) -> str:
-    """Name the kind of a wrong answer, so that two with the same cause are reported once."""
+def _describe_kind(wrong: WrongResponse) -> str:
+    """Name the kind of a wrong response, so that two with the same cause are reported once."""
     error = wrong.completion.error or ""
     if error.startswith((MALFORMED, UNSUPPORTED)) or wrong.rule:
         return wrong.rule or error[: len(UNSUPPORTED)]
@@ -391,30 +394,30 @@ def _describe_kind(wrong: WrongAnswer) -> str:
     return "type" if _contains(wrong.completion.value, wrong.exchange, _find_key(wrong.request)) else "value"
 
 
-def _describe(wrong: WrongAnswer, example: Example) -> str:
-    """Say which rule the program breaks, and with which answer."""
+def _describe(wrong: WrongResponse, example: Example) -> str:
+    """Describe the rule that the program violates, and quote its response."""
     completion = wrong.completion
     error = completion.error or ""
     f = wrong.request.f
     if error.startswith(UNSUPPORTED):
-        return f'It answers "{error}" to {f}, which the workload sends: write that part of the program.'
+        return f'It returns "{error}" for {f}, which the workload sends: implement that operation.'
     if error.startswith(MALFORMED):
         problem = error.removeprefix(MALFORMED)
-        return f"Its answer to {f} does not fit, since {problem}. A right one is {wrong.exchange.format_answer()}."
+        return f"Its response to {f} is malformed: {problem}. A correct response is {wrong.exchange.format_response()}."
     fields: dict[str, Any] = {"type": completion.type}
     if error:
         fields["error"] = error
-    is_argument = completion.value == wrong.request.value and (bool(error) or f == "cas")  # the answer had no value
+    is_argument = completion.value == wrong.request.value and (bool(error) or f == "cas")  # the response had no value
     if not is_argument:
         fields["value"] = completion.value
     answer = json.dumps(fields).replace(_find_key(wrong.request), "k1")[:QUOTE_MAX]
     request = wrong.exchange.format_request()
     if wrong.rule == WRONG_FAIL:
-        return f"{wrong.rule} It answered {answer} to {request}, which took effect."
+        return f"{wrong.rule} It returned {answer} for {request}, which took effect."
     if wrong.rule == NO_RETRY:
-        return f"{wrong.rule} When the answer to {request} was lost, it tried again, and the write happened twice."
+        return f"{wrong.rule} When the response to {request} was lost, it retried, and the write was applied twice."
     earlier = example.exchanges[: example.exchanges.index(wrong.exchange)]
     before = f"After {' and '.join(exchange.format_request() for exchange in earlier)}" if earlier else "On a new key"
     waited = f", even {LAG_S:g} s later" if wrong.may_be_lag else ""
-    right = wrong.exchange.format_answer()
-    return f"{example.rule} {before}, it answered {request} with {answer}{waited}, and not with {right}."
+    right = wrong.exchange.format_response()
+    return f"{example.rule} {before}, it responded to {request} with {answer}{waited}, instead of {right}."

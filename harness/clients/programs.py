@@ -3,7 +3,7 @@
     system = with_client_programs(system, plan, workload)
 
 A program outlives the processes of its worker: after an indeterminate operation it gets `open` with a new one. It is
-replaced if it exits, or if it does not answer within a second after the plan's timeout. While it is late, another
+replaced if it exits, or if it does not respond within a second after the plan's timeout. While it is late, another
 program serves its worker; there are at most `PROGRAMS_PER_WORKER` times as many programs as workers, and one for each
 node to audit it.
 """
@@ -23,14 +23,14 @@ from splitbrain.harness.clients.program import (
     GRACE_S,
     LOG,
     ClientProgram,
-    NoAnswerError,
+    NoResponseError,
     complete,
     lacks_result,
 )
 from splitbrain.harness.clients.program_check import ClientCheck
-from splitbrain.history.answers import MALFORMED, AnswerCheck
 from splitbrain.history.header import Header
 from splitbrain.history.op import Op
+from splitbrain.history.responses import MALFORMED, ResponseCheck
 from splitbrain.interfaces.conditions import Condition
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.protocols import Cluster, Option
@@ -44,14 +44,14 @@ CLIENT: Final = Option(
 CHECK_CLIENT: Final = Option(
     name="check_client",
     default=True,
-    help="whether a client program is checked against the rules before the run",
+    help="whether to check a client program for protocol conformance before the run",
     is_implicit=True,
     applies=Condition(
         "a client program, not a URL", lambda run: not re.match(r"\w+://", str(run.plan.options.get("client")))
     ),
 )
 CHECK_S: Final = 45.0
-"""After this time, the run goes on without the rest of the check."""
+"""After this time, the run continues without the rest of the check."""
 FIRST_CHECKING_PROCESS: Final = 2_000_000
 FRESH_READS: Final = frozenset({"linearizability", "read-your-writes", "strict-serializable"})
 """The guarantees under which a client must see its own write."""
@@ -90,20 +90,20 @@ class NamesOperations(Protocol):
 
     @property
     def examples(self) -> Sequence[Example]:
-        """Its messages, with the right answers."""
+        """Its messages, with the correct responses."""
 
     def header(self, plan: Plan) -> Header:
-        """Says what the operations mean."""
+        """Reports what the operations mean."""
 
 
 class ClientPrograms:
-    """Starts programs, lends them to clients, and ends them.
+    """A pool of client programs: starts them, lends them to clients, and terminates them.
 
     Attributes:
-        offered: The operations that the first program named in its answer to `open`; None if it has named none.
+        offered: The operations that the first program named in its response to `open`; None if it has named none.
         value_bytes_max: The longest value that the first program takes.
-        has_named_a_node: Whether any program has said which node answered an operation.
-        patient_s: The plan's timeout. A program is not blamed for missing a shorter one.
+        has_named_a_node: Whether any program has reported which node served an operation.
+        patient_s: The plan's timeout. A program is not killed for missing a shorter one.
     """
 
     def __init__(self, plan: Plan, workload: NamesOperations) -> None:
@@ -150,21 +150,23 @@ class ClientPrograms:
         if missing:
             raise UnsupportedWorkloadError(
                 f"The workload needs {', '.join(missing)}, which the client program does not offer: implement it, and"
-                ' list it under "operations" in the answer to `open` (docs/reference/client-protocol.md).'
+                ' list it under "operations" in the response to `open` (docs/reference/client-protocol.md).'
             )
 
     async def _set_up(self, program: ClientProgram) -> bool:
         """Send `setup`. Returns whether the program survived: it may crash at a request that it never offered."""
         try:
-            answer = await program.ask(OPEN_S, f="setup")
-        except NoAnswerError as error:
+            response = await program.ask(OPEN_S, f="setup")
+        except NoResponseError as error:
             may_crash = self.offered is not None and "setup" not in self.offered
             if may_crash and program.exited.done():
                 return False
             raise SetupError(f"The client program failed at `setup`: {error}.") from error
-        is_unsupported = (answer.error or "").startswith("unsupported")
-        if answer.type != "ok" and not is_unsupported:
-            raise SetupError(f"The client program failed at `setup`: {answer.error or answer.type}{program.quote()}.")
+        is_unsupported = (response.error or "").startswith("unsupported")
+        if response.type != "ok" and not is_unsupported:
+            raise SetupError(
+                f"The client program failed at `setup`: {response.error or response.type}{program.quote()}."
+            )
         return True
 
     def open(self, request: dict[str, Any]) -> asyncio.Task[ClientProgram]:
@@ -172,8 +174,8 @@ class ClientPrograms:
         return self._start_task(self._open(request))
 
     def give_back(self, program: ClientProgram) -> None:
-        """Make the program available to other processes, once it has answered its last request."""
-        if program.has_answered():  # at once, or the next `open` would start another program
+        """Make the program available to other processes, once it has responded to its last request."""
+        if program.has_responded():  # at once, or the next `open` would start another program
             self._idle.append(program)
             return
 
@@ -201,7 +203,7 @@ class ClientPrograms:
         if counts:
             examples = list(self._first_failures.items())[:KINDS_QUOTED]
             quotes = ", ".join(f"{counts[kind]:,} like `{error}`" for kind, error in examples)
-            LOG.error("Operations without an answer: %d, of them %s.", counts.total(), quotes)
+            LOG.error("Operations without a response: %d, including %s.", counts.total(), quotes)
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, *(program.close() for program in self._all), return_exceptions=True)
@@ -219,27 +221,27 @@ class ClientPrograms:
                 program = await ClientProgram.start(self._command)
             self._all.add(program)
             try:
-                answer = await program.ask(OPEN_S, f="open", **request)
-            except NoAnswerError as error:
+                response = await program.ask(OPEN_S, f="open", **request)
+            except NoResponseError as error:
                 if program.exited.done():
                     reason = str(error)
                     self._all.discard(program)
                     continue
                 reason = f"{error}. It must flush stdout after each line"
             else:
-                if answer.type == "ok":
+                if response.type == "ok":
                     program.opened_with = request
-                    program.operations = answer.operations
-                    program.value_bytes_max = answer.value_bytes_max
+                    program.operations = response.operations
+                    program.value_bytes_max = response.value_bytes_max
                     return program
-                reason = f"{answer.error or answer.type}{program.quote()}"
+                reason = f"{response.error or response.type}{program.quote()}"
             await program.kill()
             self._all.discard(program)
             break
         raise SetupError(f"The client program failed at `open`: {reason}.")
 
     async def _wait_for_room(self) -> None:
-        """Wait until a program is idle, or another may be started. Every late program answers or is killed."""
+        """Wait until a program is idle, or another may be started. Every late program responds or is killed."""
         while True:
             self._idle = [program for program in self._idle if not program.exited.done()]
             self._all = {program for program in self._all if not program.exited.done()}
@@ -285,7 +287,7 @@ class ProgramClient:
         self._opened_at = home
 
     async def invoke(self, op: Op) -> Op:
-        """Send the operation to the program. It fails if it was never sent, and is indeterminate without an answer."""
+        """Send the operation to the program. It fails if it was never sent, and is indeterminate without a response."""
         programs = self._programs
         deadline_s = asyncio.get_running_loop().time() + self._timeout_s
 
@@ -323,18 +325,18 @@ class ProgramClient:
         programs = self._programs
         left_s = max(0.001, deadline_s - asyncio.get_running_loop().time())
         try:
-            answer = await program.ask(left_s, f=op.f, key=op.key, value=op.value, node=op.node)
-        except NoAnswerError as error:
+            response = await program.ask(left_s, f=op.f, key=op.key, value=op.value, node=op.node)
+        except NoResponseError as error:
             was_impatient = self._options["deadline_s"] < programs.patient_s and not program.exited.done()
             if not was_impatient:
                 programs.note_failure(str(error))
             return op.info(str(error), node=home)
-        if lacks_result(op, answer):
+        if lacks_result(op, response):
             problem = f'{MALFORMED}"ok" to {op.f} needs a value{program.quote()}'
             return op.info(programs.note_failure(problem), node=home)
-        if answer.type == "ok" and answer.node:
+        if response.type == "ok" and response.node:
             programs.has_named_a_node = True
-        return complete(op, answer, home)
+        return complete(op, response, home)
 
     async def close(self) -> None:
         """Give the program back, without waiting for it."""
@@ -363,16 +365,16 @@ class _CheckedSession:
     async def invoke(self, op: Op, timeout_s: float) -> Op:
         try:
             self._program = self._program or await self._programs.open(self._request)
-            answer = await self._program.ask(timeout_s, GRACE_S, f=op.f, key=op.key, value=op.value)
-        except (SetupError, NoAnswerError) as error:
+            response = await self._program.ask(timeout_s, GRACE_S, f=op.f, key=op.key, value=op.value)
+        except (SetupError, NoResponseError) as error:
             await self.aclose()
             return op.info(f"timeout: {error}")
-        if answer.type == "info":  # as in a run, the program gets `open` again
+        if response.type == "info":  # as in a run, the program gets `open` again
             await self.aclose()
             self._request = self._request | {"process": self._request["process"] + 1}
-        if lacks_result(op, answer):
+        if lacks_result(op, response):
             return op.info(f'{MALFORMED}"ok" to {op.f} needs a value')
-        return complete(op, answer, self._request["node"])
+        return complete(op, response, self._request["node"])
 
     async def aclose(self) -> None:
         if self._program is not None:
@@ -386,7 +388,7 @@ async def check_program(
     """Check the program with those examples of the workload whose operations this run sends.
 
     Raises:
-        WrongClientError: It has mistakes. The message lists them.
+        WrongClientError: It has bugs. The message lists them.
     """
     sent = workload.find_needed(plan) | (workload.find_optional(plan) & (programs.offered or frozenset()))
     examples = [example for example in workload.examples if example.is_sent and example.operations <= sent]
@@ -401,7 +403,7 @@ async def check_program(
         pool = programs if addressed is cluster else disturbed
         return _CheckedSession(pool, _open_request(addressed, options, next(processes), node))
 
-    answers = AnswerCheck(workload.header(plan))
+    answers = ResponseCheck(workload.header(plan))
 
     def sanitize(request: Op, completion: Op) -> Op:
         is_in_model = request.f in workload.operations  # a register's delete is recorded as a write
@@ -417,16 +419,16 @@ async def check_program(
     )
     try:
         async with asyncio.timeout(CHECK_S):
-            await check.find_mistakes(examples)
+            await check.find_client_bugs(examples)
     except TimeoutError:
-        LOG.warning("The check of the client program did not end within %g s, so it may have missed mistakes.", CHECK_S)
+        LOG.warning("The check of the client program did not end within %g s, so it may have missed bugs.", CHECK_S)
     finally:
         await disturbed.close()
-    if mistakes := check.mistakes.values():
-        listed = " ".join(f"({number}) {mistake}" for number, mistake in enumerate(mistakes, start=1))
+    if bugs := check.bugs.values():
+        listed = " ".join(f"({number}) {bug}" for number, bug in enumerate(bugs, start=1))
         raise WrongClientError(
             f"The client program breaks the rules on a healthy system, so nothing was tested. {listed}"
-            " See docs/reference/client-protocol.md. If the program is right and your servers always answer like this,"
+            " See docs/reference/client-protocol.md. If the program is correct and your servers always do this,"
             " add --check-client false, and the run will check them."
         )
 
@@ -435,7 +437,7 @@ def with_client_programs(system: System, plan: Plan, workload: NamesOperations) 
     """Return a copy of the system whose clients are programs.
 
     Args:
-        system: Starts the servers, and says when they are ready.
+        system: Starts the servers, and reports when they are ready.
         plan: Has the command and the number of workers.
         workload: Names the operations that the programs must offer.
 

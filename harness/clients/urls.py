@@ -57,16 +57,16 @@ NOT_ALLOWED: Final = re.compile(
     r"authenticat|authoriz|denied|privilege|password|NoAuth|no permission|unknown database|does not exist|certificate",
     re.IGNORECASE,
 )
-"""Errors that waiting rarely cures."""
+"""Errors that are rarely transient."""
 NOTHING_CREATED: Final = re.compile(rf"{NOT_ALLOWED.pattern}|refused|read.?only|not support", re.IGNORECASE)
 """The errors of `prepare` that are definite. After any other, such as a timeout, the data may exist."""
 NOT_ALLOWED_S: Final = 8.0
 """How long such an error may last. A server that is new may still be creating its accounts."""
 RETRY_S: Final = 0.2
 REMOVE_S: Final = 15.0
-"""How long a removal that fails is tried again."""
+"""How long a removal that fails is retried."""
 SLOW_REMOVE_S: Final = 120.0
-"""How long a removal may take while the servers answer each of its requests."""
+"""How long a removal may take while the servers respond to each of its requests."""
 TEST_DATA: Final = "test data"
 CALL_S: Final = 5.0
 """The timeout of one request while a run's data is created or removed."""
@@ -79,7 +79,7 @@ class ClientUrl:
     Attributes:
         hosts: Each host with its port, as typed. They may be placeholders, and the port may be "".
         path: What follows the hosts, without the first slash. For most protocols it is the database.
-        parameters: What follows the question mark.
+        parameters: What follows the query mark.
     """
 
     scheme: str
@@ -157,7 +157,7 @@ def _parse_query(query: str) -> dict[str, str]:
 
 
 def _read_variable(text: str) -> str:
-    """Return the value of the environment variable that the text stands for; "" if it is no variable."""
+    """Return the value of the environment variable that the text stands for; "" if it is not a variable."""
     match = VARIABLE.fullmatch(text)
     if match is None:
         return ""
@@ -168,7 +168,7 @@ def _read_variable(text: str) -> str:
 
 
 class UrlClients(System):
-    """The clients of one protocol. It is a system of which only the half for clients is used.
+    """The clients of one protocol. It is a system of which only the client side is used.
 
     A subclass usually also inherits from the product that speaks the protocol. `prepare` creates the run's data under
     `Members.name`. It is called until it succeeds, so it also tells when the cluster serves. Of `defaults`, a plan gets
@@ -180,7 +180,7 @@ class UrlClients(System):
         known_parameters: Its other parameters; None if `check_login` leaves that to the driver.
         target_variables: The environment variables from which the driver takes the database or the schema.
         tls_mode: The mode that the URL selects.
-        tells_roles: Whether `status` works with the URL's login, so that the nodes can say whether they lead.
+        tells_roles: Whether `status` works with the URL's login, so that the nodes can report their roles.
         url: The user's URL.
         data_name: The name of the run's table, topic or range of keys.
         servers: The cluster, once it is ready. Clients may get another one, whose addresses are those of proxies.
@@ -275,14 +275,14 @@ class UrlClients(System):
         return members
 
     def are_nodes_assumed(self) -> bool:
-        """Whether the URL leads past the nodes, as to a load balancer."""
+        """Whether the URL bypasses the nodes' addresses, for example through a load balancer."""
         servers = self.servers
         if servers is None:
             return False
         return any(address != servers.address(node) for node, address in self._fill_in_url(servers).items())
 
-    async def ask_for_leaders(self, cluster: Cluster) -> ClusterStatus:
-        """Ask each node whether it leads. The leader is unknown if none has ever said, as behind a proxy."""
+    async def query_leaders(self, cluster: Cluster) -> ClusterStatus:
+        """Query each node's role. The leader is unknown if none has ever reported one, as behind a proxy."""
         unknown = ClusterStatus(None, is_known=False)
         if self.servers is None or self.are_nodes_assumed():
             return unknown
@@ -344,9 +344,9 @@ class UrlClients(System):
         )
 
     async def end_run(self, *, removes: bool) -> None:
-        """Remove the run's data if asked to, and close what the clients share."""
+        """Remove the run's data if requested, and close what the clients share."""
         servers = self.servers or self._half_prepared
-        # If the servers refused every attempt, removal is best effort, since `cleanup` would be rejected too.
+        # If the servers rejected every attempt, removal is best effort, since `cleanup` would be rejected too.
         must_remove = self._change is not None and (self.servers is not None or self._may_have_created)
         try:
             if removes and servers is not None:
@@ -363,7 +363,7 @@ class UrlClients(System):
             self._change.mark_undone()
 
     async def remove_data(self, addresses: Mapping[str, tuple[str, int]], *, retries: bool) -> None:
-        """Call `remove` with each node in the first place, until it succeeds.
+        """Call `remove` with each node first in turn, until it succeeds.
 
         Args:
             retries: Whether to keep trying for `REMOVE_S`, since the servers may be restarting.
@@ -475,7 +475,7 @@ class _GivenUrl(GivenClients):
     """The clients of a URL, in the place of a system's own.
 
     Attributes:
-        asks_for_roles: Whether they ask the nodes who leads, if the system cannot say.
+        asks_for_roles: Whether they query the nodes for the leader, if the system cannot report it.
     """
 
     def __init__(self, system: System, clients: UrlClients, plan: Plan) -> None:
@@ -505,7 +505,7 @@ class _GivenUrl(GivenClients):
         status = await super().cluster_status(cluster)
         if status.is_known or not self.asks_for_roles:
             return status
-        return await self._clients.ask_for_leaders(cluster)
+        return await self._clients.query_leaders(cluster)
 
     async def leader(self, cluster: Cluster) -> str | None:
         status = await self.cluster_status(cluster)

@@ -1,6 +1,6 @@
 """The environments in which nodes run: `simulation`, `docker`, `local`, `ssh`, `compose` and `running`.
 
-The modules beside them are shared:
+The other modules are shared:
 
 - `builtin`, `doctor`, `cleaning`: the entry points, and what `splitbrain doctor` and `splitbrain cleanup` do for each
 - `linux/`: commands, network faults and disk faults on any Linux node

@@ -1,4 +1,4 @@
-"""Puts files where a node needs them: into a tar for build contexts, containers and machines, or into a directory."""
+"""Packs files into a tar for build contexts, containers and machines, or writes them to a directory."""
 
 import io
 import stat

@@ -1,12 +1,13 @@
 """The built-in environments, which pyproject.toml lists as entry points.
 
-Classes and functions are named by strings, so that listing the environments imports neither Docker's SDK nor paramiko.
+Classes and functions are referenced by name, so that listing the environments imports neither Docker's SDK nor
+paramiko.
 """
 
 from splitbrain.interfaces.environment_kind import EnvironmentKind
 
 simulated = EnvironmentKind(
-    "The real server code in one process, on simulated network, disks and clocks, decided by the seed.",
+    "Deterministic simulation: the real server code in one process, with a simulated network, disks and clocks.",
     f"{__package__}.simulation.environment:SimEnvironment",
     takes=("seed",),
     examine=f"{__package__}.doctor:examine_simulation",
@@ -20,7 +21,7 @@ docker = EnvironmentKind(
     clean=f"{__package__}.cleaning:clean_docker",
 )
 local = EnvironmentKind(
-    "Plain processes of this machine, with network namespaces where the kernel allows.",
+    "Local processes, in network namespaces if the kernel allows it.",
     f"{__package__}.local.environment:LocalEnvironment",
     examine=f"{__package__}.doctor:examine_local",
     clean=f"{__package__}.cleaning:clean_local",
@@ -41,7 +42,7 @@ compose = EnvironmentKind(
     attaches=True,
 )
 running = EnvironmentKind(
-    "Servers that are running already, given by their addresses.",
+    "Servers that are already running, specified by address.",
     f"{__package__}.running.environment:RunningEnvironment",
     clean=f"{__package__}.cleaning:clean_local",
     attaches=True,

@@ -13,10 +13,10 @@ from splitbrain.interfaces.environment_kind import CleanupRequest
 
 
 def clean_local(request: CleanupRequest) -> Iterable[str]:
-    """Undo what the ledgers of this machine list."""
+    """Undo the changes that are recorded in this machine's ledgers."""
 
     def is_wanted(change: ledger.Change) -> bool:
-        # The control runs of a hunt's round have its id as a prefix.
+        # The control runs of a hunt's run have its id as a prefix.
         return request.run_id in (None, change.run_id, change.run_id.rpartition("-")[0])
 
     if not request.everything:
@@ -33,7 +33,7 @@ def clean_docker(request: CleanupRequest) -> Iterable[str]:
                 run_id=request.run_id, everything=request.everything, images=request.images, on_skip=request.skipped.add
             )
         yield from removed
-    finally:  # even if no Docker engine answers
+    finally:  # even if no Docker engine responds
         yield from clean_local(request)
 
 
@@ -41,12 +41,14 @@ def clean_remote(request: CleanupRequest) -> Iterable[str]:
     """Clean each machine over SSH.
 
     Raises:
-        UsageError: No machines are named, or only one run is to be removed.
+        UsageError: No machines are specified, or only one run is to be removed.
     """
 
     if request.run_id:
-        raise UsageError("splitbrain cleanup: --on ssh ends every run on the machines, so it does not take --run.")
+        raise UsageError("splitbrain cleanup: --on ssh stops every run on the machines, so it does not take --run.")
     machines = list_machines(request.options)
     if not machines:
-        raise UsageError("splitbrain cleanup: --on ssh needs machines; name them with --machines or --machines-file.")
+        raise UsageError(
+            "splitbrain cleanup: --on ssh needs machines; specify them with --machines or --machines-file."
+        )
     return clean_machines(machines, build_ssh_settings(request.options))

@@ -1,7 +1,7 @@
 """A node's real disk: the files below one directory, with real fsync calls.
 
-The real twin of the simulated disk. It runs inside the containers too, so it needs nothing but the standard library.
-A name becomes durable only when its directory is synced, which is why `sync` syncs both.
+The real counterpart of the simulated disk. It runs inside the containers too, so it needs nothing but the standard
+library. A name becomes durable only when its directory is synced, which is why `sync` syncs both.
 
     disk = RealDisk(Path("/var/lib/node"))
     disk.append("log-1", b"...")
@@ -47,7 +47,7 @@ class RealDisk:
         target = self._resolve(path)
         length = target.stat().st_size
         if not 0 <= size <= length:
-            raise ValueError(f"{path} has {length} bytes and cannot be cut to {size}.")
+            raise ValueError(f"{path} has {length} bytes and cannot be truncated to {size}.")
         os.truncate(target, size)
 
     def rename(self, old: str, new: str) -> None:

@@ -1,4 +1,4 @@
-"""The checks of `splitbrain doctor`: which environments work on this machine, and which faults in each.
+"""The checks of `splitbrain doctor`: which environments work on this machine, and which faults each supports.
 
 >>> examine_simulation()[0].available
 True
@@ -63,7 +63,7 @@ def examine_simulation(_options: Mapping[str, Any] = NO_OPTIONS) -> list[Diagnos
 
 
 def examine_local(_options: Mapping[str, Any] = NO_OPTIONS) -> list[Diagnosis]:
-    """The environment `local`: plain processes, and network namespaces where the user can have them."""
+    """The environment `local`: plain processes, and network namespaces where the user may create them."""
     from splitbrain.harness.environments.local.environment import LocalEnvironment
     from splitbrain.harness.environments.local.namespaces import can_enter_user_namespace
 
@@ -72,7 +72,7 @@ def examine_local(_options: Mapping[str, Any] = NO_OPTIONS) -> list[Diagnosis]:
         environment.no_net = ""  # `run` enters one
     is_linux = sys.platform == "linux"
     if is_linux:
-        detail = "servers are processes of this machine"
+        detail = "servers run as local processes"
         remedy = ""
     else:
         detail = f"this machine runs {sys.platform}, not Linux"
@@ -82,7 +82,7 @@ def examine_local(_options: Mapping[str, Any] = NO_OPTIONS) -> list[Diagnosis]:
 
 
 def examine_machines(options: Mapping[str, Any]) -> list[Diagnosis]:
-    """The environment `ssh`: each machine that is named, as it answers now, and the faults."""
+    """The environment `ssh`: each specified machine, its current state, and the faults."""
 
     environment = SshEnvironment()
     machines = []
@@ -99,7 +99,7 @@ def examine_machines(options: Mapping[str, Any]) -> list[Diagnosis]:
 
 
 def examine_docker(_options: Mapping[str, Any] = NO_OPTIONS) -> list[Diagnosis]:
-    """The environment `docker`: engine, base image, way to the containers, faults."""
+    """The environment `docker`: engine, base image, container access, faults."""
 
     try:
         with connect(timeout_s=10) as client:
@@ -144,7 +144,7 @@ def _check_engine(client: DockerClient) -> Iterator[Diagnosis]:
 def _check_connection(client: DockerClient) -> Diagnosis:
     """Start a node and connect to it."""
 
-    name = "way to containers"
+    name = "container access"
     image = find_node_image(client)
     if image is None:
         return _diagnose_not_tried(name)
@@ -162,7 +162,7 @@ def _check_connection(client: DockerClient) -> Diagnosis:
 
 
 def _diagnose_not_tried(capability: str) -> Diagnosis:
-    remedy = "ask again after a run, which builds the image for that"
+    remedy = "check again after the first run, which builds the required image"
     return Diagnosis("docker", capability, available=False, detail="not tried yet", remedy=remedy, kind="extra")
 
 
@@ -179,8 +179,8 @@ def _check_base_image(client: DockerClient, chosen: str | None) -> Diagnosis:
     problem = f"{candidates[0]} is not on this machine yet"
     remedy = f"docker pull {candidates[0]}"
     if not chosen and shutil.which("apt-get"):
-        remedy += f", or make {MADE_BASE} with .ci/base-image where no registry can be reached"
-    # It is no requirement, because a run pulls the image.
+        remedy += f", or build {MADE_BASE} with .ci/base-image where no registry can be reached"
+    # It is not required, because a run pulls the image.
     return Diagnosis("docker", name, available=False, detail=problem, remedy=remedy, kind="extra")
 
 

@@ -15,22 +15,22 @@ def expand_search_path(system: System) -> list[str]:
     return [directory.replace("{version}", system.version) for directory in system.search_path]
 
 
-def build_command(system: System, node: SupervisedNode, start: Start, words: Sequence[str]) -> ServerCommand:
+def build_command(system: System, node: SupervisedNode, start: Start, argv: Sequence[str]) -> ServerCommand:
     """Describe a command for a keeper on `node`, with the user, variables and working directory of `start`."""
     return ServerCommand(
-        words=list(words),
+        words=list(argv),
         environment=dict(start.environment),
         user=start.user,
         directory=start.working_directory or node.files,
         search_path=expand_search_path(system),
         stop_signal=start.stop_signal,
-        may_detach=words == start.command,
+        may_detach=argv == start.command,
         boot_id=node.boot_id,
     )
 
 
 def list_executables(starts: Iterable[Start]) -> list[str]:
-    """The executables that these starts look up on the usual PATH. Others may be made by an earlier command."""
+    """The executables that these starts look up on the usual PATH. Others may be created by an earlier command."""
     names = []
     for start in starts:
         if "PATH" in start.environment:
@@ -45,5 +45,5 @@ def list_executables(starts: Iterable[Start]) -> list[str]:
 def describe_missing(system: System, executable: str, machine: str) -> str:
     """The error message for a machine that lacks one of a system's executables."""
     if system.custom_build and executable == system.executables[0]:
-        return f"{system.custom_build.describe_lack(system.name, executable)} on {machine}."
+        return f"{system.custom_build.describe_missing_server(system.name, executable)} on {machine}."
     return f"{system.name} needs `{executable}`, which is not installed on {machine}: install it there."

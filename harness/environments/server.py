@@ -2,7 +2,7 @@
 
     python3 server.py start NAME        run a program in the background, appending its output to its log
     python3 server.py kill NAME         SIGKILL; without a name, to all programs and commands
-    python3 server.py stop NAME         its stop signal; whoever asks decides how long to wait
+    python3 server.py stop NAME         its stop signal; the caller decides how long to wait
     python3 server.py pause NAME        SIGSTOP
     python3 server.py resume NAME       SIGCONT
     python3 server.py state NAME        print running, paused or stopped
@@ -16,9 +16,9 @@
 
 `start`, `run` and `attend` read a `ServerCommand` as JSON from stdin, and `missing` the arguments of `find_missing`.
 
-A keeper process starts the program and stays the ancestor of all that the program starts: Linux gives it every
-descendant that loses its parent. So a database that puts each connection into a process, session or user of its own is
-signalled as a whole. When the program's first process ends, the keeper kills the others, as a container would.
+A keeper (a supervisor process) starts the program and stays the ancestor of all that the program starts: Linux gives it
+every descendant that loses its parent. So a database that puts each connection into a process, session or user of its
+own is signalled as a whole. When the program's first process ends, the keeper kills the others, as a container would.
 The exception is a server that puts itself into the background: the keeper follows it there (`find_daemon`).
 During a stop it waits for them instead (`ask_to_exit`).
 
@@ -82,7 +82,7 @@ CLEAN_SCANS = 2
 SHELLS = ("sh", "ash", "bash", "dash", "ksh", "zsh")
 STOP_POLL_S = 0.05
 LINGER_S = 1.0
-"""How long the processes that a stopped server leaves behind may take to end by themselves, before they are asked."""
+"""How long a stopped server's remaining processes may take to exit before they are signalled."""
 
 
 class ProcessStatus(NamedTuple):
@@ -112,7 +112,7 @@ class ServerCommand(NamedTuple):
         search_path: Directories to search before PATH; they may be globs.
         stop_signal: The name of the signal that asks it to shut down.
         boot_id: What it reads as the id of the machine's boot, which needs root; "" for the kernel's own.
-        may_detach: Whether it is a server, which may go on in the background after its first process has ended.
+        may_detach: Whether it is a server, which may continue in the background after its first process has ended.
     """
 
     words: Sequence[str]
@@ -195,7 +195,7 @@ def switch_user(user: str) -> None:
         os.setgid(gid)
         os.setuid(uid)
         return
-    # Root is the only user of this namespace, and servers such as PostgreSQL reject to run as root. In a nested
+    # Root is the only user of this namespace, and servers such as PostgreSQL refuse to run as root. In a nested
     # namespace, the same user has another number and no rights.
     if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWUSER) != 0:
         raise OSError(ctypes.get_errno(), "unshare failed")
@@ -207,7 +207,7 @@ def switch_user(user: str) -> None:
 def set_boot_id(boot_id: str) -> None:
     """Give this process and its future children another boot id.
 
-    The kernel has only one, so another file is mounted over it. libmdbx believes only a file of /proc, and the NIS
+    The kernel has only one, so another file is mounted over it. libmdbx trusts only a file of /proc, and the NIS
     domain name is one whose text can be chosen for each namespace.
     """
     libc = ctypes.CDLL(None, use_errno=True)
@@ -384,7 +384,7 @@ def apply_action(keeper: int, action: str) -> None:
 
 
 def find_daemon(old_session: int | None) -> int | None:
-    """Find the process that carries on for one that has just exited with 0: the youngest that this keeper has adopted.
+    """Find the process that takes over from one that has just exited with 0: the youngest that this keeper has adopted.
 
     Args:
         old_session: Its processes do not count; they are helpers of a server that has really ended.
@@ -401,7 +401,7 @@ def find_daemon(old_session: int | None) -> int | None:
 def keep(command: ServerCommand, started: Callable[[], object]) -> int:
     """Start the command, call `started`, and return its exit status when none of its processes is left."""
     ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-    # A counterexample takes the times in a log for UTC unless they name their zone.
+    # Reports assume that log timestamps are in UTC unless they specify a zone.
     environment = {**os.environ, "TZ": "UTC", **command.environment}
     environment["PATH"] = extend_path(environment.get("PATH", os.defpath), command.search_path)
     try:
@@ -499,8 +499,8 @@ def ask_to_exit(list_family: Callable[[], Iterable[int]], stop_signal: signal.Si
     """Send the stop signal to the server among a program's processes, and later to what it leaves behind.
 
     In `sh -c "./server | tee log"`, the shell would die of the signal without passing it on, and `tee` would take the
-    server's output with it. So the server is asked first, and the others only if they outlive it. Each process is
-    asked once, because many servers take a second signal as an order to give up.
+    server's output with it. So the server is signalled first, and the others only if they outlive it. Each process is
+    signalled once, because many servers abort their shutdown on a second signal.
 
     Args:
         list_family: Returns the pids of the program's living processes.
@@ -541,10 +541,10 @@ def find_servers(pids: Iterable[int], stop_signal: signal.Signals) -> set[int]:
 
 def _is_shell(pid: int) -> bool:
     try:
-        words = (PROC / str(pid) / "cmdline").read_bytes().split(b"\0")
+        argv = (PROC / str(pid) / "cmdline").read_bytes().split(b"\0")
     except OSError:
         return False
-    return Path(os.fsdecode(words[0])).name in SHELLS
+    return Path(os.fsdecode(argv[0])).name in SHELLS
 
 
 def _has_signal(signals: int, signal_number: signal.Signals) -> bool:

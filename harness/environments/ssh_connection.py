@@ -48,7 +48,7 @@ BACKOFF_S: Final = (0.0, 0.02, 0.05, 0.1, 0.2, 0.4, 0.8, 1.6)
 CONNECT_S: Final = 5.0
 TIMEOUT_MIN_S: Final = 0.01
 GRACE_S: Final = 0.5
-"""How long after a command's deadline its connection is dropped, if paramiko has not timed out by itself."""
+"""How long after a command's deadline its connection is dropped, if paramiko has not timed out on its own."""
 KEEP_ALIVE_S: Final = 5
 OUTPUT_BYTES_MAX: Final = 4 << 20
 CHUNK_BYTES: Final = 65536
@@ -88,7 +88,7 @@ class Login(Protocol):
         """Return a connected socket or an equivalent channel; raises OSError or SSHException."""
 
     def why_distrusted(self, host_key: paramiko.PKey) -> str:
-        """Describe what is wrong with a host key, to follow "answers with"; "" if the key is trusted."""
+        """Describe what is wrong with a host key, to follow "presented"; "" if the key is trusted."""
 
     def authenticate(self, transport: paramiko.Transport) -> None:
         """Log in; AuthenticationException when no key is accepted."""
@@ -117,7 +117,7 @@ class RunKey:
         expected = self.host_key.split()[:2]  # the type and the key, without the comment
         if [host_key.get_name(), host_key.get_base64()] == expected:
             return ""
-        return "another SSH host key than the node has; something else took its address"
+        return "an SSH host key that is not the node's; something else took its address"
 
     def authenticate(self, transport: paramiko.Transport) -> None:
         transport.auth_publickey(self.user, self.key)
@@ -207,7 +207,7 @@ class SshConnection:
         return CompletedCommand(status=status, output=output, errors=errors)
 
     def _make_connection_lost_error(self, command: str) -> RemoteError:
-        return RemoteError(self.node, shorten(command), None, "the SSH connection was lost meanwhile")
+        return RemoteError(self.node, shorten(command), None, "the SSH connection was lost during the command")
 
     def _open_channel(self, command: str, deadline_ns: int) -> paramiko.Channel:
         """Open a channel, reconnecting if necessary. Retrying is safe, because nothing was sent yet."""
@@ -268,7 +268,7 @@ class SshConnection:
     def _check_host_key(self, host_key: paramiko.PKey) -> None:
         if reason := self.login.why_distrusted(host_key):
             host, port = self.login.address
-            raise InfrastructureError(f"{self.node}: {host}:{port} answers with {reason}, so nothing was sent.")
+            raise InfrastructureError(f"{self.node}: {host}:{port} presented {reason}, so nothing was sent.")
 
 
 def shorten(command: str, max_length: int = 120) -> str:

@@ -1,10 +1,10 @@
 """Starts and supervises the programs of a node, in the same way on Docker, on this machine and over SSH.
 
 `SupervisedNode` decides what happens: it asks the system for its `Start`, starts the programs in order, notices when
-one exits, and restarts those that are expected to exit. Each environment has a subclass that says how.
+one exits, and restarts those that are expected to exit. Each environment has a subclass that implements these steps.
 
     NEW ──start──▶ RUNNING ──kill, stop──▶ DOWN ──start──▶ RUNNING
-                      └──exits by itself──▶ DOWN, or if that is normal: RESTART_PENDING ──▶ RUNNING
+                      └──exits on its own──▶ DOWN, or if that is normal: RESTART_PENDING ──▶ RUNNING
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ POLL_S: Final = 0.1
 STARTING_POLL_S: Final = 1.0
 QUICK_EXIT_S: Final = 5.0
 QUICK_EXITS_MAX: Final = 10
-"""After this many exits in a row, each within QUICK_EXIT_S of its start, a program is not started again."""
+"""After this many exits in a row, each within QUICK_EXIT_S of its start, a program is not restarted."""
 CANNOT_RUN: Final = (126, 127)
 """Exit statuses of a shell that cannot find or execute a program."""
 FREE_BYTES_MIN: Final = 1 << 20
@@ -80,7 +80,7 @@ class SupervisedProgram:
         start: How it was last started.
         launched_s: When, on the event loop's clock.
         quick_exits: How often in a row it has exited soon after its start.
-        failure: Why the harness could not start it again; "" if it could.
+        failure: Why the harness could not restart it; "" if it could.
     """
 
     name: str
@@ -92,12 +92,12 @@ class SupervisedProgram:
 
     @property
     def title(self) -> str:
-        """Its name in a sentence."""
+        """The program's name, for messages."""
         return describe_program(self.name)
 
     @property
     def will_be_restarted(self) -> bool:
-        """Whether the harness starts it again if it has exited."""
+        """Whether the harness restarts it if it has exited."""
         if self.phase is ExpectedState.RUNNING:
             return self.start.restarts
         return self.phase is ExpectedState.RESTART_PENDING
@@ -112,12 +112,12 @@ class SupervisedNode(ABC):
         members: The cluster that the node belongs to; set by `start_nodes`.
         programs: By name, in the order in which they start.
         first_launch_ns: The wall clock when a program was first started; 0 before that.
-        exits: Every exit that the harness had not asked for, and every crash during a stop.
+        exits: Every exit that the harness did not cause, and every crash during a stop.
         slow_stops: Every stop that took too long, and ended with a kill.
         host_directories: The directories of this machine that hold the node's data, disk and logs, as far as they are
             known.
         clock_environment: Variables that give the programs a clock that can be shifted (`faketime_clocks.py`).
-        boot_id: What its programs read as the boot id since a power failure; "" for the kernel's own.
+        boot_id: What its programs read as the boot id since a power loss; "" for the kernel's own.
         watch_s: How often to poll for programs that have exited, in seconds.
     """
 
@@ -193,12 +193,12 @@ class SupervisedNode(ABC):
             await self._signal_all(await self._expect_end(program), "kill")
 
     async def power_off(self) -> None:
-        """Kill every program. They start again on a machine that has booted anew."""
+        """Kill every program. They restart with a new boot id."""
         await self.kill()
         self.boot_id = _make_boot_id()
 
     async def stop(self, program: str = "") -> bool:
-        """Ask the programs to exit, and kill them at the limit for a stop. Returns whether one had to be killed."""
+        """Ask the programs to exit, and kill them after the stop timeout. Returns whether one had to be killed."""
         async with self._lock:
             alive = []
             for selected in await self._expect_end(program):
@@ -227,7 +227,7 @@ class SupervisedNode(ABC):
         await self._signal_all(self.select(program), "resume")
 
     async def state(self, program: str = "") -> ProcessState:
-        """Ask the operating system. A program that the harness is about to start again counts as running."""
+        """Query the operating system. A program that the harness is about to restart counts as running."""
         states: set[ProcessState] = set()
         for selected in self.select(program):
             state = await self._read_state(selected.name)
@@ -239,7 +239,7 @@ class SupervisedNode(ABC):
         return "partly running" if "running" in states else "paused"
 
     async def exited(self) -> str | None:
-        """Say which programs do not run, with their exit status and last log lines; None if all run."""
+        """Describe the programs that are not running, with exit status and last log lines; None if there are none."""
         reasons = [await self._describe_absence(program) for program in self.programs.values()]
         return "; ".join(filter(None, reasons)) or None
 
@@ -255,7 +255,9 @@ class SupervisedNode(ABC):
             with suppress(OSError):
                 usage = shutil.disk_usage(directory)
                 if usage.total and usage.free < FREE_BYTES_MIN:
-                    self._full_disk = f"This machine's disk is full, so servers cannot write: make room in {directory}."
+                    self._full_disk = (
+                        f"This machine's disk is full, so servers cannot write: free up space in {directory}."
+                    )
         return self._full_disk
 
     def select(self, program: str) -> list[SupervisedProgram]:
@@ -265,7 +267,7 @@ class SupervisedNode(ABC):
         return list(self.programs.values())
 
     async def watch(self) -> None:
-        """Notice exits and restart programs, until cancelled."""
+        """Detect exits and restart programs, until cancelled."""
         while True:
             await asyncio.sleep(self.watch_s)
             with suppress(InfrastructureError):  # whoever needs an unreachable node reports it
@@ -298,18 +300,18 @@ class SupervisedNode(ABC):
 
     @abstractmethod
     async def _launch(self, program: str, start: Start) -> None:
-        """Start a program that does not run."""
+        """Start a program that is not running."""
 
     @abstractmethod
     async def _signal(self, program: str, action: Action) -> None:
         """Act on every process of a program, and wait for the effect, except for "stop", which only asks it to exit.
 
-        Does nothing if the program does not run.
+        Does nothing if the program is not running.
         """
 
     @abstractmethod
     async def _read_state(self, program: str) -> ProcessState:
-        """Ask the operating system; "stopped" if the program was never started."""
+        """Query the operating system; "stopped" if the program was never started."""
 
     @abstractmethod
     async def _find_exit(self, program: str) -> ProgramExit | None:
@@ -324,10 +326,10 @@ class SupervisedNode(ABC):
     async def _start_programs(self, programs: Sequence[SupervisedProgram]) -> None:
         if not programs:
             return
-        if full_disk := self.find_full_disk():  # its data may be damaged, and the server would be blamed
+        if full_disk := self.find_full_disk():  # its data may be damaged, which would cause a false positive
             raise InfrastructureError(full_disk)
         self.has_data = await self._find_data()
-        starts = await self._ask_system_for_starts()
+        starts = await self._collect_starts()
         files: dict[str, str | bytes | Path] = {}
         for start in starts.values():
             files.update(start.files)
@@ -361,11 +363,11 @@ class SupervisedNode(ABC):
             environment["LD_PRELOAD"] += f":{start.environment['LD_PRELOAD']}"
         return replace(start, environment=environment)
 
-    async def _ask_system_for_starts(self) -> dict[str, Start]:
+    async def _collect_starts(self) -> dict[str, Start]:
         """Return how each program starts now, in order."""
         names = self.system.programs
-        answer = await call(self.system.start, self, self.members, self._options)
-        starts = {names[0]: answer} if isinstance(answer, Start) else answer
+        result = await call(self.system.start, self, self.members, self._options)
+        starts = {names[0]: result} if isinstance(result, Start) else result
         where = f"{type(self.system).__name__}.start"
         if not isinstance(starts, Mapping) or set(starts) != set(names):
             raise SetupError(f"{where} must return a Start for each name in `programs`: {', '.join(names)}.")
@@ -381,7 +383,7 @@ class SupervisedNode(ABC):
         except InfrastructureError as error:
             is_any_running = any(other.phase is ExpectedState.RUNNING for other in self.programs.values())
             if not is_any_running and not self.has_data:
-                await self._wipe()  # or the next start would mistake half-made files for data
+                await self._wipe()  # or the next start would mistake partial files for data
             raise SetupError(str(error)) from error
 
     async def _wait_for_port(self, program: SupervisedProgram) -> None:
@@ -396,7 +398,7 @@ class SupervisedNode(ABC):
     # ── ending ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
     async def _expect_end(self, program: str) -> list[SupervisedProgram]:
-        """Note that the harness is about to end the programs. Returns those that were ever started."""
+        """Record that the harness is about to stop the programs. Returns those that were ever started."""
         programs = [selected for selected in self.select(program) if selected.phase is not ExpectedState.NEW]
         for selected in programs:
             await self._notice_exit(selected)  # afterwards, an exit would look like the effect of our signal
@@ -431,7 +433,7 @@ class SupervisedNode(ABC):
         return program.phase is ExpectedState.RESTART_PENDING
 
     async def _notice_exit(self, program: SupervisedProgram) -> None:
-        """If a program has exited by itself, record that, and decide whether it is due for a restart."""
+        """If a program has exited on its own, record that, and decide whether it is due for a restart."""
         if program.phase is not ExpectedState.RUNNING:
             return
         program_exit = await self._find_exit(program.name)
@@ -469,16 +471,16 @@ class SupervisedNode(ABC):
         )
 
     async def _note_exit_in_log(self, program: SupervisedProgram, program_exit: ProgramExit) -> None:
-        """The checker of logs reads this line (`harness/health/log_pattern.py`)."""
+        """The log checker reads this line (`harness/health/log_pattern.py`)."""
         await self._write_to_log(program.name, f"{NOTE_PREFIX}{program.title} exited with code {program_exit.code}")
 
     def _is_declared_normal(self, program_exit: ProgramExit) -> bool:
-        """Whether the system lists the exit status in `normal_exits`. A mistyped command is never started again."""
+        """Whether the system lists the exit status in `normal_exits`. A mistyped command is never restarted."""
         is_mistyped = program_exit.code in CANNOT_RUN and not self.members.formed
         return program_exit.code in self.system.lifecycle.normal_exits and not is_mistyped
 
     async def _comes_back(self, program: SupervisedProgram) -> bool:
-        """Whether the harness starts a program again if it has exited, even if it has not noticed the exit yet."""
+        """Whether the harness restarts a program if it has exited, even if it has not noticed the exit yet."""
         if program.will_be_restarted:
             return True
         if program.phase is not ExpectedState.RUNNING or not self.system.lifecycle.normal_exits:
@@ -487,13 +489,13 @@ class SupervisedNode(ABC):
         return program_exit is None or self._is_declared_normal(program_exit)
 
     def _count_failure(self, program: SupervisedProgram, description: str) -> None:
-        """Schedule a restart, or give the program up if it doesn't restart or has failed too often."""
+        """Schedule a restart, or give up on the program if it doesn't restart or has failed too often."""
         program.quick_exits += 1
         if program.start.restarts and program.quick_exits < QUICK_EXITS_MAX:
             program.phase = ExpectedState.RESTART_PENDING
             return
         program.phase = ExpectedState.DOWN
-        if self.members.formed:  # before that, the set-up fails with the same message
+        if self.members.formed:  # before that, the setup fails with the same message
             LOG.warning("%s: %s", self.name, description)
 
     async def _restart_due(self, programs: Iterable[SupervisedProgram]) -> None:
@@ -504,7 +506,7 @@ class SupervisedNode(ABC):
             try:
                 await self._start_programs([program])
             except Exception as error:  # a product's `start` may raise anything
-                program.failure = f"{program.title} could not be started again: {error}"
+                program.failure = f"{program.title} could not be restarted: {error}"
                 self._count_failure(program, program.failure)
 
     async def _describe_absence(self, program: SupervisedProgram) -> str:
@@ -533,7 +535,7 @@ def _describe_exit(program: SupervisedProgram, program_exit: ProgramExit) -> str
 
 @asynccontextmanager
 async def start_nodes(nodes: Sequence[SupervisedNode]) -> AsyncIterator[Members]:
-    """Start all nodes side by side, and watch their programs until the block ends. The caller ends the programs.
+    """Start all nodes concurrently, and watch their programs until the block ends. The caller stops the programs.
 
     Raises:
         SetupError: A node could not be started, or a program exited while other nodes were still starting.
@@ -554,7 +556,7 @@ async def start_nodes(nodes: Sequence[SupervisedNode]) -> AsyncIterator[Members]
 
 
 async def _wait_until_started(starting: Mapping[SupervisedNode, asyncio.Task[None]]) -> None:
-    """A node's `start` may wait for another node for ever, so the first failure ends the wait."""
+    """A node's `start` may wait for another node forever, so the first failure ends the wait."""
     while True:
         done, pending = await asyncio.wait(
             starting.values(), timeout=STARTING_POLL_S, return_when=asyncio.FIRST_EXCEPTION

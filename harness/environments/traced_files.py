@@ -11,7 +11,7 @@ from typing import Final
 from splitbrain.base import commands
 from splitbrain.plan.script import FileOperation, Trigger
 
-AskTracer = Callable[[str, str, bytes], Awaitable[str]]
+CallTracer = Callable[[str, str, bytes], Awaitable[str]]
 """Runs a verb of `file_calls.py` on a node: (node, verb, input) → output."""
 WATCH_S: Final = 0.03
 """How long `RemoteTracedFiles.watch` waits for a thread, before its caller may change the crash points."""
@@ -20,13 +20,13 @@ WATCH_S: Final = 0.03
 class TracedFiles:
     """Implements `Files` of `splitbrain.interfaces.protocols`."""
 
-    def __init__(self, ask: AskTracer) -> None:
-        self._ask = ask
+    def __init__(self, ask: CallTracer) -> None:
+        self._call = ask
 
     async def watch(self, node: str, points: Mapping[int, Trigger]) -> list[int]:
-        question = {}
+        request = {}
         for number, point in points.items():
-            question[number] = {
+            request[number] = {
                 "event": point.event,
                 "file": point.glob,
                 "only_new": point.only_new,
@@ -34,28 +34,28 @@ class TracedFiles:
                 "when": point.when,
                 "count": point.count,
             }
-        answer = await self._ask(node, "watch", json.dumps(question).encode())
-        return [int(number) for number in json.loads(answer)]
+        response = await self._call(node, "watch", json.dumps(request).encode())
+        return [int(number) for number in json.loads(response)]
 
     async def count(self, node: str) -> list[FileOperation]:
-        answer = await self._ask(node, "count", b"")  # {"sync wal-#": 12, ...}
+        response = await self._call(node, "count", b"")  # {"sync wal-#": 12, ...}
         operations = []
-        for name, count in json.loads(answer).items():
+        for name, count in json.loads(response).items():
             event, _, file = name.partition(" ")
             operations.append(FileOperation(event=event, file=file, count=count))
         return operations
 
 
 class RemoteTracedFiles(TracedFiles):
-    """For nodes on which each question starts a program. To poll them would take more CPU time than the servers.
+    """For nodes on which each request starts a program. To poll them would take more CPU time than the servers.
 
-    So a node is told its crash points only when they change, and one question waits there until a thread is held.
+    So a node is told its crash points only when they change, and one request waits there until a thread is held.
 
     Args:
-        wait_s: How long that question waits before it is asked again.
+        wait_s: How long that request waits before it is resent.
     """
 
-    def __init__(self, ask: AskTracer, wait_s: float) -> None:
+    def __init__(self, ask: CallTracer, wait_s: float) -> None:
         super().__init__(ask)
         self._wait_s = wait_s
         self._armed: dict[str, Mapping[int, Trigger]] = {}
@@ -64,15 +64,15 @@ class RemoteTracedFiles(TracedFiles):
     async def watch(self, node: str, points: Mapping[int, Trigger]) -> list[int]:
         waiting = self._waiting.get(node)
         if self._armed.get(node) != points:
-            self._armed.pop(node, None)  # if the question fails, they are not known
+            self._armed.pop(node, None)  # if the request fails, they are not known
             held = await super().watch(node, points)
             self._armed[node] = dict(points)
             if waiting is not None and (held or waiting.done() or not points):
-                self._waiting.pop(node).cancel()  # its answer is out of date
+                self._waiting.pop(node).cancel()  # its response is out of date
             return held
         if waiting is None:
-            waiting = asyncio.ensure_future(self._ask(node, "wait", str(self._wait_s).encode()))
-            # Retrieve any exception, so that asyncio does not log it if nobody asks again.
+            waiting = asyncio.ensure_future(self._call(node, "wait", str(self._wait_s).encode()))
+            # Retrieve any exception, so that asyncio does not log it if nobody calls again.
             waiting.add_done_callback(lambda done: done.cancelled() or done.exception())
             self._waiting[node] = waiting
         await asyncio.wait([waiting], timeout=WATCH_S)

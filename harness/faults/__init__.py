@@ -1,11 +1,11 @@
-"""Faults: what is broken, on which nodes and when, and the evidence that it took effect.
+"""Fault injection: the fault types, their targets and schedules, and the evidence that they took effect.
 
 - `fault`      the interface of a fault: inject it, heal it, and return evidence for both
-- `runner`     the steps that all faults share: choose targets, inject, prove, heal, prove again
-- `nemesis`    injects and heals the faults of a run, and keeps them out of each other's way
+- `runner`     the steps that all faults share: choose targets, inject, verify, heal, verify again
+- `nemesis`    injects and heals the faults of a run, and prevents conflicts between them
 - `catalogue`  finds fault types, which are entry points, by name
-- `targets`    which nodes ("leader", "minority", ...) are hit, decided when the fault is injected
-- `leaders`    finds out which node leads
+- `targets`    which nodes ("leader", "minority", ...) are targeted, resolved when the fault is injected
+- `leaders`    finds out which node is the leader
 - `partition`, `links`, `process`, `machine`, `disk`, `clock`, `membership`   the faults, one file per family
 - `clients`    the faults between clients and servers, which act in `client_proxy`
 - `schedule`   when faults are injected and healed
@@ -14,5 +14,5 @@ Every fault is four events: its invocation, its completion with evidence that it
 healing it. The completion's value is
 
     {"fault": "partition-3", "kind": "partition", "nodes": ["n1"], "detail": "n1 | n2 n3", "proven": true,
-     "evidence": "4 cut links probed, nothing passes"}
+     "evidence": "4 blocked links probed, nothing passes"}
 """

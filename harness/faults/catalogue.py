@@ -1,6 +1,6 @@
 """Finds the fault types, which are entry points, and validates the faults of a plan.
 
-A package registers a kind in its `pyproject.toml`:
+A package registers a fault type in its `pyproject.toml`:
 
     [project.entry-points."splitbrain.faults"]
     kill = "splitbrain.harness.faults.process:KILL"
@@ -118,7 +118,7 @@ def validate_faults(plan: Plan, offered: Set[str], lacking: Mapping[str, str] = 
         if plan.nodes == 1 and plan.faults is None:
             effect = find_fault(name).effect
             if effect == "cuts":
-                raise PlanError(f"A single node cannot be cut off from others, so {name} cannot be injected.")
+                raise PlanError(f"A single node cannot be partitioned, so {name} cannot be injected.")
             if effect == "fails over":
                 raise PlanError(f"The fault {name} promotes another node, so it needs --nodes 2 or more.")
     has_crash_points = CRASH_POINTS in offered and CRASH_POINTS not in lacking
@@ -132,7 +132,7 @@ def _validate_needs(plan: Plan, name: str, offered: Set[str], lacking: Mapping[s
     # Whole fault interfaces sort first: if one is missing, that explains why its capabilities are missing too.
     missing = sorted(kind.needs - offered, key=lambda need: (need not in INTERFACES, need))
     if "membership" in missing:
-        raise PlanError(f"{plan.system} does not change its members, which the fault {name} needs.")
+        raise PlanError(f"{plan.system} does not support membership changes, which the fault {name} needs.")
     if missing and kind.system and missing[0] == f"system {kind.system}":
         raise PlanError(f"The fault {name} only works with the system {kind.system}, not with {plan.system}.")
     if reason := kind.why_lacking(lacking):

@@ -1,14 +1,14 @@
-"""A TCP proxy between the clients and the nodes, through which faults disturb requests and answers.
+"""A TCP proxy between the clients and the nodes, through which faults disturb requests and responses.
 
     async with ClientProxy.open(cluster, members) as proxy:
         proxy.cluster.address("n1")         # ("127.0.0.1", 41213), which leads to n1
 
 Only a run whose plan has such a fault opens one. It listens on loopback, and only for the nodes that clients call.
 
-It knows no protocol. A *message* is what one read returns: a request if the client sent it, and else an answer. A
+It knows no protocol. A *message* is what one read returns: a request if the client sent it, and else a response. A
 connection that has lost a message never delivers another, because TCP leaves no gaps, and reorders nothing.
 
-Limits: a client that connects to an address that a server has named bypasses the proxy. A client that checks the
+Limitations: a client that connects to an address that a server has named bypasses the proxy. A client that checks the
 server's name, as TLS does, sees 127.0.0.1.
 """
 
@@ -30,7 +30,7 @@ Direction = Literal["request", "answer"]
 MESSAGE_BYTES_MAX: Final = 256 * 1024
 BACKLOG: Final = 1024
 POLL_S: Final = 0.05
-"""How often the proxy asks whether a server that is down has returned."""
+"""How often the proxy checks whether a server that is down has returned."""
 RECENT_REQUESTS: Final = 50
 SUCCESSES_PER_REQUEST_MAX: Final = 10
 """If more operations succeed for each request that passes the proxy, the clients have found a way around it."""
@@ -41,13 +41,13 @@ class Connection:
 
     Attributes:
         is_broken: Whether it has lost a message. It then delivers nothing more, in either direction.
-        awaits_answer: Whether the latest message was a request.
+        awaits_response: Whether the latest message was a request.
     """
 
     def __init__(self, node: str, to_client: asyncio.StreamWriter, to_server: asyncio.StreamWriter) -> None:
         self.node = node
         self.is_broken = False
-        self.awaits_answer = False
+        self.awaits_response = False
         self._writers = (to_client, to_server)
 
     def reset(self) -> None:
@@ -96,7 +96,7 @@ class ClientProxy:
     async def listen(
         cls, cluster: Cluster, members: Members, needed: Collection[str] = ("client",)
     ) -> AsyncIterator[ClientProxy]:
-        """Listen for the ports whose names are `needed`. Only those who use the proxy's own `cluster` pass it."""
+        """Listen for the ports whose names are `needed`. Only users of the proxy's `cluster` go through it."""
         seen = Members((), formed=True, password=members.password, behind=members)
         proxy = cls(_ProxiedCluster(cluster, seen))
         async with AsyncExitStack() as stack:
@@ -124,7 +124,7 @@ class ClientProxy:
             self._success_count += 1
 
     def describe_bypass(self) -> str:
-        """Say in a clause that the clients do not use the proxy; "" if they do."""
+        """State in a clause that the clients do not use the proxy; "" if they do."""
         if self._success_count <= SUCCESSES_PER_REQUEST_MAX * self._request_count:
             return ""
         return (
@@ -146,7 +146,7 @@ class ClientProxy:
                     if not connection.is_broken:
                         await disturbance.on_message(connection, direction)
                 if not connection.is_broken:
-                    connection.awaits_answer = direction == "request"
+                    connection.awaits_response = direction == "request"
                     sink.write(message)
                     await sink.drain()
             if connection.is_broken:
@@ -259,7 +259,7 @@ class _ProxiedNode:
 
 
 def _locate(cluster: Cluster, node: Node, port_name: str) -> Callable[[], tuple[str, int]]:
-    """Return a function that finds a port's present address. A container may get another when it starts again."""
+    """Return a function that finds a port's current address. A container may get another when it starts again."""
     if port_name == "client":
         return lambda: cluster.address(node.name)
     return lambda: (node.host, node.ports[port_name])

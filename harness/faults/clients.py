@@ -1,9 +1,10 @@
-"""Faults between the clients and a node: requests and answers get lost or come late, and connections are reset.
+"""Faults between the clients and a node: requests and responses are dropped or delayed, and connections are reset.
 
-They act in the proxy of `client_proxy.py`, and count what they hit. The event that heals one has that count as its
-evidence, and `"reached": false` if it hit nothing, or if the clients bypass the proxy.
+They act in the proxy of `client_proxy.py`, and count the affected messages. The event that heals one has that count as
+its evidence, and `"reached": false` if it affected nothing, or if the clients bypass the proxy.
 
-Only some messages are hit. If all were, no client would get past its login, and no write would ever lose its answer.
+Only some messages are affected. If all were, no client would get past its login, and no write would ever lose its
+response.
 """
 
 from __future__ import annotations
@@ -14,25 +15,25 @@ from contextlib import suppress
 from typing import Final
 
 from splitbrain.harness.faults.client_proxy import ClientProxy, Connection, Direction
-from splitbrain.harness.faults.fault import Evidence, Fault, FaultContext, FaultKind, Nodes, NotNow, draw_log_uniform
+from splitbrain.harness.faults.fault import Evidence, Fault, FaultContext, FaultKind, Nodes, NotNow, sample_log_uniform
 from splitbrain.harness.faults.targets import ClusterView, resolve
 from splitbrain.interfaces.protocols import CLIENTS
 from splitbrain.verdicts.fault_facts import Verbs
 
 SHARES: Final = (0.1, 0.4)
-"""The range of the share of messages that a fault hits."""
+"""The range of the fraction of messages that a fault affects."""
 SILENT_SHARE: Final = 0.25
-"""The share of losses after which the connection stays silent. The others reset it, so that the client goes on."""
+"""The fraction of losses after which the connection stays silent. The others reset it, so that the client continues."""
 DELAY_TIMEOUTS: Final = (0.1, 1.5)
 """The range of a fault's longest delay, in multiples of the clients' timeout."""
-DRAWN_TARGETS: Final = ("random", "one", "minority", "minority-third", "majority")
+SAMPLED_TARGETS: Final = ("random", "one", "minority", "minority-third", "majority")
 
 
 class ClientFault:
     """What these faults share. It implements `ChoosesTargets` and `Disturbance`.
 
     Attributes:
-        count: How many messages or connections it has hit.
+        count: How many messages or connections it has affected.
         counted: What that count means, as in "answers lost".
     """
 
@@ -50,13 +51,13 @@ class ClientFault:
         self._is_healed = asyncio.Event()
 
     def choose_targets(self) -> Nodes:
-        """Draw a random target from the nodes that clients call."""
+        """Sample a random target from the nodes that clients call."""
         target = self._context.target
         nodes = self._context.cluster.called
-        if self._context.plan.has_roles and target not in (*DRAWN_TARGETS, "none"):
+        if self._context.plan.has_roles and target not in (*SAMPLED_TARGETS, "none"):
             # A leader or a follower is behind the application, where no client is.
             target = ",".join(name for name in target.split(",") if name in nodes) or "all"
-        if target in DRAWN_TARGETS:
+        if target in SAMPLED_TARGETS:
             nodes = tuple(node for node in nodes if node in self._proxy.called_nodes) or nodes
         targets = resolve(target, nodes, self.view.leader, self._random, self.view.roles)
         if not targets:
@@ -84,7 +85,7 @@ class ClientFault:
     async def on_message(self, connection: Connection, direction: Direction) -> None:
         if self._is_healed.is_set() or connection.node not in self._nodes or not self._suits(connection, direction):
             return
-        is_first = self.count == 0  # so that even a short fault hits something
+        is_first = self.count == 0  # so that even a short fault affects something
         if is_first or self._random.random() < self._share:
             self.count += 1
             await self._hit(connection)
@@ -93,7 +94,7 @@ class ClientFault:
         return [connection for connection in self._proxy.connections if connection.node in self._nodes]
 
     def _suits(self, connection: Connection, direction: Direction) -> bool:
-        """Whether it may hit this message."""
+        """Whether it applies to this message."""
         return True
 
     def _describe(self) -> str:
@@ -122,13 +123,13 @@ class LostRequest(_Loss):
         return f"the proxy drops {self._share:.0%} of the requests"
 
 
-class LostAnswer(_Loss):
+class LostResponse(_Loss):
     """Drops what a server sends in reply to a request, which it has therefore received."""
 
     counted = "answers lost"
 
     def _suits(self, connection: Connection, direction: Direction) -> bool:
-        return direction == "answer" and connection.awaits_answer
+        return direction == "answer" and connection.awaits_response
 
     def _describe(self) -> str:
         return f"the proxy drops {self._share:.0%} of the answers"
@@ -141,7 +142,7 @@ class ClientDelay(ClientFault):
 
     def __init__(self, context: FaultContext) -> None:
         super().__init__(context)
-        self._delay_s_max = context.plan.op_timeout_s * draw_log_uniform(context.random, DELAY_TIMEOUTS)
+        self._delay_s_max = context.plan.op_timeout_s * sample_log_uniform(context.random, DELAY_TIMEOUTS)
 
     def _describe(self) -> str:
         return f"the proxy delays {self._share:.0%} of the messages by up to {self._delay_s_max:.2f} s"
@@ -182,30 +183,30 @@ def _client_fault(
         effect="disturbs clients",
         verbs=Verbs(start=start, end=("is reached by clients as usual", "are reached by clients as usual")),
         real_event=real_event,
-        differs="A proxy does it, so TCP's own timers notice nothing, and the server sees the proxy as its client.",
+        differs="A proxy injects it, so TCP timeouts do not fire, and the server sees the proxy as its client.",
     )
 
 
 LOST_REQUEST: Final = _client_fault(
-    "lose requests of clients before the server sees them",
+    "drop client requests before they reach the server",
     LostRequest,
     ("misses some requests of clients", "miss some requests of clients"),
     "A load balancer or a firewall has forgotten a connection.",
 )
 LOST_ANSWER: Final = _client_fault(
-    "lose answers to clients after the server has acted",
-    LostAnswer,
-    ("acts on requests, but some answers get lost", "act on requests, but some answers get lost"),
+    "drop responses after the server has processed the request",
+    LostResponse,
+    ("processes requests, but some responses are lost", "process requests, but some responses are lost"),
     "A connection breaks while the server works, so the client cannot know what happened.",
 )
 CLIENT_DELAY: Final = _client_fault(
-    "delay requests and answers, some beyond the client's timeout",
+    "delay client requests and responses, some beyond the timeout",
     ClientDelay,
     ("has slow connections to clients", "have slow connections to clients"),
     "A congested network or a busy load balancer holds messages back.",
 )
 CLIENT_RESET: Final = _client_fault(
-    "reset the connections of clients",
+    "reset client connections",
     ClientReset,
     ("has its connections to clients reset", "have their connections to clients reset"),
     "A load balancer or a connection pool restarts.",

@@ -3,8 +3,8 @@
 The evidence is each clock's measured offset. Drift shows in two readings, READING_INTERVAL_S apart. The other nodes'
 clocks are read as well: if all of them move alike, the fault did not change the node's own clock.
 
-Jumps range over several orders of magnitude, because what breaks at 50 ms need not break at 5 s, and the other way
-round (some systems reject large steps). A system that measures its timeouts on a monotonic clock notices none of this.
+Jumps range over several orders of magnitude, because what breaks at 50 ms need not break at 5 s, and vice versa (some
+systems reject large steps). A system that measures its timeouts on a monotonic clock notices none of this.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ from splitbrain.harness.faults.fault import (
     FaultKind,
     Nodes,
     describe_nodes,
-    draw_log_uniform,
     on_each_node,
     repeat_until_healed,
+    sample_log_uniform,
 )
 from splitbrain.interfaces.protocols import Clocks, DriftsClocks
-from splitbrain.verdicts.fault_facts import HAS_THE_RIGHT_TIME, Verbs
+from splitbrain.verdicts.fault_facts import CLOCK_IS_RESET, Verbs
 
 MILLISECOND_NS: Final = 1_000_000
 JUMP_MS: Final = (20, 5_000)
@@ -82,10 +82,10 @@ class Jump:
         )
 
     def _choose_offset_ns(self) -> int:
-        """Return the offset in the plan, or else draw one."""
+        """Return the offset in the plan, or else sample one."""
         if self._offset_ms is not None:
             return round(self._offset_ms * 1e6)
-        size_ms = draw_log_uniform(self._random, JUMP_MS)
+        size_ms = sample_log_uniform(self._random, JUMP_MS)
         sign = self._random.choice((-1, 1))
         return int(sign * size_ms * MILLISECOND_NS)
 
@@ -116,7 +116,7 @@ class DriftSample:
 
 
 class WrongRate:
-    """Wall clocks that run fast or slow, or stand still."""
+    """Wall clocks that run fast or slow, or freeze."""
 
     def __init__(self, context: FaultContext, *, freezes: bool) -> None:
         self._freezes = freezes
@@ -125,7 +125,7 @@ class WrongRate:
         self._nodes = context.cluster.nodes
 
     async def inject(self, nodes: Nodes) -> Evidence:
-        ppm = FROZEN_PPM if self._freezes else self._draw_ppm()
+        ppm = FROZEN_PPM if self._freezes else self._sample_ppm()
         await self._set(nodes, ppm)
         others = [node for node in self._nodes if node not in nodes]
         samples, other_samples = await asyncio.gather(
@@ -176,8 +176,8 @@ class WrongRate:
             most_ms=(loop.time() - began_s) * 1000,
         )
 
-    def _draw_ppm(self) -> int:
-        speed_up_ppm = draw_log_uniform(self._random, RATES_PPM)
+    def _sample_ppm(self) -> int:
+        speed_up_ppm = sample_log_uniform(self._random, RATES_PPM)
         if self._random.random() < 0.5:
             return int(speed_up_ppm)
         return int(-speed_up_ppm / 2)
@@ -197,7 +197,7 @@ class Strobe:
         self._jumps = 0
 
     async def inject(self, nodes: Nodes) -> Evidence:
-        size_ms = draw_log_uniform(self._random, STROBE_MS) * self._random.choice((-1, 1))
+        size_ms = sample_log_uniform(self._random, STROBE_MS) * self._random.choice((-1, 1))
         offset_ns = int(size_ms * MILLISECOND_NS)
         self._ended = False
         self._jumps = 0
@@ -237,7 +237,7 @@ class Strobe:
 
 
 async def read_offsets(clocks: Clocks, nodes: Nodes) -> Offsets:
-    """Read all these clocks at once."""
+    """Read all these clocks concurrently."""
     offsets_ns = await on_each_node(nodes, clocks.offset_ns)
     return dict(zip(nodes, offsets_ns, strict=True))
 
@@ -283,34 +283,32 @@ def format_offsets(offsets: Offsets) -> str:
 _clock_fault = partial(FaultKind, records_changes=True, needs={"clocks"}, slot="clock", effect="shifts clocks")
 
 CLOCK_SKEW: Final = _clock_fault(
-    "let wall clocks jump",
+    "shift wall clocks by a random offset",
     make=Jump,
     noun="clock skew",
     real_event="NTP or an operator sets the clock.",
-    differs="Only the server's processes see it. The times of files and the kernel's timers stay right.",
+    differs="Only the server's processes see it. File timestamps and kernel timers are unaffected.",
 )
 CLOCK_DRIFT: Final = _clock_fault(
-    "let wall clocks run fast or slow",
+    "make wall clocks run fast or slow",
     needs={"clocks", "rates"},
     make=partial(WrongRate, freezes=False),
-    verbs=Verbs(start=("has a drifting clock", "have drifting clocks"), end=HAS_THE_RIGHT_TIME),
+    verbs=Verbs(start=("has a drifting clock", "have drifting clocks"), end=CLOCK_IS_RESET),
     real_event="A clock runs fast or slow.",
     differs="The drift is far larger than that of real hardware, so that it matters within seconds.",
 )
 CLOCK_FREEZE: Final = _clock_fault(
-    "let wall clocks stand still",
+    "freeze wall clocks",
     needs={"clocks", "rates"},
     make=partial(WrongRate, freezes=True),
-    verbs=Verbs(start=("has its clock stopped", "have their clocks stopped"), end=HAS_THE_RIGHT_TIME),
+    verbs=Verbs(start=("has its clock stopped", "have their clocks stopped"), end=CLOCK_IS_RESET),
     real_event="The clock source of a virtual machine gets stuck.",
-    differs="Only the server's processes see it, and the kernel's timers go on.",
+    differs="Only the server's processes see it, and kernel timers keep running.",
 )
 CLOCK_STROBE: Final = _clock_fault(
-    "let wall clocks jump back and forth",
+    "rapidly shift wall clocks back and forth",
     make=Strobe,
-    verbs=Verbs(
-        start=("has its clock set back and forth", "have their clocks set back and forth"), end=HAS_THE_RIGHT_TIME
-    ),
+    verbs=Verbs(start=("has its clock set back and forth", "have their clocks set back and forth"), end=CLOCK_IS_RESET),
     real_event="Two time services disagree, and set the clock in turn.",
     differs="It jumps far more often, and only for the server's processes.",
 )

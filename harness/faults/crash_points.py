@@ -1,4 +1,4 @@
-"""Crash points: faults that strike just before or after a server creates, renames, syncs, truncates or deletes a file.
+"""Crash points: faults just before or after a server creates, renames, syncs, truncates or deletes a file.
 
 On real processes, a tracer holds the calling thread at the call (`Files`). The trigger is then announced, and the
 nemesis injects the fault as it would any other. If the nemesis is busy, the server is released, and its next such call
@@ -7,7 +7,7 @@ counts. After a crash, the cluster gets time to serve clients before the next on
 
 In the simulation, `schedule/triggers.py` fires these triggers.
 
-Limits: on real processes, each node counts its own calls towards `Trigger.count`.
+Limitations: on real processes, each node counts its own calls towards `Trigger.count`.
 """
 
 from __future__ import annotations
@@ -59,11 +59,12 @@ class CrashPoint:
 
     Attributes:
         armed_ns: The time in the history from which calls count; None once the fault has happened.
-        hits_all: Whether the fault hits all nodes.
+        hits_all: Whether the fault affects all nodes.
         held: The nodes that are held at its call.
         firing: Locked while a node waits for the fault.
         is_taken: Whether the nemesis has begun to inject the fault.
-        settled: Set when the nemesis has injected or refused it, or has begun another fault, which may kill the server.
+        settled: Set when the nemesis has injected or rejected it, or has begun another fault, which may kill the
+            server.
     """
 
     trigger: Trigger
@@ -169,7 +170,7 @@ class CrashPoints:
             self._injecting.settled.set()
 
     def _note_healing(self, op: Op) -> None:
-        """Begin a rest when a crashed server has been started, however long that took."""
+        """Start a pause when a crashed server has been started, however long that took."""
         if op.type == "invoke":
             self._healing = op.value.get("planned")
         elif self._healing is not None and find_fault(self._faults[self._healing].kind).facts.crashes:
@@ -219,7 +220,7 @@ class CrashPoints:
             await self._disarm(node)
 
     async def _disarm(self, node: str) -> None:
-        """Raises InfrastructureError if it cannot. An armed tracer would hold its server, which would be blamed."""
+        """Raises InfrastructureError if it cannot. An armed tracer would hold its server, causing a false positive."""
         for _ in range(DISARM_RETRIES):
             with suppress(InfrastructureError):
                 await self._files.watch(node, {})
@@ -286,7 +287,7 @@ class CrashPoints:
                 point.armed_ns = self._ns_from_now(HOLD_S)
 
     async def _wait_for_other_nodes(self, point: CrashPoint) -> None:
-        """If the fault hits all nodes at once, give the others up to GATHER_S to reach the same call."""
+        """If the fault affects all nodes at once, give the others up to GATHER_S to reach the same call."""
         if not point.hits_all or point.trigger.node or point.trigger.delay_s or point.needs_cause:
             return
         end_ns = self._ns_from_now(GATHER_S)
@@ -330,7 +331,7 @@ async def counting_file_calls(
 async def _counting_by_phase(
     files: Files, nodes: Sequence[str], phases: NodePhases, counts: FileCallCounts
 ) -> AsyncIterator[None]:
-    """Add the calls of real servers to `counts`. A tracer knows no phases, so it is asked whenever one changes."""
+    """Add the calls of real servers to `counts`. A tracer knows no phases, so it is queried whenever one changes."""
     counted_phases = dict.fromkeys(nodes, SERVING)
 
     async def collect(node: str) -> None:

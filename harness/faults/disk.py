@@ -1,10 +1,10 @@
 """Disk faults: disks that are full, read-only, slow or hung, calls that fail or do nothing, and damaged files.
 
 The evidence is what the environment measured. The environment raises an error if a fault did not take effect or was
-not healed. A fault is not proven on a disk where the server uses no file.
+not healed. A fault cannot be verified on a disk where the server uses no file.
 
-Damage to files cannot be undone. So all damage of a run hits the same minority of nodes, and every piece of data stays
-intact on a majority (`nodes_to_damage`).
+Damage to files cannot be undone. So all damage of a run affects the same minority of nodes, and every piece of data
+stays intact on a majority (`nodes_to_damage`).
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ from splitbrain.harness.faults.fault import (
     Nodes,
     NotNow,
     describe_nodes,
-    draw_log_uniform,
     on_each_node,
+    sample_log_uniform,
 )
 from splitbrain.history.faults import KILLED_TO_HEAL
 from splitbrain.interfaces.protocols import TRACER, BreaksDisks, Disks, FindsUsedFiles, Processes
@@ -107,7 +107,7 @@ class Corruption:
         return Evidence(text, proven=True, detail=detail)
 
     async def heal(self, nodes: Nodes) -> Evidence:
-        """Start the servers. A server may legitimately reject damaged files and stop."""
+        """Start the servers. A server may legitimately refuse to start with corrupt files."""
         await on_each_node(nodes, self._processes.start)
         states = await on_each_node(nodes, self._processes.state)
         text = f"started, now {describe_nodes(nodes, states)}; the damage stays"
@@ -128,7 +128,7 @@ class Corruption:
                 )
             pattern = glob.escape(self._random.choice(used_files))
         kind = self._random.choice(tuple(DAMAGES))
-        amount = int(draw_log_uniform(self._random, (1, DAMAGES[kind])))
+        amount = int(sample_log_uniform(self._random, (1, DAMAGES[kind])))
         seed = self._random.getrandbits(31)
         return await self._disks.corrupt(node, pattern, kind, amount, seed)
 
@@ -166,11 +166,11 @@ DISK_FULL: Final = _disk_fault(
     differs="Only the data directory is affected, not the logs or /tmp.",
 )
 DISK_READ_ONLY: Final = _disk_fault(
-    "make disks reject writes",
+    "make disks read-only",
     "read-only",
     damage="until restarted",
     real_event="After an error, the kernel makes a file system read-only.",
-    differs="To end it, the harness may have to kill the server and mount the disk again.",
+    differs="To heal it, the harness may have to kill the server and remount the disk.",
 )
 DISK_SLOW: Final = _disk_fault(
     "make disks slow",
@@ -180,10 +180,10 @@ DISK_SLOW: Final = _disk_fault(
     differs="The bandwidth is limited evenly, and only for the server.",
 )
 DISK_HUNG: Final = _disk_fault(
-    "make disks answer nothing",
+    "make disk writes hang",
     "hung",
     damage="while active",
-    real_event="A disk or a network volume stops answering.",
+    real_event="A disk or a network volume stops responding.",
     differs="The file system is frozen: writes hang, but reads still work.",
 )
 DISK_ERROR: Final = _disk_fault(
@@ -194,11 +194,11 @@ DISK_ERROR: Final = _disk_fault(
     differs=("The data stays in the page cache, while Linux may drop it. Real servers run under strace meanwhile."),
 )
 DISK_LYING_FSYNC: Final = _disk_fault(
-    "make fsync do nothing",
+    "make fsync succeed without syncing",
     "lying-fsync",
     damage="permanent",
     voids_guarantees=True,
-    real_event="A disk confirms writes that are only in its volatile cache.",
+    real_event="A disk acknowledges writes that are only in its volatile cache.",
     differs="Nothing is lost unless the power fails too. Real servers run under strace meanwhile.",
 )
 DISK_FAILED_WRITE: Final = FaultKind(
@@ -210,9 +210,9 @@ DISK_FAILED_WRITE: Final = FaultKind(
     holds=True,
     uses={TRACER},
     damage="until restarted",
-    real_event="A disk has a passing error, or is full for a moment.",
+    real_event="A disk has a transient error, or is full for a moment.",
     differs=(
-        "The write has no effect at all, while a real one may be cut short. On real nodes, strace fails the next write"
+        "The write has no effect at all, while a real one may be partial. On real nodes, strace fails the next write"
         " to a file that exists already, at most once per thread. It misses io_uring and mapped files."
     ),
 )
@@ -244,5 +244,7 @@ CORRUPT: Final = FaultKind(
     noun="file corruption",
     verbs=Verbs(start=("is killed and has a file damaged", "are killed and have files damaged"), end=STARTS_AGAIN),
     real_event="Bits rot on a disk, or a file system loses the end of a file.",
-    differs=("The server is killed first, and finds the damage when it starts. Only a minority of nodes is ever hit."),
+    differs=(
+        "The server is killed first, and finds the damage when it starts. Only a minority of nodes is ever affected."
+    ),
 )

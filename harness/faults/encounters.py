@@ -1,18 +1,18 @@
 """Counts how often servers run into a fault, to show that it reached the product.
 
-Our probes show that a link is cut or a clock is wrong. They do not show that the servers use that link or read that
+Our probes show that a link is blocked or a clock is wrong. They do not show that the servers use that link or read that
 clock. If the environment can count the servers' own encounters, the event that heals the fault reports them:
 
     {"fault": "port-1", ..., "reached": false, "evidence": ["6 links probed, all pass again", "no packet ... met it"]}
 
 If no server ran into the fault, but it was too short to expect that, the event has `"unmet": true` instead.
 
-A *bystander* is a service that clients do not call and faults do not aim at. It may be on the way of every request, or
+A *bystander* is a service that clients do not call and faults do not target. It may be on the path of every request, or
 only collect metrics. If all packets that met a fault were from or to one, the event has `"only_bystanders": true`, and
-`history/fault_effects.py` looks whether the clients felt the fault.
+`history/fault_effects.py` checks whether the fault affected the clients.
 
-Limits: overlapping link faults share one count. If a server is down when the fault is healed, the fault may have killed
-it, so a count of zero is not reported.
+Limitations: overlapping link faults share one count. If a server is down when the fault is healed, the fault may have
+killed it, so a count of zero is not reported.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class CountsEncounters(Protocol):
 
 @runtime_checkable
 class CountsConnectionPackets(Protocol):
-    """A network that can tell some of the servers' packets from our probes."""
+    """A network that can distinguish some of the servers' packets from our probes."""
 
     async def count_connection_packets(self) -> int:
         """Return how many packets of established TCP connections the active faults have dropped or queued."""
@@ -94,7 +94,7 @@ class Encounters:
         self._injected_s = self._began_s
 
     async def start_counting(self, nodes: Sequence[str]) -> None:
-        """Call this after the probes that prove the injection, so that they are not counted."""
+        """Call this after the probes that verify the injection, so that they are not counted."""
         if self._is_disk_fault:
             self._count_at_start = 0  # a disk counts only the servers' calls, so those during the injection count too
         else:
@@ -171,8 +171,8 @@ def build_encounters(cluster: Cluster, needs: Set[str], bystanders: Set[str] = f
     """Prepare to count the encounters with a fault that is about to be injected.
 
     Args:
-        needs: The fault's `FaultKind.needs`, which select the fault interface to ask.
-        bystanders: Their packets are told from those of the other nodes.
+        needs: The fault's `FaultKind.needs`, which select the fault interface to query.
+        bystanders: Their packets are counted separately from those of the other nodes.
     """
     counter = _find_counting_interface(cluster, needs)
     is_disk_fault = "disks" in needs

@@ -1,4 +1,4 @@
-"""The interface of a fault: it changes nodes, and measures that they changed.
+"""The fault interface: a fault changes nodes, and verifies that the change took effect.
 
     class Louder:
         async def inject(self, nodes):
@@ -47,7 +47,7 @@ class Evidence:
     Attributes:
         text: The measurement as text.
         proven: Whether it shows that the fault took effect, or that it is gone.
-        detail: What exactly was done, if that was drawn at random.
+        detail: What exactly was done, if that was chosen at random.
         figures: More fields for the completion, which programs read. For example, `clocks_ms` has each node's first and
             last clock offset.
     """
@@ -58,23 +58,31 @@ class Evidence:
     figures: Mapping[str, Any] = field(default_factory=dict)
 
 
-class NotNow(Exception):  # noqa: N818 (it is an answer, not an error)
+class NotNow(Exception):  # noqa: N818 (it is a result, not an error)
     """The fault cannot be injected or healed at the moment, for example because another fault hides the evidence."""
 
 
 class Fault(Protocol):
-    """One fault of one run."""
+    """One injection of a fault type. `FaultKind.make` creates a new instance for each."""
 
     async def inject(self, nodes: Nodes) -> Evidence:
-        """Inject it on all these nodes. Raises `NotNow` only before anything was changed."""
+        """Inject the fault into these nodes, and measure whether it took effect.
+
+        Raises:
+            NotNow: It cannot be injected now. Raise this only before anything was changed.
+        """
 
     async def heal(self, nodes: Nodes) -> Evidence:
-        """Undo as much of it as is in force. If this raises `NotNow`, it is called again later."""
+        """Undo whatever part of the fault is active, and measure whether it is gone.
+
+        Raises:
+            NotNow: It cannot be healed now. `heal` is called again later.
+        """
 
 
 @runtime_checkable
 class ChoosesTargets(Protocol):
-    """A fault that chooses its targets itself: a partition, for example, cuts links and not nodes.
+    """A fault that chooses its targets itself: a partition, for example, targets links and not nodes.
 
     Attributes:
         view: The leader and the other active faults. The runner sets it before `inject` and `heal`.
@@ -83,12 +91,12 @@ class ChoosesTargets(Protocol):
     view: ClusterView
 
     def choose_targets(self) -> Nodes:
-        """Return the nodes at which the fault is aimed now. Raises `NotNow` if there are none."""
+        """Return the nodes that the fault targets now. Raises `NotNow` if there are none."""
 
 
 @runtime_checkable
 class ChecksNodes(Protocol):
-    """A fault that has to ask its nodes first, before they enter its phase."""
+    """A fault that has to query its nodes first, before they enter its phase."""
 
     async def check_nodes(self, nodes: Nodes) -> None:
         """Raise `NotNow` if it cannot be injected on them."""
@@ -96,7 +104,7 @@ class ChecksNodes(Protocol):
 
 @runtime_checkable
 class SparesNodes(Protocol):
-    """A fault that may only hit some nodes, whatever its target is."""
+    """A fault that may only target some nodes, whatever its target is."""
 
     may_hit: frozenset[str]
 
@@ -106,11 +114,14 @@ class FaultContext:
     """The arguments from which `FaultKind.make` creates a fault.
 
     Attributes:
-        kind: The name under which the kind is registered.
-        planned: The fault as listed in the plan, with exact cuts or offsets.
-        target: The nodes to hit, in the terms of `targets.resolve`.
-        program: The only program of these nodes to hit; "" for all.
-        probed: The kinds of cuts that real traffic has tested in this run. All faults of a run share the set.
+        kind: The name under which the type is registered.
+        planned: The fault as listed in the plan, with exact links or offsets.
+        target: The target nodes, in the terms of `targets.resolve`.
+        plan, cluster: The run's plan and its running cluster.
+        random: A seeded stream. Use it for every random choice, so that the run is reproducible.
+        program: The only program of these nodes to target; "" for all.
+        probed: The types of partitions that have been verified with real traffic in this run. All faults of a run share
+            the set.
     """
 
     kind: str
@@ -123,7 +134,7 @@ class FaultContext:
     probed: set[str] = field(default_factory=set)
 
     def choose_nodes(self, view: ClusterView) -> tuple[str, ...]:
-        """Return the nodes that the target stands for now. A group or a role covers only those that faults may hit."""
+        """Return the nodes that the target stands for now. A group or a role covers only eligible nodes."""
         nodes = self.cluster.nodes
         if self.plan.services and not set(self.target.split(",")).intersection(nodes):
             nodes = self.plan.hit_nodes()
@@ -132,7 +143,7 @@ class FaultContext:
     def interface(self, protocol: type[Interface]) -> Interface:
         """Return the fault interface of the cluster that implements a protocol, such as `Net` or `ShapesLinks`.
 
-        There is always one, because `resolve` has refused plans whose environment lacks it.
+        There is always one, because `resolve` has rejected plans whose environment lacks it.
         """
         cluster = self.cluster
         processes = cluster.processes
@@ -152,24 +163,24 @@ class FaultKind:
         needs: Fault interfaces and their capabilities (`interfaces.protocols.CAPABILITIES`); "membership" if the system
             must be able to change its members; "system NAME" if the fault belongs to one system.
         make: Creates the fault.
-        holds: Whether it controls a node's process. A second such fault on the same node could not be proven.
-        slot: The setting that it changes: "cut", "shape", "clock", ... Faults with the same slot never hit the same
+        holds: Whether it controls a node's process. A second such fault on the same node could not be verified.
+        slot: The setting that it changes: "cut", "shape", "clock", ... Faults with the same slot never target the same
             node, and link faults with the same slot never overlap. "" if the fault conflicts with no other.
         target: A fixed target that overrides the plan's; "" for none.
-        has_shape: Whether the plan's `partition` decides which links it cuts.
-        hits_programs: Whether it can hit one program of a node, if the target names one.
+        has_shape: Whether the plan's `partition` decides which links it blocks.
+        hits_programs: Whether it can target one program of a node, if the target names one.
         uses: The parts of a capability that it uses, if some machines lack just those: "memory limit", or "disk " and
             a breakage, as in "disk full".
-        is_instant: Whether it is a plain kill, power failure or cut, which the simulation can inject inside the very
+        is_instant: Whether it is a plain kill, power loss or partition, which the simulation can inject inside the very
             call that triggers it.
         is_phase: Whether it makes servers do work that a crash can interrupt, such as a stop or a compaction. Its name
             is then a phase for crash points, which lasts until it is healed. Its injection may be cancelled.
-        is_tailored: Whether it was written to show one known bug. A hunt draws it only if the user names it.
-        is_own: Whether a plan declares it. No other plan can have it then.
+        is_tailored: Whether it was written to show one known bug. A hunt samples it only if the user names it.
+        is_own: Whether it is a custom fault, which only the plan that declares it can use.
         records_changes: Whether all that it changes is in the undo log, as when it acts only through the cluster's
             fault interfaces. If not, a killed run tells the user to check its nodes.
-        timeout_s: How long it may take to inject or to heal, if it has a limit of its own; else 0.
-        real_event: What it stands for in production, as a sentence.
+        timeout_s: The time limit for injecting or healing it, in seconds; 0 for the default.
+        real_event: The production failure that it models, as a sentence.
         differs: Where the injected fault does more or less than that; "" if no difference is known.
         effect, damage, voids_guarantees, loses_unsynced, noun, verbs, family: What the analysis and the reports know of
             it; see `FaultFacts`.
@@ -207,11 +218,11 @@ class FaultKind:
         try:
             msgspec.convert(msgspec.to_builtins(self.facts), FaultFacts)
         except msgspec.ValidationError as error:
-            raise PlanError(f"The fault {self.summary!r} has a wrong fact: {error}.") from error
+            raise PlanError(f"The fault {self.summary!r} has an invalid attribute: {error}.") from error
 
     @property
     def facts(self) -> FaultFacts:
-        """What a run stores about this kind."""
+        """What a run stores about this type."""
         return FaultFacts(
             summary=self.summary,
             effect=self.effect,
@@ -224,7 +235,7 @@ class FaultKind:
         )
 
     def why_lacking(self, lacking: Mapping[str, str]) -> str:
-        """Return the reason in an environment's `lacking` that rules this kind out; "" if none does."""
+        """Return the reason in an environment's `lacking` that rules this type out; "" if none does."""
         requirements = [*sorted(self.needs), *sorted(self.uses)]
         if self.loses_unsynced:
             requirements.append(POWER_OFF)
@@ -232,7 +243,7 @@ class FaultKind:
 
     @property
     def needs_process(self) -> bool:
-        """Whether it cannot hit a node whose process another fault holds."""
+        """Whether it cannot target a node whose process another fault holds."""
         return self.holds or self.system != ""
 
     @property
@@ -245,12 +256,12 @@ class FaultKind:
 
     @property
     def is_partition(self) -> bool:
-        """Whether it is a plain cut of links, in the shape that the plan names."""
+        """Whether it is a plain partition, in the shape that the plan names."""
         return self.is_instant and self.effect == "cuts"
 
     @property
     def is_plain_crash(self) -> bool:
-        """Whether it is a kill or a power failure, and nothing more."""
+        """Whether it is a kill or a power loss, and nothing more."""
         return self.is_instant and self.effect == "kills"
 
     @property
@@ -265,7 +276,7 @@ class FaultKind:
 
     @property
     def is_condition(self) -> bool:
-        """Whether it only makes the links, clocks, disks or machines worse, so that hunts lay it under other faults."""
+        """Whether it only makes the links, clocks, disks or machines worse, so that hunts overlay other faults."""
         if self.is_own:
             return False  # the user wants to see what it does by itself
         worsens_machine = self.effect == "other" and not self.needs.isdisjoint({"breakages", "limits"})
@@ -296,8 +307,8 @@ async def on_each_node(nodes: Nodes, action: Callable[[str], Awaitable[Answer]])
     return list(await asyncio.gather(*calls))
 
 
-def draw_log_uniform(random: Random, bounds: tuple[float, float]) -> float:
-    """Draw a number between two positive bounds, so that each order of magnitude is equally likely."""
+def sample_log_uniform(random: Random, bounds: tuple[float, float]) -> float:
+    """Sample a number between two positive bounds, so that each order of magnitude is equally likely."""
     low, high = bounds
     return math.exp(random.uniform(math.log(low), math.log(high)))
 

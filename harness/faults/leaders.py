@@ -1,4 +1,4 @@
-"""Tracks which node leads, so that a fault can be aimed without asking first.
+"""Tracks the leader, so that a fault can target it without querying the cluster first.
 
 It uses the first of these sources that works:
 
@@ -8,15 +8,15 @@ It uses the first of these sources that works:
     answers   the only node that acknowledges writes
     turns     no leader can be seen, so faults target each node in turn
 
-Each change is an event of the history (`LEADER_SEEN`). Only a status can show several leaders (`shards.py`). Nothing
-is inferred where the history suggests several leaders: where nodes take writes side by side, each for its own
-keys, or where the busiest node is only the one that a client has just asked.
+Each change is an event of the history (`LEADER_SEEN`). Only a status can show several leaders (`shards.py`). Nothing is
+inferred if the history suggests several leaders: if nodes accept writes concurrently, each for its own keys, or if the
+busiest node is merely the one that a client has just contacted.
 
 >>> star = {("n2", "n1"): Traffic(40, 9000), ("n1", "n2"): Traffic(40, 3000), ("n2", "n3"): Traffic(40, 9000)}
 >>> find_hubs(star)
 ['n2']
 
-Limits: an inferred leader is a guess. If it is wrong, a fault hits the wrong node.
+Limitations: an inferred leader is a guess. If it is wrong, a fault affects the wrong node.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ from splitbrain.interfaces.protocols import Cluster, Cut, ObservesNodes, ReadsFi
 from splitbrain.verdicts.fault_facts import find_facts
 
 FindClusterStatus = Callable[[], Awaitable[ClusterStatus]]
-"""Asks the cluster which node leads, and what the cluster is doing."""
+"""Queries the cluster's leader and status."""
 Links = Mapping[Cut, Traffic]
 
 POLL_S: Final = 0.05
@@ -50,25 +50,25 @@ POLL_S_MAX: Final = 0.5
 LEARN_S: Final = 2.0
 """How long to look for a first leader before faults take the nodes in turn."""
 WINDOW_S: Final = 1.0
-"""Older traffic says nothing about the present leader."""
+"""Older traffic says nothing about the current leader."""
 PACKETS_MIN: Final = 12
 """Fewer packets may be a request for votes."""
 CLEAR_PACKETS: Final = 40
 CLEAR_RATIO: Final = 1.3
-"""If a pair has exchanged so many packets, and one sends this many times as many bytes as the other, that one leads."""
+"""In a pair that has exchanged this many packets, the node that sends this many times more bytes is the leader."""
 HUB_SHARE: Final = 0.85
 """A leader takes part in all packets, apart from some gossip. In a mesh of three, each node has two thirds."""
 PARTNER_SHARE: Final = 0.25
-"""A follower has at least this share of the packets of the busiest one. A node with fewer only gossips."""
+"""A follower has at least this fraction of the packets of the busiest one. A node with fewer only gossips."""
 WRITES_MIN: Final = 5
 """How many writes in a row one node must acknowledge to count as the leader."""
 ANSWERS_S: Final = 1.0
-"""How long to rely on traffic alone at first. It is better evidence than answers, as a client may ask only one node."""
+"""How long to rely on traffic alone at first. Acknowledgements may mislead: a client may use only one node."""
 KEPT_SHARE: Final = 0.76
 SHARES_MIN: Final = 8
-"""A guess is taken back if, on average over so many later samples without a fault, it has less of the packets."""
+"""A guess is withdrawn if its mean fraction of packets over this many later fault-free samples is too low."""
 OWNER_HITS_MIN: Final = 10
-"""How often a further client of a key must end up at that key's node. Fewer may be chance."""
+"""How often an additional client of a key must end up at that key's node. Fewer may be chance."""
 NO_TRAFFIC: Final = Traffic(packets=0, bytes=0)
 
 
@@ -76,11 +76,11 @@ class Leaders:
     """Tracks the leader of one cluster.
 
     Args:
-        ask: Asks the system who leads.
+        ask: Queries the system for its leader.
         elected: A regular expression for the log line of a new leader; "" to ignore the logs.
 
     Attributes:
-        leader: The node that was last seen to lead; of several, the newest.
+        leader: The node that was last seen as leader; of several, the newest.
         known_by: The source of that knowledge (see the module docstring); "" until something is known.
     """
 
@@ -104,23 +104,23 @@ class Leaders:
         self._fault_changes = 0  # how often a fault has been injected or healed
         self._expects_leader = True  # at the start and after a fault, until a new leader is seen
         self._owners = KeyOwners()  # since the last fault ended
-        self._shares: deque[float] = deque(maxlen=4 * SHARES_MIN)  # the guess's share of each calm sample of traffic
+        self._shares: deque[float] = deque(maxlen=4 * SHARES_MIN)  # the guess's fraction of each calm sample of traffic
 
         if elected and isinstance(cluster, ObservesNodes):
             cluster.listen(self._read_log)
 
     async def cluster_status(self) -> ClusterStatus:
-        """Return the result of the last poll, without waiting. If nothing polls, ask the system."""
+        """Return the result of the last poll, without waiting. If nothing polls, query the system."""
         if self.known_by == "turns":
             return ClusterStatus(None, is_known=False)
-        return self._latest or await self._ask_nodes()
+        return self._latest or await self._query_nodes()
 
     @asynccontextmanager
     async def follow(self, announce: Callable[[Op], None], *, is_optional: bool = False) -> AsyncIterator[None]:
         """Call `announce` with an event for each new leader while the block runs.
 
         Args:
-            is_optional: Do nothing if the system can be asked who leads, and has only one leader.
+            is_optional: Do nothing if the system reports its leader, and has only one.
         """
         polling = None
         if self._logged_leader is not None:
@@ -128,10 +128,10 @@ class Leaders:
             self._announce = announce
             self._note(self._logged_leader, "log")
         else:
-            first = await self._ask_nodes()
+            first = await self._query_nodes()
             can_ask = first.is_known or self._shards.all_lead
             if not can_ask:
-                await self._measure_traffic()  # this installs the counters, which must not race with a cut
+                await self._measure_traffic()  # this installs the counters, which must not race with a partition
             if first.shards or not (can_ask and is_optional):
                 self._announce = announce
                 self._latest = ClusterStatus(first.leader, shards=first.shards)
@@ -148,7 +148,7 @@ class Leaders:
                     await polling
 
     def on_event(self, op: Op) -> None:
-        """Learn from an event of the history which node acknowledges writes, and which ones cannot lead."""
+        """Learn from an event of the history which node acknowledges writes, and which ones cannot be the leader."""
         if op.type != "ok":
             return
         if may_write(op):
@@ -171,8 +171,8 @@ class Leaders:
             else:
                 self._silenced.pop(op.value.get("fault", ""), None)
 
-    async def _ask_nodes(self) -> ClusterStatus:
-        """Ask the system. If each node answers for itself, tell shards from leaders that were replaced."""
+    async def _query_nodes(self) -> ClusterStatus:
+        """Query the system. If each node reports its own role, distinguish shards from deposed leaders."""
         status = await self._ask()
         if not status.answers and len(self._shards.leaders) < 2:
             return status
@@ -228,7 +228,7 @@ class Leaders:
             asked_s = loop.time()
             with suppress(InfrastructureError):  # a node that cannot be reached is reported by the fault that needs it
                 if can_ask:
-                    self._latest = await self._ask_nodes()
+                    self._latest = await self._query_nodes()
                     self._note_status(self._latest)
                 else:
                     await self._infer(may_use_answers=asked_s - began_s >= ANSWERS_S)
@@ -243,8 +243,8 @@ class Leaders:
             await asyncio.sleep(min(POLL_S_MAX, max(pause_s, 2 * poll_took_s)))
 
     async def _infer(self, *, may_use_answers: bool) -> None:
-        """Guess the leader from traffic or from answers. Once one of the two has shown a leader, use only that."""
-        # An application takes part in most traffic and acknowledges every write, but does not lead.
+        """Guess the leader from traffic or from acknowledgements. Once either has shown a leader, use only that."""
+        # An application takes part in most traffic and acknowledges every write, but is not the leader.
         if self._cluster.uncalled or self._owners.are_apart or self._is_guess_refuted():
             self._note(None, "turns")
             return
@@ -279,7 +279,7 @@ class Leaders:
         return 2 * (1 + len(partners)) > len(self._cluster.nodes)
 
     async def _measure_traffic(self) -> Links:
-        """Return the latest traffic between running servers that is enough to check by; {} if there is too little."""
+        """Return the latest traffic between running servers that is enough to infer from; {} if there is too little."""
         net = self._cluster.net
         if not isinstance(net, ReadsFilters):
             return {}
@@ -296,7 +296,7 @@ class Leaders:
         while len(self._samples) > 1 and now_s - self._samples[0][0] > WINDOW_S:
             self._samples.popleft()
 
-        # The kernel of a dead or paused server still answers packets.
+        # The kernel of a dead or paused server still replies to packets.
         silenced: set[str] = set()
         for nodes in self._silenced.values():
             silenced.update(nodes)
@@ -326,7 +326,7 @@ class KeyOwners:
 
     @property
     def are_apart(self) -> bool:
-        """Whether several nodes take writes side by side, and each key has its own node, whichever client writes."""
+        """Whether several nodes take writes concurrently, and each key has its own node, whichever client writes."""
         has_returned = len(self._owners) > len(set(self._owners))  # n1, n2 may be an election; n1, n2, n1 is none
         return has_returned and len(self._hits) >= OWNER_HITS_MIN and not self._is_shared
 
@@ -357,7 +357,7 @@ def _subtract(totals: Links, earlier: Links, silenced: Set[str]) -> Links:
 
 
 def _measure_share(links: Links, node: str) -> float:
-    """Return the share of the packets that a node has sent or received."""
+    """Return the fraction of the packets that a node has sent or received."""
     own = sum(traffic.packets for link, traffic in links.items() if node in link)
     return own / sum(traffic.packets for traffic in links.values())
 
@@ -373,7 +373,7 @@ def find_hubs(links: Links) -> list[str]:
 
 
 def choose_hub(links: Links, leader: str | None, only_writer: str | None) -> str | None:
-    """Return the node that the traffic shows to lead; None if it shows none.
+    """Infer the leader from the traffic; None if it is inconclusive.
 
     Args:
         links: Recent traffic by (source, destination).
@@ -386,12 +386,12 @@ def choose_hub(links: Links, leader: str | None, only_writer: str | None) -> str
     if len(hubs) == 1:
         return hubs[0]
 
-    # Only a pair talks, as when one of three nodes is cut off. The leader may still send heartbeats to the third.
+    # Only a pair talks, as when one of three nodes is isolated. The leader may still send heartbeats to the third.
     talking_to_others = [hub for hub in hubs if _count_packets_outside(links, hub, hubs) >= PACKETS_MIN / 2]
     if len(talking_to_others) == 1:
         return talking_to_others[0]
 
-    # A leader sends entries, and gets short confirmations.
+    # A leader sends entries, and gets short acknowledgements.
     first, second = hubs
     sent = links.get((first, second), NO_TRAFFIC)
     received = links.get((second, first), NO_TRAFFIC)

@@ -16,7 +16,7 @@ from typing import Final, Protocol, runtime_checkable
 
 from msgspec.structs import asdict
 
-from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow, draw_log_uniform
+from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow, sample_log_uniform
 from splitbrain.interfaces.protocols import ClogsLinks, Cut, LinkShape, Net, ShapesLinks
 from splitbrain.verdicts.fault_facts import Verbs
 
@@ -31,7 +31,7 @@ RANGES: Final = {
     "rate_kbit": (32.0, 256.0),
     "duplicate": (0.1, 0.5),
 }
-"""The range from which each field of `LinkShape` is drawn."""
+"""The range from which each field of `LinkShape` is sampled."""
 PROBES: Final = 30
 """If a link loses a tenth of all packets in each direction, 30 round trips all succeed once in 500 times."""
 PROBES_PER_BATCH: Final = 6
@@ -41,10 +41,10 @@ PROBED_LINKS: Final = 2
 """How many of a fault's links are measured."""
 BURSTS_MAX: Final = 3
 BURST_DELAYS: Final = 1.5
-"""How long a burst lasts, in delays of the link: longer than one, so that late answers arrive before the last probe."""
+"""How long a burst lasts, in delays of the link: longer than one, so that late replies arrive before the last probe."""
 PROBE_TRIES: Final = 4
 VISIBLE_SHARE: Final = 0.5
-"""The share of the requested delay that must show in the median."""
+"""The fraction of the requested delay that must show in the median."""
 CALM_MS: Final = 5.0
 """By how much the median of an undisturbed link may vary."""
 SWIZZLE_PAUSE_S: Final = (0.05, 0.6)
@@ -56,17 +56,17 @@ class ProbesOrder(Protocol):
     """A `Net` that can measure duplicates and packets out of order."""
 
     async def echoes(self, source: str, destination: str, count: int, over_ms: float = 0.0) -> list[int]:
-        """Send numbered probes, and return the numbers of the answers in the order of their arrival.
+        """Send numbered probes, and return the numbers of the responses in the order of their arrival.
 
         Args:
             source, destination: The ends of the link.
             count: How many probes to send; the first has the number 1.
-            over_ms: How long to take for sending them. Answers that arrive long after the last probe may be missed.
+            over_ms: How long to take for sending them. Replies that arrive long after the last probe may be missed.
         """
 
 
 class ShapedLinks:
-    """Slow, lossy or bandwidth-limited links. `field` is the field of `LinkShape` to set; "" draws one or two."""
+    """Slow, lossy or bandwidth-limited links. `field` is the field of `LinkShape` to set; "" samples one or two."""
 
     def __init__(self, context: FaultContext, field: str) -> None:
         self._field = field
@@ -79,7 +79,7 @@ class ShapedLinks:
 
     async def inject(self, nodes: Nodes) -> Evidence:
         links = links_of(nodes, self._nodes)
-        shape = self._draw_shape()
+        shape = self._sample_shape()
         open_links = await find_open_links(self._net, links)
         self._before = await self._measure(open_links[:PROBED_LINKS])
         self._duplicates_before = {}
@@ -105,25 +105,25 @@ class ShapedLinks:
         all_calm = all(is_calm(self._before.get(link, [0.0]), after[link]) for link in after)
         return Evidence(f"{format_round_trips(after)}{order_text}", proven=order_matches and all_calm)
 
-    def _draw_shape(self) -> LinkShape:
-        """Draw a shape of this kind, from the fields that the environment supports."""
+    def _sample_shape(self) -> LinkShape:
+        """Sample a shape of this type, from the fields that the environment supports."""
         if self._field:
-            return self._draw_field(self._field)
+            return self._sample_field(self._field)
         supported = [name for name in RANGES if name in self._net.shapes()]
         count = self._random.randint(1, min(2, len(supported)))
         names = self._random.sample(supported, count)
-        # Merge the shapes. A field that a shape doesn't set is 0, so the maximum is the drawn value.
-        shapes = [asdict(self._draw_field(name)) for name in names]
+        # Merge the shapes. A field that a shape doesn't set is 0, so the maximum is the sampled value.
+        shapes = [asdict(self._sample_field(name)) for name in names]
         merged = {}
         for name in shapes[0]:
             merged[name] = max(shape[name] for shape in shapes)
         return LinkShape(**merged)
 
-    def _draw_field(self, name: str) -> LinkShape:
-        """Draw one field and its companion: a delay may come with jitter, and reordering needs a delay."""
+    def _sample_field(self, name: str) -> LinkShape:
+        """Sample one field and its companion: a delay may come with jitter, and reordering needs a delay."""
         if name == "reorder":
-            return LinkShape(delay_ms=self._draw_value("delay_ms"), reorder=self._draw_value("reorder"))
-        value = self._draw_value(name)
+            return LinkShape(delay_ms=self._sample_value("delay_ms"), reorder=self._sample_value("reorder"))
+        value = self._sample_value(name)
         if name != "delay_ms":
             return LinkShape(**{name: value})
         jitter_ms = 0.0
@@ -131,9 +131,9 @@ class ShapedLinks:
             jitter_ms = value * self._random.choice((0.0, 0.2))
         return LinkShape(delay_ms=value, jitter_ms=jitter_ms)
 
-    def _draw_value(self, name: str) -> float:
-        """Draw a value in the field's range, rounded to two significant digits."""
-        value = draw_log_uniform(self._random, RANGES[name])
+    def _sample_value(self, name: str) -> float:
+        """Sample a value in the field's range, rounded to two significant digits."""
+        value = sample_log_uniform(self._random, RANGES[name])
         return float(f"{value:.2g}")
 
     def _all_match(self, shape: LinkShape, during: Mapping[Cut, RoundTrips]) -> bool:
@@ -181,7 +181,7 @@ class ShapedLinks:
         return text, matches
 
     async def _send_burst(self, link: Cut, shape: LinkShape) -> tuple[int, int]:
-        """Send a burst of probes. Returns how many answers were duplicates, and how many overtook another."""
+        """Send a burst of probes. Returns how many responses were duplicates, and how many were reordered."""
         if not isinstance(self._net, ProbesOrder):
             return 0, 0
         answers = await self._net.echoes(*link, PROBES, BURST_DELAYS * shape.delay_ms)
@@ -190,7 +190,7 @@ class ShapedLinks:
 
 
 class Clog:
-    """Links that hold back all messages, and deliver them at once when they are released."""
+    """Links that hold back all messages, and deliver them in a burst when they are released."""
 
     def __init__(self, context: FaultContext) -> None:
         self._nodes = context.cluster.nodes
@@ -253,7 +253,7 @@ async def find_open_links(net: Net, links: Sequence[Cut]) -> list[Cut]:
     """Return the links over which traffic passes both ways. `links` must contain both directions of each.
 
     Raises:
-        NotNow: There is none: another fault cuts them all, or an end of each has no power.
+        NotNow: There is none: another fault blocks them all, or an end of each has no power.
     """
     answers = await asyncio.gather(*(any_probe_arrives(net, link) for link in links))
     passes = dict(zip(links, answers, strict=True))
@@ -296,7 +296,7 @@ def matches_shape(shape: LinkShape, before: RoundTrips, during: RoundTrips) -> b
     if (shape.loss or shape.corrupt) and not lost:
         return False
     if shape.reorder and lost:
-        # After an answer that skipped the delay, ping stops waiting for the delayed ones and counts them as lost.
+        # After a response that skipped the delay, ping stops waiting for the delayed ones and counts them as lost.
         # The burst of numbered probes must still show packets that overtake others.
         return True
     answered = [trip for trip in during if trip is not None]
@@ -324,7 +324,7 @@ def _median(trips: RoundTrips) -> float:
 
 
 def count_overtaking(answers: Sequence[int]) -> int:
-    """Count the answers that arrived before the answer to an earlier probe. Duplicates are ignored.
+    """Count the responses that arrived before the response to an earlier probe. Duplicates are ignored.
 
     >>> count_overtaking([1, 3, 2, 2, 4])
     1
@@ -364,7 +364,7 @@ def _shaping_kind(summary: str, field: str, real_event: str, differs: str = ONLY
 
 
 PACKET: Final = _shaping_kind(
-    "disturb packets in one or two ways, drawn at random",
+    "apply one or two packet faults, chosen at random",
     field="",
     real_event="A link is overloaded or faulty.",
 )
@@ -374,28 +374,28 @@ LATENCY: Final = _shaping_kind(
     real_event="Packets take a longer route, or wait in full queues.",
 )
 LOSS: Final = _shaping_kind(
-    "lose packets",
+    "drop packets",
     field="loss",
     real_event="A congested or faulty link drops some packets.",
     differs="Only packets between nodes are affected, not those of clients. Real losses often come in bursts.",
 )
 BANDWIDTH: Final = _shaping_kind(
-    "limit the bandwidth of links",
+    "limit network bandwidth",
     field="rate_kbit",
     real_event="Other traffic takes most of a link.",
 )
 PACKET_REORDER: Final = _shaping_kind(
-    "let packets overtake others",
+    "reorder packets",
     field="reorder",
     real_event="Packets take routes of different lengths.",
 )
 PACKET_DUPLICATE: Final = _shaping_kind(
-    "deliver packets twice",
+    "duplicate packets",
     field="duplicate",
     real_event="A loop or a retransmission below IP delivers packets twice.",
 )
 PACKET_CORRUPT: Final = _shaping_kind(
-    "damage packets on their way",
+    "corrupt packets",
     field="corrupt",
     real_event="Faulty hardware flips bits in packets.",
     differs=(
@@ -408,7 +408,7 @@ HELD_BACK: Final = Verbs(
     end=("has its messages delivered", "have their messages delivered"),
 )
 CLOG: Final = FaultKind(
-    "hold back all messages on a link, then deliver them at once",
+    "buffer all messages on a link, then deliver them in a burst",
     needs={"net", "clogs"},
     records_changes=True,
     make=Clog,
@@ -419,7 +419,7 @@ CLOG: Final = FaultKind(
     differs="Only packets between nodes are affected, not those of clients.",
 )
 SWIZZLE: Final = FaultKind(
-    "clog the links of one node after another, and release them in another order",
+    "clog nodes one at a time, and unclog them in a different order",
     needs={"net", "clogs"},
     records_changes=True,
     make=Swizzle,

@@ -12,16 +12,16 @@ from splitbrain.harness.faults.fault import (
     FaultKind,
     Nodes,
     describe_nodes,
-    draw_log_uniform,
     on_each_node,
+    sample_log_uniform,
 )
 from splitbrain.interfaces.protocols import FreezesMachines, LimitsProcesses
 from splitbrain.verdicts.fault_facts import RESUMES, Verbs
 
 CPU_SHARES: Final = (0.02, 0.3)
-"""Range of the CPU limit, as a fraction of one core. Drawn log-uniformly."""
+"""Range of the CPU limit, as a fraction of one core. Sampled log-uniformly."""
 TOLERANCE: Final = 0.1
-"""How far the limit in force may be from the one that was set, as a share of it."""
+"""How far the effective limit may be from the one that was set, as a fraction of it."""
 SPARE_MIB: Final = 4
 """Memory that is left to a machine beyond what it uses."""
 MEMORY_MIB: Final = 64
@@ -31,7 +31,7 @@ Limits = Mapping[str, Mapping[str, float]]
 
 
 class SlowCpu:
-    """Limits a whole machine to a share of one core."""
+    """Limits a whole machine to a fraction of one core."""
 
     def __init__(self, context: FaultContext) -> None:
         self._processes = context.interface(LimitsProcesses)
@@ -39,7 +39,7 @@ class SlowCpu:
         self._throttled_ms: dict[str, float] = {}
 
     async def inject(self, nodes: Nodes) -> Evidence:
-        share = draw_log_uniform(self._random, CPU_SHARES)
+        share = sample_log_uniform(self._random, CPU_SHARES)
         await on_each_node(nodes, lambda node: self._processes.limit_cpu(node, share))
         limits = await read_limits(self._processes, nodes)
         self._throttled_ms = _select_limit(limits, "throttled_ms")
@@ -56,10 +56,10 @@ class SlowCpu:
             throttled_ms = total_ms - self._throttled_ms.get(node, 0.0)
             texts.append(f"{node} was throttled for {throttled_ms:.0f} ms")
         limits_after = await read_limits(self._processes, nodes)
-        return _prove_healed(", ".join(texts), limits_after, "cpu_share")
+        return _verify_healed(", ".join(texts), limits_after, "cpu_share")
 
 
-class LittleMemory:
+class MemoryLimit:
     """Limits memory to slightly above current use. A server that outgrows it is killed, and restarted by `heal`."""
 
     def __init__(self, context: FaultContext) -> None:
@@ -87,7 +87,7 @@ class LittleMemory:
 
         text = describe_nodes(nodes, [f"was {state}" for state in states_before])
         limits = await read_limits(self._processes, nodes)
-        evidence = _prove_healed(text, limits, "memory_mib")
+        evidence = _verify_healed(text, limits, "memory_mib")
         states_after = await on_each_node(nodes, self._processes.state)
         return Evidence(evidence.text, proven=evidence.proven and set(states_after) == {"running"})
 
@@ -100,13 +100,13 @@ class Freeze:
 
     async def inject(self, nodes: Nodes) -> Evidence:
         await on_each_node(nodes, self._processes.freeze)
-        return await self._prove(nodes, frozen=True)
+        return await self._verify(nodes, frozen=True)
 
     async def heal(self, nodes: Nodes) -> Evidence:
         await on_each_node(nodes, self._processes.thaw)
-        return await self._prove(nodes, frozen=False)
+        return await self._verify(nodes, frozen=False)
 
-    async def _prove(self, nodes: Nodes, *, frozen: bool) -> Evidence:
+    async def _verify(self, nodes: Nodes, *, frozen: bool) -> Evidence:
         limits = await read_limits(self._processes, nodes)
         are_frozen = [bool(flag) for flag in _select_limit(limits, "frozen").values()]
         states = ["stands still" if is_frozen else "runs" for is_frozen in are_frozen]
@@ -114,7 +114,7 @@ class Freeze:
 
 
 async def read_limits(processes: LimitsProcesses, nodes: Nodes) -> Limits:
-    """Read the limits in force on each node."""
+    """Read the effective limits on each node."""
     limits = await on_each_node(nodes, processes.limits)
     return dict(zip(nodes, limits, strict=True))
 
@@ -123,30 +123,30 @@ def _select_limit(limits: Limits, name: str) -> dict[str, float]:
     return {node: node_limits.get(name, 0.0) for node, node_limits in limits.items()}
 
 
-def _prove_healed(text: str, limits: Limits, name: str) -> Evidence:
-    """Return `text` as evidence, which is proven if no node has the limit `name` any more."""
+def _verify_healed(text: str, limits: Limits, name: str) -> Evidence:
+    """Return `text` as evidence. It verifies the step if no node has the limit `name` any more."""
     limited = [node for node, limit in _select_limit(limits, name).items() if limit]
     state = f"the limit is still in force on {' '.join(limited)}" if limited else "no limit now"
     return Evidence(f"{text}; {state}", proven=not limited)
 
 
 CPU: Final = FaultKind(
-    "limit nodes to a share of a core",
+    "throttle nodes to a fraction of a CPU core",
     needs={"processes", "limits"},
     family="resources",
     records_changes=True,
     make=SlowCpu,
     slot="cpu",
     hits_programs=True,
-    real_event="Other work takes the processor, or a container reaches its quota.",
+    real_event="Other processes compete for the CPU, or a container reaches its quota.",
     differs="Only the servers are slowed, not the kernel's work for them.",
 )
 MEMORY: Final = FaultKind(
-    "leave nodes little memory",
+    "limit the memory of nodes",
     needs={"processes", "limits"},
     family="resources",
     records_changes=True,
-    make=LittleMemory,
+    make=MemoryLimit,
     holds=True,
     hits_programs=True,
     uses={"memory limit"},
@@ -155,7 +155,7 @@ MEMORY: Final = FaultKind(
     differs="The kernel kills a process that needs more. No allocation fails, and nothing is swapped.",
 )
 FREEZE: Final = FaultKind(
-    "stop everything on a node",
+    "suspend whole nodes",
     needs={"processes", "freezes"},
     records_changes=True,
     make=Freeze,
@@ -164,5 +164,5 @@ FREEZE: Final = FaultKind(
     noun="freeze",
     verbs=Verbs(start=("is frozen", "are frozen"), end=RESUMES),
     real_event="A hypervisor suspends or migrates a virtual machine.",
-    differs="Clocks go on meanwhile. It exists only in the simulation.",
+    differs="Clocks keep running. Available only in the simulation.",
 )

@@ -45,7 +45,7 @@ class Membership:
         return Evidence(text, proven=is_removed, detail=f"without {node}")
 
     async def heal(self, nodes: Nodes) -> Evidence:
-        """Add the node, and try again until a leader accepts that.
+        """Add the node, and retry until a leader accepts that.
 
         Raises:
             InfrastructureError: The node is still not a member after WAIT_S.

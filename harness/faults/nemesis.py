@@ -1,6 +1,6 @@
-"""The nemesis of a run: injects and heals the faults of a list, and keeps them out of each other's way.
+"""The nemesis of a run: injects and heals the faults of a list, and prevents conflicts between them.
 
-Each fault has a runner with a random stream of its own, so what one of them draws does not depend on the others.
+Each fault has a runner with a random stream of its own, so what one of them samples does not depend on the others.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ from splitbrain.randomness.streams import Streams
 FindLockHolder = Callable[[], str | None]
 """Returns the node that serves the client that holds a lock."""
 HEAD_START_S: Final = 0.02
-"""On real nodes, a fault of a scenario waits this long, so that it strikes during the clients' burst (`timing.py`)."""
+"""On real nodes, a fault of a scenario waits this long, so that it starts during the clients' burst (`timing.py`)."""
 
 
 class FaultNemesis:
@@ -46,7 +46,7 @@ class FaultNemesis:
     which cue never came; such a fault is not injected.
 
     Args:
-        head_start_s: How long each fault of a scenario waits before it strikes.
+        head_start_s: How long each fault of a scenario waits before it is injected.
 
     Attributes:
         lock: Held while a fault is injected or healed. A rolling upgrade holds it while it replaces a node.
@@ -100,10 +100,10 @@ class FaultNemesis:
         return _nodes_hit_by(runner for runner in runners if _occupies_nodes(runner.kind))
 
     def overdue_ops(self, struck: Iterable[tuple[int, str]]) -> list[Op]:
-        """Return operations that record and prove the faults which a trigger injected as the main phase ended.
+        """Return operations that record and verify the faults which a trigger injected as the main phase ended.
 
         Args:
-            struck: Each fault's index in the list, and the node that it hit.
+            struck: Each fault's index in the list, and the node that it affected.
         """
         ops = []
         for index, node in struck:
@@ -113,7 +113,7 @@ class FaultNemesis:
         return ops
 
     def healing_ops(self) -> list[Op]:
-        """Return operations that heal all active faults, ordered so that each can be proven."""
+        """Return operations that heal all active faults, ordered so that each can be verified."""
         indexes = [index for index, runner in self._runners.items() if runner.active is not None]
         indexes.sort(key=lambda index: healing_order(self._runners[index].kind))
         ops = []
@@ -128,7 +128,7 @@ class FaultNemesis:
             await runner.heal_unverified()
 
     async def undo(self) -> None:
-        """After a run that was cut short, heal the faults that would outlive it. The ledger reports what fails."""
+        """After an interrupted run, heal the faults that would outlive it. The ledger reports what fails."""
         runners = [runner for runner in self._runners.values() if runner.active is not None and runner.outlives_run]
         if runners:
             with suppress(InfrastructureError):
@@ -181,7 +181,7 @@ class FaultNemesis:
         kind = find_fault(fault.kind)
         target, program = split_target(kind.target or fault.target)
         if target == THERE:
-            # In a scenario, THERE is where the previous fault hit. That fault may have been deleted from the list.
+            # In a scenario, THERE is where the previous fault affected. That fault may have been deleted from the list.
             fallback = LEADER if fault.scenario else "none"
             target = trigger_node or fallback
         if not kind.hits_programs or not isinstance(self._cluster.processes, RunsPrograms):
@@ -205,7 +205,8 @@ class FaultNemesis:
             # The fault that causes its phase does not protect the node, as a stop otherwise would.
             others = [other for other in others if other.context.kind != planned.after.phase]
 
-        # Rivals change the same setting. Two of them may share the network only if their links are known to differ.
+        # Rivals are faults that change the same setting. Two of them may share the network only if their links are
+        # known to differ.
         slot = runner.kind.slot
         rivals = [other for other in others if slot and other.kind.slot == slot]
         has_exact_cuts = isinstance(runner.fault, Partition) and runner.fault.exact_cuts is not None
@@ -214,7 +215,7 @@ class FaultNemesis:
         if self._head_start_s and planned.scenario:
             await asyncio.sleep(self._head_start_s)
 
-        # Aim.
+        # Choose the targets.
         cluster_status = await self._find_cluster_status_before(planned)
         healed_ago_s = None
         if self._last_healed_s is not None:
@@ -258,7 +259,7 @@ class FaultNemesis:
         return replace(completion, value=value)
 
     def _find_bystanders(self, runner: FaultRunner) -> set[str]:
-        """Return the services that clients do not call, and that neither the plan nor this fault aims at."""
+        """Return the services that clients do not call, and that neither the plan nor this fault targets."""
         planned = runner.context.planned
         named = {*runner.context.target.split(","), *(end for cut in planned.cuts or () for end in cut)}
         services = self._plan.find_services()
@@ -279,9 +280,9 @@ class FaultNemesis:
         return replace(completion, value=with_evidence(completion.value, encountered))
 
     async def _find_cluster_status_before(self, fault: PlannedFault) -> ClusterStatus:
-        """Ask the cluster just before a fault is aimed, so that the answer is still true when it strikes.
+        """Query the cluster just before choosing targets, so that the status is still current at the injection.
 
-        At a crash point, a server is held in a file call and cannot wait. So skip the question if the target allows it.
+        At a crash point, a server is held in a file call and cannot wait. So skip the query if the target allows it.
         """
         is_crash_point = self._cluster.files is not None and fault.after is not None and fault.after.is_file_call
         target, _ = split_target(fault.target)
@@ -293,10 +294,10 @@ class FaultNemesis:
         self, runner: FaultRunner, cluster_status: ClusterStatus, others: Sequence[FaultRunner]
     ) -> str | None:
         """Return the leader. If the fault needs one and it cannot be known, the nodes take turns standing in for it."""
-        aimed_fault = replace(runner.context.planned, target=runner.context.target, after=None)
-        if cluster_status.is_known or not needs_leader(aimed_fault):
+        targeted_fault = replace(runner.context.planned, target=runner.context.target, after=None)
+        if cluster_status.is_known or not needs_leader(targeted_fault):
             return cluster_status.leader
-        # A fault that aims at another role, while other faults are active, keeps their stand-in.
+        # A fault that targets another role, while other faults are active, keeps their stand-in.
         if runner.context.target == LEADER or not others:
             self._stand_in_index += 1
         # An application has no leader, so the services behind it stand in.
@@ -305,7 +306,7 @@ class FaultNemesis:
         return nodes[self._stand_in_index % len(nodes)]
 
     def _choose_shard(self, fault: PlannedFault, shards: Sequence[Shard]) -> Shard:
-        """Choose the shard whose leader was hit least often. All faults of a scenario aim at the same one."""
+        """Choose the shard whose leader was targeted least often. All faults of a scenario target the same one."""
         for shard in shards:
             if shard.number == self._shard_of_scenario.get(fault.scenario):
                 return shard
@@ -337,7 +338,7 @@ class FaultNemesis:
     def _find_roles(
         self, followers: Sequence[str], lease_holder: str | None, others: Sequence[FaultRunner]
     ) -> Mapping[str, str]:
-        """Return the node of each role other than leader. A role that no node has is left out."""
+        """Return the node of each role other than leader. A role that no node has is omitted."""
         # A node with slow links or a wrong clock still votes.
         hit_nodes = _nodes_hit_by(other for other in others if other.kind.holds or not other.kind.is_condition)
         healthy_followers = [node for node in followers if node not in hit_nodes]
@@ -397,10 +398,10 @@ def _build_view(
 def _find_rival_on_same_link(
     runner: FaultRunner, rivals: Sequence[FaultRunner], view: ClusterView
 ) -> FaultRunner | None:
-    """Return an active fault on a link that this partition is to cut. A fault with unknown links counts too."""
+    """Return an active fault on a link that this partition will block. A fault with unknown links counts too."""
     assert isinstance(runner.fault, Partition) and runner.fault.exact_cuts is not None
     cuts = resolve_cuts(runner.fault.exact_cuts, runner.fault.nodes, view)
-    if isinstance(cuts, str):  # no node has this role: the fault itself will reject
+    if isinstance(cuts, str):  # no node has this role: the fault itself will raise `NotNow`
         return None
     links = {frozenset(cut) for cut in cuts}  # without direction
     for rival in rivals:
@@ -416,6 +417,6 @@ def healing_order(kind: FaultKind) -> tuple[bool, bool, bool, bool]:
     return (
         "freezes" not in kind.needs,  # first freezes: nothing can be changed on a frozen node
         not kind.holds,  # then process faults: no probe reaches a node without power
-        kind.slot != "cut",  # then partitions: no probe passes a cut link
+        kind.slot != "cut",  # then partitions: no probe passes a blocked link
         kind.slot == "members",  # membership changes come last: they need a leader
     )

@@ -1,12 +1,12 @@
-"""Network partitions, with evidence: no cut link carries traffic, and after healing every link does again.
+"""Network partitions, with evidence: no blocked link carries traffic, and after healing every link does again.
 
 Evidence comes from probes, which send real traffic over a link. A probe says nothing while an end of the link has no
-power: silence would not prove the cut, and a healed link would stay silent. Such links are not probed, and a partition
-without a single link to probe is neither made nor healed.
+power: silence would not prove the partition, and a healed link would stay silent. Such links are not probed, and a
+partition without a single link to probe is neither injected nor healed.
 
-On real nodes, a probe waits a second for silence, which is too slow for a cut that lasts only a second. There the
+On real nodes, a probe waits a second for silence, which is too slow for a partition that lasts only a second. There the
 evidence is the filter rules that the kernel reports, and the servers' packets that these rules drop (`encounters.py`).
-Only the first cut of each kind is also probed, in the background.
+Only the first partition of each type is also probed, in the background.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from typing import Final
 
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow, repeat_until_healed
-from splitbrain.harness.faults.shapes import Shape, draw_shape, shape_from_cuts
+from splitbrain.harness.faults.shapes import Shape, sample_shape, shape_from_cuts
 from splitbrain.harness.faults.targets import ClusterView, resolve_cuts
 from splitbrain.interfaces.protocols import Cut, CutsPorts, Net, ReadsFilters
 from splitbrain.verdicts.fault_facts import Verbs
@@ -28,17 +28,17 @@ HEAL_RETRIES: Final = 5
 
 
 class Partition:
-    """Cuts links between groups of nodes, or exactly those links that the plan lists.
+    """Blocks links between groups of nodes, or exactly those links that the plan lists.
 
     Args:
-        net: Cuts, heals and probes links. It decides what a cut does: drop packets, or reset connections.
+        net: Blocks, heals and probes links. It decides what blocking does: drop packets, or reset connections.
         between_servers: Whether probes need a running server at both ends, not just power.
 
     Attributes:
         nodes: All nodes of the cluster.
-        cuts: The links that it cuts, as (source, destination).
+        cuts: The links that it blocks, as (source, destination).
         exact_cuts: The links in the plan, if it lists them. Either end may be a role, such as "leader".
-        probing: Probes the cut in the background, if it is the first of its kind.
+        probing: Probes the partition in the background, if it is the first of its type.
         after_probes: Called when those probes are over.
     """
 
@@ -56,7 +56,7 @@ class Partition:
         self._leaking: list[Cut] = []
 
     def choose_targets(self) -> Nodes:
-        """Choose which links to cut now; returns the nodes that are cut off."""
+        """Choose which links to block now; returns the isolated nodes."""
         shape = self._choose_shape()
         self.cuts = shape.cuts
         self._detail = shape.detail
@@ -69,7 +69,7 @@ class Partition:
         await self._net.cut(self.cuts)
         filters = self._context.cluster.net
         if isinstance(filters, ReadsFilters):
-            return await self._prove_cut_by_filters(filters, links)
+            return await self._verify_by_filters(filters, links)
         passing, _ = await self._probe(links)
         if passing:
             return Evidence(f"still passing: {_format_links(passing)}", proven=False, detail=self._detail)
@@ -79,7 +79,7 @@ class Partition:
     async def heal(self, nodes: Nodes) -> Evidence:
         links = self._links_with_power()
         if not links:
-            # Healing now could never be proven. The caller tries again, and by then the power may be back.
+            # Healing now could never be verified. The caller tries again, and by then the power may be back.
             raise NotNow("every cut link has an end without power")
         filters = self._context.cluster.net
         if not isinstance(filters, ReadsFilters):
@@ -97,19 +97,19 @@ class Partition:
         healed = await self._probe_healed(links)
         return Evidence(healed.text, proven=healed.proven, figures=figures)
 
-    async def _prove_cut_by_filters(self, filters: ReadsFilters, links: Sequence[Cut]) -> Evidence:
-        """Read the kernel's rules back. If no cut of this kind has been probed yet, also start probes."""
+    async def _verify_by_filters(self, filters: ReadsFilters, links: Sequence[Cut]) -> Evidence:
+        """Read the kernel's rules back. If no partition of this type has been probed yet, also start probes."""
         blocked = await filters.read_cuts({destination for _, destination in links})
         passing = [link for link in links if link not in blocked]
         if passing:
             return Evidence(f"still passing: {_format_links(passing)}", proven=False, detail=self._detail)
         if self._context.kind not in self._context.probed:
-            self.probing = repeat_until_healed(self._probe_cut(links))
+            self.probing = repeat_until_healed(self._probe_partition(links))
         text = f"the packet filters block {len(links)} links ({_format_links(links[:2])}…)"
         return Evidence(text, proven=True, detail=self._detail)
 
-    async def _probe_cut(self, links: Sequence[Cut]) -> None:
-        """Note each link that carries traffic as soon as it does: the cut may end before silence is certain."""
+    async def _probe_partition(self, links: Sequence[Cut]) -> None:
+        """Note each link that carries traffic as soon as it does: the partition may end before silence is certain."""
 
         async def probe(link: Cut) -> None:
             with suppress(InfrastructureError):  # another fault has taken the node away meanwhile
@@ -121,7 +121,7 @@ class Partition:
             await self.after_probes()
 
     async def _end_probes(self) -> dict[str, str]:
-        """Stop the probes of the cut. If one got through, return the field of the completion that refutes the cut."""
+        """Stop the probes. If one got through, return the completion field that refutes the partition."""
         if self.probing is None:
             return {}
         self.probing.cancel()
@@ -150,25 +150,25 @@ class Partition:
         shape = context.planned.partition
         is_random = context.target == "random"
         if context.plan.services and len(context.plan.hit_nodes()) < len(self.nodes):
-            is_random = False  # the shape would choose among all nodes, and faults may aim only at some
+            is_random = False  # the shape would choose among all nodes, and faults may target only some
         if shape == "auto":
             shape = "random-halves" if is_random else "isolate"
         if is_random:  # leaves the choice to the shape
-            return draw_shape(shape, self.nodes, (), context.random)
+            return sample_shape(shape, self.nodes, (), context.random)
         targets = context.choose_nodes(view)
         if not targets:
             raise NotNow(f"the cluster has no {context.target}")
-        return draw_shape(shape, self.nodes, targets, context.random)
+        return sample_shape(shape, self.nodes, targets, context.random)
 
     def _links_with_power(self) -> list[Cut]:
-        """Return the cut links that a probe can say something about."""
+        """Return the blocked links that a probe can say something about."""
         unreachable = self.view.offline
         if self._between_servers:
             unreachable |= self.view.held
         return [link for link in self.cuts if unreachable.isdisjoint(link)]
 
     async def _probe(self, links: Sequence[Cut]) -> tuple[list[Cut], list[Cut]]:
-        """Probe all links at once. Returns those on which traffic arrives, and those that stay silent."""
+        """Probe all links concurrently. Returns those on which traffic arrives, and those that stay silent."""
         answers = await asyncio.gather(*(self._net.reaches(*link) for link in links))
         passing = []
         silent = []
@@ -185,7 +185,7 @@ def _format_links(links: Sequence[Cut]) -> str:
 
 
 class ResetNet:
-    """A `Net` whose cuts are answered with a reset."""
+    """A `Net` that rejects blocked packets with a TCP reset."""
 
     def __init__(self, context: FaultContext) -> None:
         self._net = context.interface(CutsPorts)
@@ -202,7 +202,7 @@ class ResetNet:
 
 
 class PortNet:
-    """A `Net` that cuts only the port of the servers: half the time by reset, half the time by silence."""
+    """A `Net` that blocks only the port of the servers: half the time by reset, half the time by silence."""
 
     def __init__(self, context: FaultContext) -> None:
         self._net = context.interface(CutsPorts)
@@ -223,7 +223,7 @@ class PortNet:
 
 CONNECTS_AGAIN: Final = ("can connect again", "can connect again")
 PARTITION: Final = FaultKind(
-    "cut links between nodes, one way or both",
+    "partition the network, in one or both directions",
     needs={"net"},
     records_changes=True,
     make=Partition,
@@ -249,14 +249,14 @@ RESET: Final = FaultKind(
     differs="Clients still reach every node.",
 )
 PORT: Final = FaultKind(
-    "cut only the port of the servers",
+    "block only the servers' port",
     needs={"net", "ports"},
     records_changes=True,
     make=lambda context: Partition(context, PortNet(context), between_servers=True),
     slot="cut",
     has_shape=True,
     effect="cuts",
-    verbs=Verbs(start=("has its server's port cut off", "have their servers' ports cut off"), end=CONNECTS_AGAIN),
+    verbs=Verbs(start=("has its server's port blocked", "have their servers' ports blocked"), end=CONNECTS_AGAIN),
     real_event="A wrong firewall rule blocks one port.",
     differs="Clients still reach every node.",
 )

@@ -1,14 +1,14 @@
-"""What each node is doing, as far as the harness has caused it. Crash points and counts of file calls ask for that.
+"""Tracks the phase of each node, as far as the harness caused it. Crash points and file call counts depend on it.
 
-    start       its server was started again, and has not answered a client yet
+    start       its server was restarted, and has not served a client yet
     catch-up    it is back from a fault that let it lag (`PlannedFault.writes`)
-    stop, …     it is under a fault whose kind `is_phase`, such as a stop or a defragmentation; named like that kind
+    stop, …     it is under a fault whose type `is_phase`, such as a stop or a defragmentation; named like that type
     join        it was added to the cluster without data; no crash point can wait for this
     serving     none of these
 
-The nemesis says when a phase begins, before it causes it. So no file call of the phase is missed.
+The nemesis announces when a phase begins, before it causes it. So no file call of the phase is missed.
 
-Limits: no server says when it has started or caught up, so these phases end after a few seconds. What a
+Limitations: no server reports when it has started or caught up, so these phases end after a few seconds. What a
 server does on its own schedule, such as a snapshot, counts as serving.
 """
 
@@ -28,7 +28,7 @@ from splitbrain.plan.script import CATCH_UP, SERVING, START, PlannedFault
 RETURN_S: Final = 4.0
 """How long a node counts as starting, catching up or joining, at most."""
 START_S_MAX: Final = 15.0
-"""The same for the start of a node that answers clients, and so shows when it is over."""
+"""The same for the start of a node that serves clients, and so shows when it is over."""
 JOIN: Final = "join"
 REQUEST_S: Final = 0.1
 """An injection runs at least this long. A server may reach a frequent call before it was even asked to do the work."""
@@ -48,7 +48,7 @@ class NodePhases:
     Attributes:
         listeners: Each is awaited with a node that has entered a phase, before the nemesis causes that phase.
         crashed_in: The phases in which a server has been crashed.
-        strikes: How often a trigger of the simulation has struck, ahead of the nemesis.
+        strikes: How often a trigger of the simulation has fired, ahead of the nemesis.
     """
 
     def __init__(self, faults: Sequence[PlannedFault] = ()) -> None:
@@ -89,7 +89,7 @@ class NodePhases:
                 self._stays[node].end_s = asyncio.get_running_loop().time() + limit_s
 
     def on_event(self, op: Op) -> None:
-        """End the start of a node when it answers a client."""
+        """End the start of a node when it serves a client."""
         if op.type == "ok" and op.process != NEMESIS and op.node is not None:
             self._answering.add(op.node)
             self.leave([op.node], START)
@@ -97,7 +97,7 @@ class NodePhases:
     async def perform(
         self, nodes: Nodes, phase: str, inject: Callable[[Nodes], Coroutine[Any, Any, Evidence]]
     ) -> Evidence:
-        """Await the injection of a fault that is a phase. Give it up if a server is held at one of its crash points.
+        """Await the injection of a fault that is a phase. Cancel it if a server is held at one of its crash points.
 
         The nemesis does one thing at a time, so it could not crash that server otherwise.
         """

@@ -1,4 +1,4 @@
-"""Faults of server processes: killed, paused, stopped, without power, or restarted again and again.
+"""Faults of server processes: killed, paused, stopped, without power, or restarted repeatedly.
 
 Evidence is the state that the operating system reports.
 """
@@ -39,7 +39,7 @@ POLL_S: Final = 0.05
 
 
 class Silenced:
-    """Servers that do not answer until the fault is healed.
+    """Servers that do not respond until the fault is healed.
 
     Args:
         silence, resume: Functions that silence a node's server and undo that.
@@ -60,12 +60,12 @@ class Silenced:
 
     async def inject(self, nodes: Nodes) -> Evidence:
         results = await on_each_node(nodes, self._silence)
-        evidence = await prove_state(self._processes, nodes, self._state)
+        evidence = await verify_state(self._processes, nodes, self._state)
         return await self._describe_results(evidence, nodes, results)
 
     async def heal(self, nodes: Nodes) -> Evidence:
         await on_each_node(nodes, self._resume)
-        return await prove_state(self._processes, nodes, "running")
+        return await verify_state(self._processes, nodes, "running")
 
     async def _describe_results(self, evidence: Evidence, nodes: Nodes, results: Sequence[Any]) -> Evidence:
         """Add what `silence` returned for each node to the evidence."""
@@ -73,7 +73,7 @@ class Silenced:
 
 
 class Stop(Silenced):
-    """Asks servers to exit. One that does not is killed, and the evidence says so."""
+    """Stops servers gracefully. One that does not exit is killed, and the evidence says so."""
 
     def __init__(self, context: FaultContext) -> None:
         processes = context.interface(StopsProcesses)
@@ -136,7 +136,7 @@ class PowerFailure(Silenced):
 
 
 class Restart:
-    """Kills servers and restarts them at once. Memory is lost; written files survive."""
+    """Kills servers and restarts them immediately. Memory is lost; written files survive."""
 
     def __init__(self, context: FaultContext) -> None:
         self._processes = context.interface(Processes)
@@ -147,7 +147,7 @@ class Restart:
 
     async def heal(self, nodes: Nodes) -> Evidence:
         await on_each_node(nodes, self._processes.start)
-        return await prove_state(self._processes, nodes, "running")
+        return await verify_state(self._processes, nodes, "running")
 
     async def _restart(self, node: str) -> str:
         await self._processes.kill(node)
@@ -160,7 +160,7 @@ class Restart:
 class RepeatedRestart:
     """Restarts servers until the fault is healed: all of them each time, or one after another.
 
-    The first restart happens during the injection, which proves it. The others are counted, and reported at the end.
+    The first restart happens during the injection, which verifies it. The others are counted, and reported at the end.
     """
 
     def __init__(self, context: FaultContext, *, all_at_once: bool) -> None:
@@ -213,8 +213,8 @@ class RepeatedRestart:
             left_s -= POLL_S
 
 
-async def prove_state(processes: Processes, nodes: Nodes, wanted: ProcessState) -> Evidence:
-    """Return each server's state as evidence, which is proven if all of them are in the `wanted` state."""
+async def verify_state(processes: Processes, nodes: Nodes, wanted: ProcessState) -> Evidence:
+    """Return each server's state as evidence. It verifies the step if all of them are in the `wanted` state."""
     states = await on_each_node(nodes, processes.state)
     return Evidence(describe_nodes(nodes, states), proven=set(states) == {wanted})
 
@@ -232,7 +232,7 @@ def _pause(context: FaultContext) -> Silenced:
 _process_fault = partial(FaultKind, records_changes=True, needs={"processes"}, holds=True, hits_programs=True)
 
 KILL: Final = _process_fault(
-    "kill servers, then start them",
+    "kill servers (SIGKILL), and restart them later",
     make=_kill,
     is_instant=True,
     effect="kills",
@@ -241,17 +241,17 @@ KILL: Final = _process_fault(
     differs="All its processes die, while a real crash may leave some behind.",
 )
 PAUSE: Final = _process_fault(
-    "pause servers (SIGSTOP), then let them continue",
+    "pause servers (SIGSTOP), and resume them later",
     make=_pause,
     effect="pauses",
     noun="pause",
     real_event="A server stalls, in a long garbage collection or while it swaps.",
     differs=(
-        "All its threads stand still. On local and ssh it gets SIGCONT afterwards, which can interrupt a system call."
+        "All its threads are suspended. On local and ssh it gets SIGCONT afterwards, which can interrupt a system call."
     ),
 )
 STOP: Final = _process_fault(
-    "ask servers to end (SIGTERM), then start them",
+    "stop servers gracefully (SIGTERM), and restart them later",
     needs={"processes", "stops"},
     make=Stop,
     is_phase=True,
@@ -265,7 +265,7 @@ STOP: Final = _process_fault(
     ),
 )
 RESTART: Final = _process_fault(
-    "kill servers and start them at once",
+    "kill servers and restart them immediately",
     make=Restart,
     effect="restarts",
     noun="restart",
@@ -273,7 +273,7 @@ RESTART: Final = _process_fault(
     differs="There is no delay before the start.",
 )
 ROLLING_RESTART: Final = _process_fault(
-    "restart servers one after another",
+    "restart servers one at a time",
     make=partial(RepeatedRestart, all_at_once=False),
     effect="restarts",
     noun="rolling restart",
@@ -281,7 +281,7 @@ ROLLING_RESTART: Final = _process_fault(
     differs="Servers are killed, not stopped, and the next one does not wait until the last is ready.",
 )
 CRASH_LOOP: Final = _process_fault(
-    "restart servers again and again",
+    "restart servers repeatedly",
     make=partial(RepeatedRestart, all_at_once=True),
     effect="restarts",
     noun="crash loop",
@@ -289,7 +289,7 @@ CRASH_LOOP: Final = _process_fault(
     differs="The pauses do not grow, as those of most supervisors do.",
 )
 POWER: Final = FaultKind(
-    "cut the power: data that was never fsynced is lost",
+    "simulate a power loss, which discards unsynced data",
     needs={"processes", "disks"},
     records_changes=True,
     make=PowerFailure,
@@ -297,7 +297,7 @@ POWER: Final = FaultKind(
     is_instant=True,
     effect="kills",
     loses_unsynced=True,
-    noun="power failure",
+    noun="power loss",
     verbs=Verbs(start=("loses power", "lose power"), end=STARTS_AGAIN),
     real_event=(
         "A machine loses power and boots again. It has a new boot id. Of the writes and names that were not synced,"
@@ -305,7 +305,7 @@ POWER: Final = FaultKind(
     ),
     differs=(
         "Only the data directory loses anything; /tmp stays, and on local also /dev/shm. The uptime and"
-        " monotonic clocks go on. On real nodes the kernel still closes the server's connections, so peers"
+        " monotonic clocks keep running. On real nodes the kernel still closes the server's connections, so peers"
         " notice at once. There the failure waits up to 0.3 s for a sync to interrupt, a sector is never garbled,"
         " and a directory loses only its latest changes, of at most 5 s. ext4 alone would lose fewer names."
     ),

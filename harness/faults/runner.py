@@ -1,6 +1,6 @@
-"""The steps that all faults share: choose targets, inject, prove, heal, and prove again.
+"""The steps that all faults share: choose targets, inject, verify, heal, and verify again.
 
-A fault that could not be injected does not abort the run: it is recorded as unproven, and healed all the same.
+A fault that could not be injected does not abort the run: it is recorded as unverified, and healed anyway.
 """
 
 from __future__ import annotations
@@ -36,8 +36,8 @@ class FaultRunner:
         kind: What the fault needs, and with which other faults it collides.
         context: The arguments from which the fault was created.
         fault: The object that changes the nodes.
-        active: The fault in force, as recorded in the history; None if it is not in force.
-        phases: Is told when the fault makes its nodes start, catch up, or do other work.
+        active: The active fault, as recorded in the history; None if it is not active.
+        phases: Notified when the fault makes its nodes start, catch up, or do other work.
         outlives_run: Whether the fault changes something that the run does not tear down.
         change: The ledger entry of such a fault, unless it records its own changes.
         has_failed_to_heal: Whether an attempt to heal such a fault has failed.
@@ -55,7 +55,7 @@ class FaultRunner:
         self.has_failed_to_heal = False
 
     async def inject(self, op: Op, view: ClusterView) -> Op:
-        """Choose targets, inject, and prove it.
+        """Choose targets, inject the fault, and verify it.
 
         Returns:
             An `ok` whose value has the evidence and says whether it is enough, or a `fail` if nothing was done.
@@ -85,7 +85,7 @@ class FaultRunner:
         return _build_completion(op, self.active, evidence)
 
     async def heal(self, op: Op, view: ClusterView) -> Op:
-        """Undo the fault, and prove that it is gone. A fault that could not be healed stays active."""
+        """Undo the fault, and verify that it is gone. A fault that could not be healed stays active."""
         record = self.active
         if record is None:
             return op.fail("nothing-to-heal")
@@ -117,7 +117,7 @@ class FaultRunner:
         cluster = self.context.cluster
         if cluster.ledger is not None and cluster.outlives_run and not self.kind.records_changes:
             name = f"the fault {self.context.kind} on {' '.join(nodes)} ({self.kind.summary})"
-            self.change = cluster.ledger.add(LedgerEntry(MANUAL, name, "check these nodes, and repair them by hand"))
+            self.change = cluster.ledger.add(LedgerEntry(MANUAL, name, "check these nodes, and repair them manually"))
 
     def _deactivate(self, *, is_undone: bool) -> None:
         self.active = None
@@ -153,7 +153,7 @@ class FaultRunner:
         has_lagged = self.context.planned.writes > 0
         if not has_lagged and self.kind.effect != "kills":
             return await self._heal_and_leave(nodes)
-        # A node that crashed while it caught up has to go on with that.
+        # A node that crashed while it caught up has to continue catching up.
         behind = [node for node in nodes if has_lagged or self.phases.find(node) == CATCH_UP]
         await self.phases.enter(behind, CATCH_UP)
         await self.phases.enter([node for node in nodes if node not in behind], START)

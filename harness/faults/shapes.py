@@ -1,7 +1,7 @@
-"""Partition shapes: which one-way links to cut, and how to describe the result.
+"""Partition shapes: which directed links to block, and how to describe the result.
 
 >>> from splitbrain.randomness.streams import Streams
->>> shape = draw_shape("isolate", ("n1", "n2", "n3"), ("n1",), Streams(0).stream("faults"))
+>>> shape = sample_shape("isolate", ("n1", "n2", "n3"), ("n1",), Streams(0).stream("faults"))
 >>> shape.detail, sorted(shape.cuts)[:2]
 ('n1 | n2 n3', [('n1', 'n2'), ('n1', 'n3')])
 """
@@ -32,19 +32,19 @@ SHAPES: Final = (
 
 @dataclass(frozen=True)
 class Shape:
-    """One partition: the targeted nodes, a description, and the cut links."""
+    """One partition: the targeted nodes, a description, and the blocked links."""
 
     nodes: tuple[str, ...]
     detail: str
     cuts: tuple[Cut, ...]
 
 
-def draw_shape(kind: str, nodes: Sequence[str], targets: Sequence[str], random: Random) -> Shape:
-    """Draw a partition.
+def sample_shape(kind: str, nodes: Sequence[str], targets: Sequence[str], random: Random) -> Shape:
+    """Sample a partition.
 
     - halves: the first half against the rest, in cluster order with the targets first.
     - random-halves: like halves, in random order.
-    - blocks: a random number of groups, at least three, all cut off from each other.
+    - blocks: a random number of groups, at least three, all isolated from each other.
     - isolate: the targets against all others; each node alone if all are targets; a random node if none is.
     - majorities-ring: every node sees a majority, and no two see the same one.
     - bridge: two halves that are connected only through one node, the first target.
@@ -55,7 +55,7 @@ def draw_shape(kind: str, nodes: Sequence[str], targets: Sequence[str], random: 
     Args:
         kind: One of the names above.
         nodes: All nodes, in cluster order.
-        targets: The nodes to aim at, possibly none. They end up on the smaller side if the kind allows it.
+        targets: The nodes to target, possibly none. They end up on the smaller side if the type allows it.
     """
     if kind == "isolate" and len(targets) == len(nodes):
         each_alone = _split_into_blocks(nodes, order=nodes, count=len(nodes))
@@ -86,7 +86,7 @@ def draw_shape(kind: str, nodes: Sequence[str], targets: Sequence[str], random: 
 
 
 def shape_from_cuts(cuts: Iterable[Cut], nodes: Sequence[str]) -> Shape:
-    """Return the partition that consists of exactly these cuts. Its nodes are the sources of the cuts."""
+    """Return the partition that consists of exactly these blocked links. Its nodes are the sources of the links."""
     cuts = tuple(cuts)
     sources = {source for source, _ in cuts}
     return Shape(
@@ -115,7 +115,7 @@ def _split_into_blocks(nodes: Sequence[str], order: Sequence[str], count: int) -
 
 
 def _cut_one_way(nodes: Sequence[str], targets: Sequence[str], *, deaf: bool) -> Shape:
-    """Cut the links to the targets if they are to be `deaf`, and else the links from them."""
+    """Block the links to the targets if they are to be `deaf`, and else the links from them."""
     targets = tuple(node for node in nodes if node in targets)  # in cluster order
     others = [node for node in nodes if node not in targets]
     outgoing = tuple(product(targets, others))

@@ -1,12 +1,12 @@
-"""Works out the shards of a cluster, and the leader of each, from what its nodes say about themselves.
+"""Infers the shards of a cluster, and the leader of each, from the roles that its nodes report.
 
-Each node that leads before the first fault gets its own shard. A later leader replaces:
+Each node that is a leader before the first fault gets its own shard. A later leader replaces:
 
 1. the leader of the shard in which it was last seen; or else
-2. a leader that a fault has hit, and that may not know of its successor; or else
-3. a leader that no longer says that it leads.
+2. a leader that a fault has affected, and that may not know of its successor; or else
+3. a leader that no longer claims to be one.
 
-So a leader that is cut off and its successor are not taken for two shards.
+So an isolated leader and its successor are not mistaken for two shards.
 
 >>> shards = Shards()
 >>> shards.update({"n1": "n1", "n2": "n2", "n3": "n1", "n4": "n2"})
@@ -14,7 +14,7 @@ So a leader that is cut off and its successor are not taken for two shards.
 >>> shards.leaders
 {1: 'n1', 2: 'n4'}
 
-Limits: a node leads one shard at most, and shards that are added under faults are not noticed.
+Limitations: a node leads one shard at most, and shards that are added under faults are not noticed.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class Shards:
 
     Attributes:
         leaders: By the number of each shard, the node that was last seen to lead it. The newest leader comes last.
-        replaced: The former leaders that have not yet said that they no longer lead.
+        replaced: The former leaders that have not yet stepped down.
     """
 
     def __init__(self) -> None:
@@ -45,11 +45,11 @@ class Shards:
 
     @property
     def all_lead(self) -> bool:
-        """Whether several nodes lead, and none has ever said that it does not. Then no node stands out."""
+        """Whether several nodes claim to be leaders and none has ever denied it. The cluster is then leaderless."""
         return len(self.leaders) > 1 and not self._has_followers
 
     def update(self, answers: Mapping[str, str], hit: Set[str] = frozenset(), *, is_calm: bool = False) -> None:
-        """Learn from one round of answers.
+        """Update the shards from one poll of the nodes.
 
         Args:
             answers: As `ClusterStatus.answers`.
@@ -66,7 +66,7 @@ class Shards:
         self.replaced -= following
 
         may_add_shard = is_calm or not self._heard
-        if may_add_shard:  # a leader that is slow to answer is known from its followers
+        if may_add_shard:  # a leader that is slow to respond is known from its followers
             named = set(filter(None, answers.values()))
             claiming += sorted(named - answers.keys() - self._heard)
         for node in claiming:
@@ -81,7 +81,7 @@ class Shards:
             self._note_follower(node, answers[node])
 
     def describe(self) -> tuple[Shard, ...]:
-        """Return the shards as of the last answers, the one with the newest leader last."""
+        """Return the shards as of the last responses, the one with the newest leader last."""
         shards = []
         for number, leader in self.leaders.items():
             shards.append(
@@ -98,7 +98,7 @@ class Shards:
         return self._answers.get(node) == node
 
     def _find_predecessor(self, node: str, hit: Set[str]) -> None:
-        """Give a shard to a node that says that it leads, unless it only has not heard of its successor."""
+        """Give a shard to a node that claims to be a leader, unless it has been deposed without noticing."""
         candidates = self._list_likeliest_shards(node, hit)
         if not candidates:
             return

@@ -1,6 +1,6 @@
-"""Decides which nodes a fault hits. A target is resolved when the fault is injected, because the leader changes.
+"""Decides which nodes a fault affects. A target is resolved when the fault is injected, because the leader changes.
 
-A target may end in the name of a program, as "leader:sentinel" does. The fault then hits only that program.
+A target may end in the name of a program, as "leader:sentinel" does. The fault then affects only that program.
 
 >>> from splitbrain.randomness.streams import Streams
 >>> resolve("n2,n1", ("n1", "n2", "n3"), None, Streams(0).stream("faults"))
@@ -33,11 +33,11 @@ class ClusterView:
 
     Attributes:
         leader: The current leader; None if there is none, or if it does not matter.
-        held: Nodes whose process another fault has stopped. A second fault there could be neither proven nor healed.
-        offline: Nodes without power. No traffic to or from them arrives, whether or not the link is cut.
-        roles: The node of each other known role, such as "old-leader". Where several nodes lead, it also has
-            "follower-1" and so on, because cluster order does not tell them.
-        taken: Nodes that are hit by another fault with the same `FaultKind.slot`.
+        held: Nodes whose process another fault has stopped. A second fault there could be neither verified nor healed.
+        offline: Nodes without power. No traffic to or from them arrives, whether or not the link is blocked.
+        roles: The node of each other known role, such as "old-leader". With several leaders, it also has
+            "follower-1" and so on, because cluster order does not identify them.
+        taken: Nodes that are targeted by another fault with the same `FaultKind.slot`.
     """
 
     leader: str | None = None
@@ -49,7 +49,7 @@ class ClusterView:
 
 NO_ROLES: Final[Mapping[str, str]] = MappingProxyType({})
 VOTER: Final = "voter"
-"""A follower that no active fault has hit. A new leader needs its vote."""
+"""A follower that no active fault has affected. A new leader needs its vote."""
 ROLES: Final = (OLD_LEADER, VOTER, LOCK_HOLDER, LEASE_HOLDER)
 FOLLOWER: Final = re.compile(r"follower-([1-9][0-9]?)")
 """The nth follower in cluster order."""
@@ -77,8 +77,8 @@ def expand_service(name: str, plan: Plan) -> list[str]:
     return [node for node, service in plan.find_services().items() if service.name == name] or [name]
 
 
-def aim_at_nodes(fault: PlannedFault, plan: Plan) -> PlannedFault:
-    """Return the fault with nodes in place of the services that its target, its trigger and its cuts name.
+def expand_service_targets(fault: PlannedFault, plan: Plan) -> PlannedFault:
+    """Return the fault with nodes in place of the services that its target, its trigger and its `cuts` name.
 
     Raises:
         PlanError: Its trigger names a service that does not exist, or has several nodes.
@@ -95,12 +95,12 @@ def aim_at_nodes(fault: PlannedFault, plan: Plan) -> PlannedFault:
 
 
 def with_nodes_for_services(plan: Plan) -> Plan:
-    """Return the plan with nodes in place of the services that its targets, triggers and cuts name."""
+    """Return the plan with nodes in place of the services that its targets, triggers and `cuts` name."""
     if not plan.services:
         return plan
     plan = replace(plan, target=_expand_target(plan.target, plan))
     if plan.faults:
-        plan = replace(plan, faults=tuple(aim_at_nodes(fault, plan) for fault in plan.faults))
+        plan = replace(plan, faults=tuple(expand_service_targets(fault, plan) for fault in plan.faults))
     if custom_faults := plan.list_custom_faults():
         aimed = {name: replace(own, target=_expand_target(own.target, plan)) for name, own in custom_faults.items()}
         plan = replace(plan, custom_faults=aimed)
@@ -112,7 +112,7 @@ def _find_trigger_node(name: str, plan: Plan) -> str:
     if len(nodes) > 1:
         raise PlanError(f"A trigger waits at one node, but {name} has several: name one of {', '.join(nodes)}.")
     if nodes[0] not in plan.node_names():
-        raise PlanError(f"A trigger's node {name!r} is no node or service.{suggest_name(name, _list_names(plan))}")
+        raise PlanError(f"A trigger's node {name!r} is not a node or service.{suggest_name(name, _list_names(plan))}")
     return nodes[0]
 
 
@@ -133,7 +133,7 @@ def _expand_target(target: str, plan: Plan) -> str:
 
 
 def needs_leader(fault: PlannedFault) -> bool:
-    """Whether the fault's target, cuts or trigger depend on which node leads."""
+    """Whether the fault's target, `cuts` or trigger depend on which node is the leader."""
     target, _ = split_target(fault.target)
     names = target.split(",")
     for cut in fault.cuts or ():
@@ -144,10 +144,10 @@ def needs_leader(fault: PlannedFault) -> bool:
 
 
 def validate_end(name: str, nodes: Sequence[str]) -> None:
-    """Raise PlanError unless one end of a cut names a node, or a role that a single node holds."""
+    """Raise PlanError unless one end of a blocked link names a node, or a role that a single node holds."""
     if not _names_one_node(name, nodes):
         suggestion = suggest_name(name, ["leader", *ROLES, "follower-1", *nodes])
-        raise PlanError(f"A cut's end {name!r} is no node.{suggestion}")
+        raise PlanError(f"The link endpoint {name!r} is not a node.{suggestion}")
 
 
 def _names_one_node(name: str, nodes: Sequence[str]) -> bool:
@@ -159,14 +159,14 @@ def _names_one_node(name: str, nodes: Sequence[str]) -> bool:
 
 
 def resolve_cuts(cuts: Iterable[Cut], nodes: Sequence[str], view: ClusterView) -> tuple[Cut, ...] | str:
-    """Replace the roles in cuts with the nodes that hold them now.
+    """Replace the roles in `cuts` with the nodes that hold them now.
 
     Args:
         cuts: (source, destination) pairs of node names or roles.
         nodes: All nodes, in cluster order.
 
     Returns:
-        The resolved cuts, or the first role that no node holds.
+        The resolved links, or the first role that no node holds.
     """
     resolved = []
     for source_name, destination_name in cuts:
@@ -210,7 +210,7 @@ def resolve(
     - "minority-third": less than a third of the nodes, but at least one.
     - "random": any non-empty subset.
     - "follower-2": the second follower. It needs a leader.
-    - "voter": the first follower that no other fault has hit.
+    - "voter": the first follower that no other fault has affected.
     - "old-leader": the previous leader that the nemesis saw.
     - "lock-holder": the node that serves the client with the lock (`splitbrain.history.holders`).
     - "lease-holder": the second leader of a system that has one (`System.has_lease`).

@@ -1,1 +1,1 @@
-"""Checks the run and its servers, not the data: evidence, coverage, exits, availability, statistics and logs."""
+"""Checks the run and its servers, not the data: coverage requirements, crashes, availability, statistics and logs."""

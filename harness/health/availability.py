@@ -1,8 +1,8 @@
-"""Availability: how much was served, how long nothing was, and how long recovery from each fault took.
+"""Availability: success rate, outages, and the time to recover from each fault.
 
 Measures, with the units in their names:
 
-    ok_share, ok_share_in_faults     the share of successful operations, of all and of those that overlap a fault
+    ok_share, ok_share_in_faults     the fraction of successful operations, of all and of those that overlap a fault
     unavailable_s_max, _total        periods without a success although clients sent operations; total: those of at
                                      least OUTAGE_S
     failover_s_p50, _max             from the injection of a fault to the first success of an operation begun after it
@@ -24,8 +24,8 @@ The last two limits also apply to reads and to writes separately.
 
 If nothing succeeds after a fault, the time that the run waited for the system to be ready again counts as well.
 
-Limits: needs times. A fault that clients do not notice, such as one that hits a minority, recovers at once.
-Simultaneous faults are each measured by themselves.
+Limitations: needs times. A fault that clients do not notice, such as one that affects a minority, recovers immediately.
+Simultaneous faults are measured independently.
 """
 
 from __future__ import annotations
@@ -65,6 +65,7 @@ from splitbrain.history import History
 from splitbrain.history.faults import FaultWindow, fault_windows
 from splitbrain.history.operations import NEVER, OK, Operations
 from splitbrain.history.servers import find_unready, read_servers
+from splitbrain.plan import Plan
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 LISTED_MAX: Final = 1000
@@ -78,13 +79,13 @@ KINDS: Final = (
     AnomalyKind(
         name="unavailable",
         headline="Too few operations succeeded",
-        one="bound on success was missed",
-        many="bounds on success were missed",
+        one="success rate was too low",
+        many="success rates were too low",
         severity=43,
     ),
     AnomalyKind(
         name="long-outage",
-        headline="The system was silent for too long",
+        headline="The system was unavailable for too long",
         one="outage was too long",
         many="outages were too long",
         severity=41,
@@ -113,14 +114,16 @@ class Availability:
     """How much the system served, and how soon it recovered from faults.
 
     Attributes:
-        ok_share_min: The minimum share of successful operations, or None.
+        ok_share_min: The minimum fraction of successful operations, or None.
         recovery_s_max: The maximum time to recover from a fault, or None.
         unavailable_s_max: The maximum time without a success, or None.
+        plan: The run's plan. With it, failures that a recovered cluster also causes exceed no limit.
     """
 
     ok_share_min: float | None = None
     recovery_s_max: float | None = None
     unavailable_s_max: float | None = None
+    plan: Plan | None = None
 
     @property
     def info(self) -> CheckerInfo:
@@ -155,7 +158,7 @@ class Availability:
                 measures[f"{name}_p50"] = times_s[(len(times_s) - 1) // 2]
                 measures[f"{name}_max"] = times_s[-1]
         servers = read_servers(history.fault_events)
-        times = list_recovery_times(history, windows, () if servers is None else servers.probes)
+        times = list_recovery_times(history, windows, () if servers is None else servers.probes, self.plan)
         measures |= {f"{each.access}_recovery_s_max": each.seconds for each in find_longest(times)}
 
         anomalies = [
@@ -198,7 +201,7 @@ class Availability:
         if length_s <= limit_s:
             return []
         sentence = (
-            f"From {start_ns / 1e9:.2f} s on nothing succeeded for {length_s:.2f} s, although clients asked; "
+            f"From {start_ns / 1e9:.2f} s on nothing succeeded for {length_s:.2f} s, although clients sent requests; "
             f"at most {limit_s:g} s were guaranteed."
         )
         anomaly = Anomaly(
@@ -354,7 +357,7 @@ def measure_faults(history: History, windows: Sequence[FaultWindow]) -> list[dic
 
 
 def _measure_busy_s(busy_periods: Sequence[tuple[int, int]], start_ns: int, stop_ns: float) -> float:
-    """Measure for how many seconds clients were sending operations between two moments."""
+    """Measure for how many seconds clients were sending operations between two times."""
     overlaps_ns = [min(stop_ns, end) - max(start_ns, start) for start, end in busy_periods]
     return sum(overlap_ns for overlap_ns in overlaps_ns if overlap_ns > 0) / 1e9
 
@@ -371,7 +374,7 @@ def _measure_longest_outage_s(unserved: Times, window: FaultWindow) -> float:
 
 
 def _measure_dip(successes_ns: Times, start_ns: int, stop_ns: int) -> float | None:
-    """Measure the relative drop in throughput between two moments. `successes_ns` is ascending."""
+    """Measure the relative drop in throughput between two times. `successes_ns` is ascending."""
     fault_ns = stop_ns - start_ns
     baseline_ns = max(fault_ns, round(DIP_S * 1e9))
     baseline_ns = min(baseline_ns, start_ns)  # it cannot reach back beyond the start of the run

@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from heapq import nlargest
 from typing import Final, Literal, NamedTuple
 
-from splitbrain.history.final_answers import HARMLESS_READS, SERVED_SHARE_MIN, served_side_by_side
+from splitbrain.history.final_responses import HARMLESS_READS, SERVED_SHARE_MIN, served_concurrently
 from splitbrain.history.functions import WRITES, is_read_only
 from splitbrain.history.op import NEMESIS, Op
 
@@ -76,7 +76,7 @@ class Attempt(NamedTuple):
 
     @property
     def node(self) -> str | None:
-        """The node that was asked, or else the one that responded."""
+        """The node that was contacted, or else the one that responded."""
         return self.invocation.node or self.completion.node
 
     @property
@@ -92,7 +92,7 @@ class Series:
     Attributes:
         baseline: Those that completed before the first fault; in a run without faults, the first quarter.
         threshold: The success rate below which the operation is degraded.
-        scope: Words such as " on the key k1", if these are only some of its attempts.
+        scope: A phrase such as " on the key k1", if these are only some of its attempts.
     """
 
     attempts: Sequence[Attempt]
@@ -112,7 +112,7 @@ class Series:
         return self.attempts[first:last]
 
     def classify(self, score: float, needed: float = RECOVERED_SCORE) -> Rate:
-        """Say what a sum of scores shows."""
+        """Classify a sum of scores."""
         if score >= needed:
             return "recovered"
         is_degraded = round(score / self.threshold, 6) <= -DEGRADED_FAILURES
@@ -232,12 +232,12 @@ def _build_series(attempts: list[Attempt], first_fault: float) -> Series:
 
 
 def find_serving_nodes(series: Sequence[Series]) -> list[str]:
-    """Return the nodes that served these operations side by side in the baseline; [] if only leaders did."""
+    """Return the nodes that served these operations concurrently in the baseline; [] if only leaders did."""
     baseline = [attempt for each in series for attempt in each.baseline]
     if sum(attempt.is_served for attempt in baseline) < SERVED_SHARE_MIN * len(baseline):
         return []
     successes = [each.completion for each in baseline if each.completion.type == "ok" and each.completion.node]
-    if not served_side_by_side(sorted(successes, key=lambda op: op.index)):
+    if not served_concurrently(sorted(successes, key=lambda op: op.index)):
         return []
     return sorted({str(op.node) for op in successes})
 

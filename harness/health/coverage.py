@@ -3,7 +3,7 @@
 Without this, a store that fails every read or every write would pass every checker. A history from elsewhere needs no
 more than this. Our own runs do; see `evidence`.
 
-Limits: only the functions of the built-in models are known to read or to write.
+Limitations: only the functions of the built-in models are known to read or to write.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from splitbrain.base.words import format_count
 from splitbrain.checkers import models
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.history import Header, History, Operations
-from splitbrain.history.answers import MALFORMED
 from splitbrain.history.functions import READING_STEPS, READS, WRITES, list_steps
 from splitbrain.history.op import MISMATCH
 from splitbrain.history.operations import OK
-from splitbrain.verdicts.result import ErrorCount, Gap
+from splitbrain.history.responses import MALFORMED
+from splitbrain.verdicts.result import CoverageGap, ErrorCount
 from splitbrain.verdicts.verdict import Verdict
 
 _READING: Final = frozenset({*READS, "txn"})
@@ -125,16 +125,16 @@ class Activity:
             values = [step[-1] for step in list_steps(result)]
         return any(value not in (None, self.initial, [], {}, "") for value in values)
 
-    def find_gaps(self) -> Iterator[Gap]:
+    def find_gaps(self) -> Iterator[CoverageGap]:
         """Yield the reason why the history proves nothing, if there is one."""
         if not self.operations:
-            yield Gap("The history has no operation.", "Let the clients run for longer.")
+            yield CoverageGap("The history has no operation.", "Let the clients run for longer.")
         elif not self.successes:
-            yield Gap(f"None of the {self.operations:,} operations succeeded.", FIX_ERRORS)
+            yield CoverageGap(f"None of the {self.operations:,} operations succeeded.", FIX_ERRORS)
         elif self.reads and not self.has_read:
-            yield Gap(f"No read succeeded ({self.reads:,} tried).", FIX_ERRORS)
+            yield CoverageGap(f"No read succeeded ({self.reads:,} tried).", FIX_ERRORS)
         elif self.writes and not self.has_written and not self.has_seen_data:
-            yield Gap(f"No write succeeded or was seen ({self.writes:,} tried).", FIX_ERRORS)
+            yield CoverageGap(f"No write succeeded or was seen ({self.writes:,} tried).", FIX_ERRORS)
 
 
 def count_errors(history: History) -> Counter[str]:
@@ -160,8 +160,8 @@ def find_commonest(errors: Counter[str]) -> tuple[ErrorCount, ...]:
     return tuple(ErrorCount(error=error, count=count) for error, count in shortened.most_common(ERRORS_QUOTED))
 
 
-def write_reason(gaps: Sequence[Gap], errors: Sequence[ErrorCount]) -> str:
-    """Say what is missing, which errors were the commonest, and what to change."""
+def write_reason(gaps: Sequence[CoverageGap], errors: Sequence[ErrorCount]) -> str:
+    """Describe what is missing, which errors were the commonest, and what to change."""
     sentences = [gap.detail for gap in gaps]
     if errors:
         sentences.append(f"Commonest errors: {', '.join(map(str, errors))}.")

@@ -1,16 +1,15 @@
-"""Decides whether a run tested anything, by comparing what it recorded with the evidence that a test needs.
+"""Checks a run's coverage requirements: whether it tested enough for a pass to be meaningful.
 
-    claims = weigh_claims(RecordedRun(history, plan, servers))
+    claims = check_requirements(RecordedRun(history, plan, servers))
 
-"The guarantees held" means something only if other claims are true as well: that clients were served, that the faults
-took effect, that the cluster recovered. `REQUIREMENTS`, at the end, lists the functions that check each claim.
-Each yields a `Gap` for the evidence that it does not find. Those named `_need_…` can yield gaps that make the run
-untested, unless a checker found a violation. Those named `_note_…` yield only tolerated gaps, which reports list under
-"limits", as something that a valid run did not test.
+"The guarantees held" means something only if clients were served, the faults took effect, and the cluster recovered.
+`REQUIREMENTS`, at the end, lists the rules of each requirement. A rule yields a `CoverageGap` for each piece of missing
+evidence. Those named `_need_…` can yield gaps that make the run untested, unless a checker found a violation. Those
+named `_note_…` yield only tolerated gaps, which reports list as "not tested".
 
     kill n1 n2 n3 at 0.1 s … start them at 20 s, final reads succeed        untested: unavailable for 19.9 of 20 s
 
-Limits: a fault that left no trace in the product counts as long as its evidence says that it took effect.
+Limitations: a fault that left no trace in the product counts as long as its evidence says that it took effect.
 """
 
 from __future__ import annotations
@@ -28,33 +27,33 @@ from splitbrain.base.words import format_count
 from splitbrain.checkers.core.wording import format_times
 from splitbrain.harness.health import replicas
 from splitbrain.harness.health.coverage import FIX_ERRORS, Activity
-from splitbrain.harness.health.exemptions import find_excuse
+from splitbrain.harness.health.exemptions import find_exit_exemption
 from splitbrain.harness.health.exits import describe_exit_status
 from splitbrain.harness.health.recorded_run import (
     ADVICE_RERUN,
     FINAL_READ_FUNCTIONS,
     HOPS,
     PATIENCE_S,
+    CoverageRequirement,
     Need,
     RecordedRun,
-    Requirement,
     get_stop_index,
 )
 from splitbrain.harness.health.recovery import RECOVERED, advise_on_limit
 from splitbrain.harness.health.statistics import OUTAGE_S
-from splitbrain.history.answers import MALFORMED
 from splitbrain.history.faults import WITHOUT_PROOF, FaultWindow
 from splitbrain.history.op import LEADER_SEEN
 from splitbrain.history.operations import OK
 from splitbrain.history.profile import INFERRED, learn_profile
+from splitbrain.history.responses import MALFORMED
 from splitbrain.verdicts.fault_facts import name_fault
 from splitbrain.verdicts.guarantees import OF_SESSIONS, TRANSACTIONS
-from splitbrain.verdicts.result import Claim, Gap
+from splitbrain.verdicts.result import CoverageGap, RequirementResult
 
 SUCCESSES_MIN: Final = 20
 """How many operations must succeed before the final reads."""
 SUCCESS_SHARE_MIN: Final = 0.1
-"""A kind of operation with fewer successes than `SUCCESSES_MIN` needs this many for each try outside the faults."""
+"""An operation type with fewer successes than `SUCCESSES_MIN` needs this many for each try outside the faults."""
 PLAIN_FUNCTIONS: Final = ("add", "append", "enqueue", "increment", "read", "write")
 """Operations that a healthy system has no reason to reject, unlike a compare-and-set or a transaction."""
 DOWN_SHARE_MAX: Final = 0.9
@@ -62,16 +61,16 @@ DOWN_SHARE_MAX: Final = 0.9
 COMEBACKS_MIN: Final = 3
 """It may be down for longer if it came back so often, and served `SUCCESSES_MIN` operations each time."""
 DOWN_LAST_SHARE_MAX: Final = 0.5
-"""The largest share of that time for an outage that lasts until the end and exceeds `PATIENCE_S`."""
+"""The largest fraction of that time for an outage that lasts until the end and exceeds `PATIENCE_S`."""
 UNPROVEN_SHARE_MAX: Final = 0.1
-"""The share of faults that may lack evidence: overlapping faults can hide each other's."""
+"""The fraction of faults that may lack evidence: overlapping faults can hide each other's."""
 ADVICE_MILDER_FAULTS: Final = "Try a shorter --fault-duration, a longer --interval, or another --target."
 ADVICE_LONGER_FAULTS: Final = "Raise --fault-duration, and check that the servers use what the fault breaks."
-NO_FAILOVER: Final = "no change of leader was tested"
+NO_FAILOVER: Final = "no failover was tested"
 # ── the clients worked ───────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _need_every_kind_of_operation(run: RecordedRun) -> Iterator[Gap]:
+def _need_every_kind_of_operation(run: RecordedRun) -> Iterator[CoverageGap]:
     operations = run.operations
     gaps = list(Activity.of(run.history).find_gaps())
     if gaps:
@@ -83,12 +82,12 @@ def _need_every_kind_of_operation(run: RecordedRun) -> Iterator[Gap]:
         if f in FINAL_READ_FUNCTIONS and np.any(selected & ~run.final):
             selected &= ~run.final  # the final reads see only a cluster at rest
         if not np.any(operations.status[selected] == OK):
-            yield Gap(f"No {f} operation succeeded ({np.count_nonzero(selected):,} tried).", FIX_ERRORS)
+            yield CoverageGap(f"No {f} operation succeeded ({np.count_nonzero(selected):,} tried).", FIX_ERRORS)
     if functions.keys() <= {"read", "contains"}:
-        yield Gap("Nothing was written.", "Let the clients write, too.")
+        yield CoverageGap("Nothing was written.", "Let the clients write, too.")
 
 
-def _need_enough_successes(run: RecordedRun) -> Iterator[Gap]:
+def _need_enough_successes(run: RecordedRun) -> Iterator[CoverageGap]:
     if not np.any(run.operations.status == OK):
         return  # if nothing succeeded at all, `_need_every_kind_of_operation` says so
     main = ~run.final
@@ -105,10 +104,10 @@ def _need_enough_successes(run: RecordedRun) -> Iterator[Gap]:
     advice = "Raise --time-limit or --rate." if run.plan.operations is None else "List more operations."
     if has_tried_enough:
         advice = FIX_ERRORS
-    yield Gap(detail, advice)
+    yield CoverageGap(detail, advice)
 
 
-def _find_rare_successes(run: RecordedRun) -> Iterator[Gap]:
+def _find_rare_successes(run: RecordedRun) -> Iterator[CoverageGap]:
     """Many good reads do not make up for writes that nearly all went wrong, nor the other way round."""
     operations = run.operations
     undisturbed = np.ones(len(operations), dtype=bool)
@@ -120,20 +119,22 @@ def _find_rare_successes(run: RecordedRun) -> Iterator[Gap]:
         successes = np.count_nonzero(tried & run.served)
         needed = min(SUCCESSES_MIN, SUCCESS_SHARE_MIN * np.count_nonzero(tried & undisturbed))
         if f in PLAIN_FUNCTIONS and 0 < successes < needed:
-            yield Gap(f"Only {successes} of {np.count_nonzero(tried):,} {f} operations succeeded.", FIX_ERRORS)
+            yield CoverageGap(f"Only {successes} of {np.count_nonzero(tried):,} {f} operations succeeded.", FIX_ERRORS)
 
 
-def _need_fitting_answers(run: RecordedRun) -> Iterator[Gap]:
-    """A client that garbles answers may hide any anomaly."""
+def _need_fitting_answers(run: RecordedRun) -> Iterator[CoverageGap]:
+    """A client that garbles responses may hide any anomaly."""
     count = run.malformed_answers.total()
     if not count:
         return
-    problem = "1 answer did not fit its request" if count == 1 else f"{count:,} answers did not fit their requests"
+    problem = (
+        "1 response did not match its request" if count == 1 else f"{count:,} responses did not match their requests"
+    )
     first = next(iter(run.malformed_answers)).removeprefix(MALFORMED)
-    yield Gap(f"Client error: {problem}. The first: {first}.", "Fix the client.")
+    yield CoverageGap(f"Client error: {problem}. The first: {first}.", "Fix the client.")
 
 
-def _need_service(run: RecordedRun) -> Iterator[Gap]:
+def _need_service(run: RecordedRun) -> Iterator[CoverageGap]:
     """A cluster that was down for most of the main phase had no chance to break a guarantee."""
     operations = run.operations
     main = (operations.invoke_ns >= 0) & ~run.final
@@ -142,10 +143,10 @@ def _need_service(run: RecordedRun) -> Iterator[Gap]:
     invokes_ns = operations.invoke_ns[main]
     responses_ns = operations.response_ns[main]
 
-    # The main phase ends with its last answer, but at the time limit if answers come later than that.
+    # The main phase ends with its last response, but at the time limit if responses come later than that.
     begin_ns = int(invokes_ns.min())
-    last_answer_ns = min(responses_ns.max(), run.plan.time_limit_s * 1e9)
-    end_ns = int(max(invokes_ns.max(), last_answer_ns))
+    last_response_ns = min(responses_ns.max(), run.plan.time_limit_s * 1e9)
+    end_ns = int(max(invokes_ns.max(), last_response_ns))
     length_s = (end_ns - begin_ns) / 1e9
 
     # The successes cut the phase into pauses. From 0 to 10 s, successes at 1 s and 7 s give pauses_s = [1, 6, 3].
@@ -169,21 +170,21 @@ def _need_service(run: RecordedRun) -> Iterator[Gap]:
     patience_s = max(PATIENCE_S, DOWN_LAST_SHARE_MAX * length_s)
     last_outage = f"No operation succeeded in the last {last_pause_s:.1f} {of_the_phase}."
     if min(last_pause_s, left_alone_s) >= patience_s:
-        yield Gap(last_outage, advice)
+        yield CoverageGap(last_outage, advice)
     elif down_s > DOWN_SHARE_MAX * length_s and comebacks < COMEBACKS_MIN:
-        yield Gap(f"The cluster was unavailable for {down_s:.1f} {of_the_phase}.", advice)
+        yield CoverageGap(f"The cluster was unavailable for {down_s:.1f} {of_the_phase}.", advice)
     elif last_pause_s >= patience_s:
-        yield Gap(last_outage, is_tolerated=True)
-    elif down_s > length_s / 2:  # a correct system may reject to serve during faults, but then little was tested
+        yield CoverageGap(last_outage, is_tolerated=True)
+    elif down_s > length_s / 2:  # a correct system may refuse to serve during faults, but then little was tested
         detail = f"The cluster was unavailable for {down_s:.1f} {of_the_phase}. {_describe_operations(run)}"
-        yield Gap(detail, is_tolerated=True, caveat="the cluster was unavailable most of the time")
+        yield CoverageGap(detail, is_tolerated=True, caveat="the cluster was unavailable most of the time")
     yield from _find_outage_of_a_majority(run, end_ns)
 
 
 def _measure_idle_s(
     invokes_ns: npt.NDArray[np.int64], responses_ns: npt.NDArray[np.int64], moments_ns: npt.NDArray[np.int64]
 ) -> npt.NDArray[np.float64]:
-    """For each moment, measure the seconds until a client next waits for the cluster; 0 if one does, or none will.
+    """For each time, measure the seconds until a client next waits for the cluster; 0 if one does, or none will.
 
     Args:
         invokes_ns, responses_ns: Shape (operations,). The response is -1 if the operation never ended.
@@ -200,7 +201,7 @@ def _measure_idle_s(
     return idle_s
 
 
-def _find_outage_of_a_majority(run: RecordedRun, end_ns: int) -> Iterator[Gap]:
+def _find_outage_of_a_majority(run: RecordedRun, end_ns: int) -> Iterator[CoverageGap]:
     """A replicated system should serve during at least one of the faults that spare a majority."""
     if run.plan.has_roles:
         return
@@ -213,13 +214,13 @@ def _find_outage_of_a_majority(run: RecordedRun, end_ns: int) -> Iterator[Gap]:
     if mild_s >= PATIENCE_S and not any(_has_served_during(fault, run) for fault in mild_faults):
         detail = f"No operation succeeded in {mild_s:.1f} s of faults that left a majority of the nodes alone."
         if run.shard_count or run.is_leaderless:  # it may need a node of every shard, or every node
-            yield Gap(detail, is_tolerated=True)
+            yield CoverageGap(detail, is_tolerated=True)
             return
-        yield Gap(detail, "If the system needs long to replace a leader, raise --fault-duration.")
+        yield CoverageGap(detail, "If the system needs long to replace a leader, raise --fault-duration.")
 
 
 def _spares_a_majority(fault: FaultWindow, run: RecordedRun) -> bool:
-    """Whether most nodes were neither hit by this fault nor by another one at the same time, and see one another."""
+    """Whether a connected majority was unaffected by this fault and by all concurrent ones."""
     simultaneous = [other for other in run.faults if other.overlaps(fault.start_index, get_stop_index(fault))]
     hit_nodes = {node for other in simultaneous for node in other.nodes}
     has_many_sides = any(len(other.sides) > 2 for other in simultaneous)
@@ -240,8 +241,8 @@ def _describe_operations(run: RecordedRun) -> str:
 # ── the faults took effect ───────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _find_ineffective_kinds(run: RecordedRun, kinds: Sequence[str]) -> Iterator[Gap]:
-    """Report the fault types that never had an effect. One fault that reached the servers is enough for a kind."""
+def _find_ineffective_kinds(run: RecordedRun, kinds: Sequence[str]) -> Iterator[CoverageGap]:
+    """Report the fault types that never had an effect. One fault that reached the servers is enough for a type."""
     for kind in kinds:
         noun = name_fault(kind, run.history.header.fault_kinds)
         same_kind = [fault for fault in run.faults if fault.kind == kind]
@@ -249,16 +250,16 @@ def _find_ineffective_kinds(run: RecordedRun, kinds: Sequence[str]) -> Iterator[
         if not same_kind:
             errors = [op.error for op in run.history.fault_events if op.f == f"start-{kind}" and op.error]
             why = f" ({errors[-1]})" if errors else ""
-            yield Gap(f"No {noun} was injected{why}.", "Raise --time-limit, or try another --target.")
+            yield CoverageGap(f"No {noun} was injected{why}.", "Raise --time-limit, or try another --target.")
         elif all(fault.hit_nothing for fault in same_kind):
-            yield Gap(f"Every {noun} hit a server that had exited already.", "Try another --target.")
+            yield CoverageGap(f"Every {noun} targeted a server that had already exited.", "Try another --target.")
         elif missed and not any(fault.reached for fault in same_kind):
             measured = "".join(missed[-1].evidence[-1:])
-            yield Gap(f"No {kind} fault reached the servers: {measured}.", ADVICE_LONGER_FAULTS)
+            yield CoverageGap(f"No {kind} fault reached the servers: {measured}.", ADVICE_LONGER_FAULTS)
 
 
 def _may_leave_out_kinds(run: RecordedRun) -> bool:
-    """Scenarios draw their faults at random, and a file call may never come. One fault that took effect is enough."""
+    """Scenarios sample their faults at random, and a file call may never come. One fault that took effect is enough."""
     plan = run.plan
     faults = plan.faults or ()
     has_scenarios = bool(plan.scenarios) or any(fault.scenario for fault in faults)
@@ -266,7 +267,7 @@ def _may_leave_out_kinds(run: RecordedRun) -> bool:
     return (has_scenarios or has_only_crash_points) and any(fault.had_effect for fault in run.faults)
 
 
-def _need_every_kind_of_fault(run: RecordedRun) -> Iterator[Gap]:
+def _need_every_kind_of_fault(run: RecordedRun) -> Iterator[CoverageGap]:
     if _may_leave_out_kinds(run):
         return
     plan = run.plan
@@ -275,8 +276,8 @@ def _need_every_kind_of_fault(run: RecordedRun) -> Iterator[Gap]:
     yield from _find_ineffective_kinds(run, timed_kinds or plan.nemesis)
 
 
-def _need_proven_faults(run: RecordedRun) -> Iterator[Gap]:
-    """A few faults may lack evidence, if they were healed and another fault of their kind has evidence."""
+def _need_proven_faults(run: RecordedRun) -> Iterator[CoverageGap]:
+    """A few faults may lack evidence, if they were healed and another fault of their type has evidence."""
     faults = [fault for fault in run.faults if not fault.hit_nothing]
     proven_kinds = {fault.kind for fault in faults if fault.injected_proven}
     # A kill is healed by starting the server, and a damaged server is right to reject that.
@@ -297,11 +298,11 @@ def _need_proven_faults(run: RecordedRun) -> Iterator[Gap]:
             names += f" and {len(unproven) - 1} more"
         error = _find_error(run, unproven[0], verb)
         why = f" ({error})" if error else ""
-        # Where not every kind must occur, one injection that came to nothing is like one that was never drawn.
+        # Where not every type must occur, one injection that came to nothing is like one that was never sampled.
         is_one_miss = verb == "start" and len(unproven) == 1 and unproven[0].healed_proven
         is_tolerated = is_one_miss and _may_leave_out_kinds(run)
         detail = f"There is no evidence that {names} {event}{why}."
-        yield Gap(detail, 'See "Faults" in report.html.', is_tolerated=is_tolerated)
+        yield CoverageGap(detail, 'See "Faults" in report.html.', is_tolerated=is_tolerated)
 
 
 def _find_error(run: RecordedRun, fault: FaultWindow, verb: str) -> str:
@@ -312,7 +313,7 @@ def _find_error(run: RecordedRun, fault: FaultWindow, verb: str) -> str:
     return ""
 
 
-def _need_unrefuted_faults(run: RecordedRun) -> Iterator[Gap]:
+def _need_unrefuted_faults(run: RecordedRun) -> Iterator[CoverageGap]:
     refuted = [fault for fault in run.faults if fault.refutation]
     if not refuted:
         return
@@ -328,29 +329,29 @@ def _need_unrefuted_faults(run: RecordedRun) -> Iterator[Gap]:
     elif first.facts.hits_network:
         advice = "Look for another route between the nodes."
     else:
-        advice = "Check that the client names the node that really answered."
-    yield Gap(detail, advice)
+        advice = "Check that the client reports the node that actually responded."
+    yield CoverageGap(detail, advice)
 
 
-def _need_affected_traffic(run: RecordedRun) -> Iterator[Gap]:
+def _need_affected_traffic(run: RecordedRun) -> Iterator[CoverageGap]:
     """A short fault may drop no packet. If none of the faults dropped one, the run tested nothing."""
     faults = run.faults
     if any(not fault.facts.hits_network or fault.reached for fault in faults):
         return
     if any(fault.is_unmet for fault in faults):
-        yield Gap(
+        yield CoverageGap(
             "The only faults were network faults, and they affected no traffic between the servers.",
             ADVICE_LONGER_FAULTS,
         )
 
 
-def _need_operations_during_faults(run: RecordedRun) -> Iterator[Gap]:
+def _need_operations_during_faults(run: RecordedRun) -> Iterator[CoverageGap]:
     if run.faults and not run.during_faults:
         is_listed = run.plan.operations is not None
         advice = (
             "List an operation whose at_s lies within a fault." if is_listed else "Raise --rate or --fault-duration."
         )
-        yield Gap("No operation ran during a fault.", advice)
+        yield CoverageGap("No operation ran during a fault.", advice)
 
 
 def _describe_faults(run: RecordedRun) -> str:
@@ -371,26 +372,26 @@ def _list_kinds_without_proof(run: RecordedRun) -> list[str]:
     return sorted({str(value.get("kind")) for value in values if value.get(WITHOUT_PROOF)})
 
 
-def _note_faults_without_proof(run: RecordedRun) -> Iterator[Gap]:
+def _note_faults_without_proof(run: RecordedRun) -> Iterator[CoverageGap]:
     for kind in _list_kinds_without_proof(run):
-        detail = f"Nothing proves that the fault {kind} took effect, only that its command succeeded: give it `prove`."
-        yield Gap(detail, is_tolerated=True, caveat=f"the fault {kind} has no proof")
+        detail = f"The fault {kind} was not verified; only its command succeeded. Add a `prove` command."
+        yield CoverageGap(detail, is_tolerated=True, caveat=f"the fault {kind} was not verified")
 
 
-def _note_skipped_faults(run: RecordedRun) -> Iterator[Gap]:
+def _note_skipped_faults(run: RecordedRun) -> Iterator[CoverageGap]:
     if _may_leave_out_kinds(run):
-        # Only the kinds that were injected. Reports list those that never were (`reports/strength.py`).
+        # Only the types that were injected. Reports list those that never were (`reports/coverage.py`).
         injected_kinds = sorted({fault.kind for fault in run.faults})
         for gap in _find_ineffective_kinds(run, injected_kinds):
-            yield Gap(gap.detail, is_tolerated=True)
+            yield CoverageGap(gap.detail, is_tolerated=True)
     yield from _find_planned_faults_not_run(run)
 
 
-def _find_planned_faults_not_run(run: RecordedRun) -> Iterator[Gap]:
+def _find_planned_faults_not_run(run: RecordedRun) -> Iterator[CoverageGap]:
     start_events = [op for op in run.history.fault_events if op.f.startswith("start-")]
     successful_starts = {fault.start_index for fault in run.faults}
 
-    # Faults are identified by their position in the plan. More scenarios are drawn than fit into a run, so the faults
+    # Faults are identified by their position in the plan. More scenarios are sampled than fit into a run, so the faults
     # of a scenario count as planned only once they are tried.
     listed = {position: fault for position, fault in enumerate(run.plan.faults or ()) if not fault.scenario}
     planned_kinds = {position: fault.kind for position, fault in listed.items()}
@@ -420,33 +421,35 @@ def _find_planned_faults_not_run(run: RecordedRun) -> Iterator[Gap]:
     if reasons:
         [(commonest_reason, _)] = Counter(reasons).most_common(1)
         detail += f" ({commonest_reason})"
-    yield Gap(f"{detail}.", is_tolerated=True)
+    yield CoverageGap(f"{detail}.", is_tolerated=True)
 
 
-# ── several nodes answered, and the leader changed ───────────────────────────────────────────────────────────────────
+# ── several nodes responded, and the leader changed ───────────────────────────────────────────────────────────────────
 
 
-def _need_several_nodes(run: RecordedRun) -> Iterator[Gap]:
+def _need_several_nodes(run: RecordedRun) -> Iterator[CoverageGap]:
     """Nodes that replicate nothing would pass, if the clients heard from only one of them."""
     plan = run.plan
     nodes = len(plan.called_nodes())
     if nodes == 1 or len(run.answering) > 1 or not np.any(run.served):
         return
     if not run.answering:
-        yield Gap("The client does not say which nodes answered.", is_tolerated=True)
+        yield CoverageGap("The client does not report which nodes responded.", is_tolerated=True)
         return
-    detail = f"Only {run.answering[0]} of the {nodes} nodes ever answered."
+    detail = f"Only {run.answering[0]} of the {nodes} nodes ever responded."
     if not plan.nemesis:
-        yield Gap(detail, is_tolerated=True)
+        yield CoverageGap(detail, is_tolerated=True)
     elif run.shard_count:
-        yield Gap(detail, is_tolerated=True, caveat="the keys of only one shard were tested")
+        yield CoverageGap(detail, is_tolerated=True, caveat="the keys of only one shard were tested")
     elif run.only_leader_answers:
-        yield Gap(detail, is_tolerated=True, caveat=NO_FAILOVER)
+        yield CoverageGap(detail, is_tolerated=True, caveat=NO_FAILOVER)
     else:
         has_option = "only_leader_answers" in plan.options
         declaration = "--only-leader-answers true" if has_option else "`only_leader_answers = True`"
-        advice = f"Let the client ask the node that it is told to. If only the leader answers, say so: {declaration}."
-        yield Gap(detail, advice)
+        advice = (
+            f"Send each request to the node that it specifies. If only the leader serves clients, set {declaration}."
+        )
+        yield CoverageGap(detail, advice)
 
 
 def _describe_nodes(run: RecordedRun) -> str:
@@ -456,18 +459,18 @@ def _describe_nodes(run: RecordedRun) -> str:
         return ""
     if run.servers is not None and run.servers.are_nodes_assumed:
         asked = f"all {nodes} nodes" if len(answering) >= nodes else ", ".join(answering)
-        return f"The client was told to ask {asked}, and does not say which answered."
+        return f"Requests were addressed to {asked}; the client does not report which responded."
     if len(answering) >= nodes:
-        return f"All {nodes} nodes answered."
-    return f"{len(answering)} of {nodes} nodes answered: {', '.join(answering)}."
+        return f"All {nodes} nodes responded."
+    return f"{len(answering)} of {nodes} nodes responded: {', '.join(answering)}."
 
 
 def _count_inferred_changes(run: RecordedRun) -> int:
-    """Count the changes of leader that the harness inferred, as opposed to those that the system reported."""
+    """Count the leader changes that the harness inferred, as opposed to those that the system reported."""
     return max(0, run.count_leaders(*INFERRED) - 1)
 
 
-def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[Gap]:
+def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[CoverageGap]:
     if run.plan.nodes == 1 or (run.plan.has_roles and run.changes_of_leader is None):
         return
     if run.changes_of_leader or _count_inferred_changes(run):
@@ -475,12 +478,12 @@ def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[Gap]:
     if run.is_leaderless:
         return
     if run.changes_of_leader is None and run.faults and "leader_command" in run.plan.options:
-        yield Gap("No change of leader was seen: the leader is unknown (--leader-command).", is_tolerated=True)
+        yield CoverageGap("No leader change was observed: the leader is unknown (--leader-command).", is_tolerated=True)
     else:
         could_failover = any(fault.facts.effect == "cuts" or fault.facts.interrupts for fault in run.faults)
         caveat = NO_FAILOVER if could_failover and run.changes_of_leader == 0 else ""
         hint = " Try --target leader." if caveat and run.plan.target == "random" and not run.plan.faults else ""
-        yield Gap(f"No change of leader was seen.{hint}", is_tolerated=True, caveat=caveat)
+        yield CoverageGap(f"No leader change was observed.{hint}", is_tolerated=True, caveat=caveat)
 
 
 def _describe_leaders(run: RecordedRun) -> str:
@@ -500,7 +503,7 @@ def _describe_leaders(run: RecordedRun) -> str:
 # ── sessions moved between nodes ─────────────────────────────────────────────────────────────────────────────────────
 
 
-def _need_hops(run: RecordedRun) -> Iterator[Gap]:
+def _need_hops(run: RecordedRun) -> Iterator[CoverageGap]:
     """Session guarantees are tested only by *hops*: reads that go to another node than the session used before."""
     checked = [name for name in OF_SESSIONS if name in run.checked]
     if not checked or TRANSACTIONS in run.checked or not np.any(run.served):  # "causal" is also an isolation level
@@ -508,7 +511,7 @@ def _need_hops(run: RecordedRun) -> Iterator[Gap]:
     caveat = "no reads from replicas were tested"
     if len(run.plan.called_nodes()) == 1:
         detail = "Clients use a single address, so no session was seen to move between replicas."
-        yield Gap(detail, is_tolerated=True, caveat=caveat if run.plan.check else "", guarantees=tuple(checked))
+        yield CoverageGap(detail, is_tolerated=True, caveat=caveat if run.plan.check else "", guarantees=tuple(checked))
         return
     # Any hop tests the other session guarantees.
     untested = tuple(name for name in checked if not (run.hops[name] if name in HOPS else run.hops.total()))
@@ -520,13 +523,13 @@ def _need_hops(run: RecordedRun) -> Iterator[Gap]:
         caveat = f"{untested[0]} was not tested"
     checks_more = bool(run.checked - {*checked, "durability"})
     if checks_more or _reads_in_one_place(run):
-        yield Gap(detail, is_tolerated=True, caveat=caveat, guarantees=untested)
+        yield CoverageGap(detail, is_tolerated=True, caveat=caveat, guarantees=untested)
     else:
-        yield Gap(detail, "Let every node serve reads, and use -w session.", guarantees=untested)
+        yield CoverageGap(detail, "Let every node serve reads, and use -w session.", guarantees=untested)
 
 
 def _reads_in_one_place(run: RecordedRun) -> bool:
-    """Whether the user's clients read a key from its leader or its shard, whichever node they are told to ask.
+    """Whether the user's clients read a key from its leader or its shard, whichever node they are told to use.
 
     Their sessions cannot hop, and neither can those of the application that they stand for.
     """
@@ -548,14 +551,14 @@ def _describe_hops(guarantee: str, run: RecordedRun) -> str:
         return ""
     reads = f"Checked {format_count(run.hops[guarantee], 'read')} after a {HOPS[guarantee]}"
     if not run.answering or (run.servers is not None and run.servers.are_nodes_assumed):
-        return f"{reads}. The client does not say whether another replica responded."
+        return f"{reads}. The client does not report whether another replica responded."
     return f"{reads} on another node."
 
 
 # ── the replicas agree ────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _need_equal_replicas(run: RecordedRun) -> Iterator[Gap]:
+def _need_equal_replicas(run: RecordedRun) -> Iterator[CoverageGap]:
     if run.servers is not None:
         yield from replicas.find_gaps(run.servers, run.faults)
 
@@ -567,65 +570,67 @@ def _describe_audits(run: RecordedRun) -> str:
 # ── no server failed ─────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _need_watched_servers(run: RecordedRun) -> Iterator[Gap]:
+def _need_watched_servers(run: RecordedRun) -> Iterator[CoverageGap]:
     servers = run.servers
     if servers is None:
-        yield Gap("Nothing says whether servers exited: the end of the history is missing or damaged.", ADVICE_RERUN)
+        yield CoverageGap(
+            "It is unknown whether servers exited: the end of the history is missing or damaged.", ADVICE_RERUN
+        )
         return
     if servers.exits is None:
-        yield Gap("Exits of servers cannot be seen in this environment.", is_tolerated=True)
+        yield CoverageGap("Exits of servers cannot be seen in this environment.", is_tolerated=True)
         return
     unwatched = sorted({server_exit.node for server_exit in servers.exits if server_exit.code is None})
     if unwatched:
-        yield Gap(f"The process that watched the server of {', '.join(unwatched)} was killed.", ADVICE_RERUN)
+        yield CoverageGap(f"The process that watched the server of {', '.join(unwatched)} was killed.", ADVICE_RERUN)
 
 
-def _need_enough_time_to_stop(run: RecordedRun) -> Iterator[Gap]:
+def _need_enough_time_to_stop(run: RecordedRun) -> Iterator[CoverageGap]:
     overruns = [] if run.servers is None else run.servers.find_overruns("stop")
     if overruns and overruns[0].limit.kind == "default":
         # Where services have roles, only what clients saw is checked, and to them this was a kill.
-        yield Gap(overruns[0].detail, advise_on_limit(overruns[0].limit), is_tolerated=run.plan.has_roles)
+        yield CoverageGap(overruns[0].detail, advise_on_limit(overruns[0].limit), is_tolerated=run.plan.has_roles)
 
 
-def _need_every_log(run: RecordedRun) -> Iterator[Gap]:
+def _need_every_log(run: RecordedRun) -> Iterator[CoverageGap]:
     if run.unread_logs:
-        yield Gap(f"The log of {', '.join(run.unread_logs)} could not be read.", ADVICE_RERUN)
+        yield CoverageGap(f"The log of {', '.join(run.unread_logs)} could not be read.", ADVICE_RERUN)
 
 
 def _describe_exits(run: RecordedRun) -> str:
     if not run.exits:
         return "No server crashed."
-    excuses = [find_excuse(server_exit, run.faults) for server_exit in run.exits]
-    if not all(excuses):
-        return ""  # an exit without an excuse is a violation, which `exits` reports
+    exemptions = [find_exit_exemption(server_exit, run.faults) for server_exit in run.exits]
+    if not all(exemptions):
+        return ""  # an exit without an exemption is a violation, which `exits` reports
     first = describe_exit_status(run.exits[0])
-    if len(excuses) == 1:
-        return f"One server exited {excuses[0]}, which is allowed. {first}"
-    return f"Servers exited {len(excuses):,} times, each for an allowed reason; the first {excuses[0]}. {first}"
+    if len(exemptions) == 1:
+        return f"One server exited {exemptions[0]}, which is allowed. {first}"
+    return f"Servers exited {len(exemptions):,} times, each for an allowed reason; the first {exemptions[0]}. {first}"
 
 
 # ── every guarantee was checked ───────────────────────────────────────────────────────────────────────────────────────
 
 
-def _note_untested_guarantees(run: RecordedRun) -> Iterator[Gap]:
+def _note_untested_guarantees(run: RecordedRun) -> Iterator[CoverageGap]:
     for name, options in run.untested_guarantees.items():
         detail = f"The guarantee {name} was not checked: test it in another run, with {options}."
-        yield Gap(detail, is_tolerated=True, caveat=f"{name} was not checked", rule=f"unchecked {name}")
+        yield CoverageGap(detail, is_tolerated=True, caveat=f"{name} was not checked", rule=f"unchecked {name}")
 
 
-def _note_checker_caveats(run: RecordedRun) -> Iterator[Gap]:
+def _note_checker_caveats(run: RecordedRun) -> Iterator[CoverageGap]:
     for caveat in run.caveats:
-        yield Gap(f"{caveat.capitalize()}.", is_tolerated=True, caveat=caveat, rule=caveat)
+        yield CoverageGap(f"{caveat.capitalize()}.", is_tolerated=True, caveat=caveat, rule=caveat)
 
 
 # ── the table ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
-REQUIREMENTS: Final[Mapping[str, Requirement]] = {
-    "operations": Requirement(
+REQUIREMENTS: Final[Mapping[str, CoverageRequirement]] = {
+    "operations": CoverageRequirement(
         (_need_every_kind_of_operation, _need_enough_successes, _need_fitting_answers, _need_service),
         _describe_operations,
     ),
-    "faults": Requirement(
+    "faults": CoverageRequirement(
         (
             _need_every_kind_of_fault,
             _need_proven_faults,
@@ -635,40 +640,50 @@ REQUIREMENTS: Final[Mapping[str, Requirement]] = {
         ),
         _describe_faults,
     ),
-    "plan": Requirement(
+    "plan": CoverageRequirement(
         (_note_untested_guarantees, _note_skipped_faults, _note_faults_without_proof, _note_checker_caveats)
     ),
-    "leader": Requirement((_note_an_unchanged_leader,), _describe_leaders),
-    "nodes": Requirement((_need_several_nodes,), _describe_nodes),
-    "sessions": Requirement((_need_hops,)),
-    **{name: Requirement((), partial(_describe_hops, name)) for name in HOPS},  # their gaps are those of "sessions"
+    "leader": CoverageRequirement((_note_an_unchanged_leader,), _describe_leaders),
+    "nodes": CoverageRequirement((_need_several_nodes,), _describe_nodes),
+    "sessions": CoverageRequirement((_need_hops,)),
+    **{
+        name: CoverageRequirement((), partial(_describe_hops, name)) for name in HOPS
+    },  # their gaps are those of "sessions"
     "recovery": RECOVERED,
-    "replicas": Requirement((_need_equal_replicas,), _describe_audits),
-    "servers": Requirement((_need_enough_time_to_stop, _need_watched_servers, _need_every_log), _describe_exits),
+    "replicas": CoverageRequirement((_need_equal_replicas,), _describe_audits),
+    "servers": CoverageRequirement(
+        (_need_enough_time_to_stop, _need_watched_servers, _need_every_log), _describe_exits
+    ),
 }
 
 
-def weigh_claims(run: RecordedRun, more: Sequence[tuple[str, Requirement]] = ()) -> tuple[Claim, ...]:
-    """List the claims of a run: each with a sentence if it is shown, and otherwise with its gaps.
+def check_requirements(
+    run: RecordedRun, more: Sequence[tuple[str, CoverageRequirement]] = ()
+) -> tuple[RequirementResult, ...]:
+    """Return a result for each coverage requirement: a sentence if it is met, and otherwise its gaps.
 
     Args:
-        more: The requirements of the run's monitors, each with its name.
+        more: The coverage requirements of the run's monitors, each with its name.
     """
     if run.servers is not None and (overruns := run.servers.find_overruns("start")):
         # Nothing else has happened. If the limit is set, `exits` reports a violation.
         limit = overruns[0].limit
         if limit.kind == "set":
-            return (Claim(name="operations", gaps=(Gap("No operation was sent.", rule="start"),)),)
-        return (Claim(name="servers", gaps=(Gap(overruns[0].detail, advise_on_limit(limit), rule="start"),)),)
-    claims = []
+            return (RequirementResult(name="operations", gaps=(CoverageGap("No operation was sent.", rule="start"),)),)
+        return (
+            RequirementResult(
+                name="servers", gaps=(CoverageGap(overruns[0].detail, advise_on_limit(limit), rule="start"),)
+            ),
+        )
+    results = []
     for name, (needs, describe) in (*REQUIREMENTS.items(), *more):
         gaps = tuple(_with_rule(gap, need) for need in needs for gap in need(run))
         if gaps:
-            claims.append(Claim(name=name, gaps=gaps))
+            results.append(RequirementResult(name=name, gaps=gaps))
         elif sentence := describe(run):
-            claims.append(Claim(name=name, shown=sentence))
-    return tuple(claims)
+            results.append(RequirementResult(name=name, shown=sentence))
+    return tuple(results)
 
 
-def _with_rule(gap: Gap, need: Need) -> Gap:
+def _with_rule(gap: CoverageGap, need: Need) -> CoverageGap:
     return replace(gap, rule=gap.rule or need.__name__.removeprefix("_need_").removeprefix("_note_"))

@@ -1,7 +1,7 @@
 """The type of an exemption, and the exemptions that let a server exit, stay down or fail a probe.
 
 Stopping is the right response to a disk that fails, to damaged files, to a lack of memory, and to being removed from
-the cluster. That is no anomaly at all, and a run must know it while it waits for its servers. So `NODE_SOURCES` need
+the cluster. That is not an anomaly, and a run must know it while it waits for its servers. So `NODE_SOURCES` need
 only the faults and the exits so far. The exemptions for what checkers find are in `harness/analysis/exemptions.py`.
 """
 
@@ -19,7 +19,7 @@ from splitbrain.history.servers import CLUSTER, ServerExit
 
 SERVER_EXIT: Final = "server-exit"
 SERVER_NOT_BACK: Final = "server-not-back"
-"""The names of the two kinds of anomalies that `NODE_SOURCES` are about."""
+"""The names of the two anomaly types that `NODE_SOURCES` are about."""
 END_OF_RUN: Final = math.inf
 GRACE_S: Final = 5.0
 """How long after the healing a server that ran into temporary damage may take to exit."""
@@ -27,7 +27,7 @@ GRACE_S: Final = 5.0
 
 @dataclass(frozen=True, kw_only=True)
 class Exemption:
-    """Says that some anomalies do not count as bugs.
+    """A rule under which some anomalies do not count as bugs.
 
     Attributes:
         reason: A clause, such as "no system guarantees anything after corrupt-1".
@@ -63,19 +63,19 @@ def to_ns(seconds: float) -> int:
 # ── questions ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def find_excuse(server_exit: ServerExit, faults: Sequence[FaultWindow]) -> str:
-    """Say why a server was right to exit, as in "after disk-full-2 began"; "" if it was not."""
+def find_exit_exemption(server_exit: ServerExit, faults: Sequence[FaultWindow]) -> str:
+    """Return why a server was allowed to exit, as in "after disk-full-2 began"; "" if it was not."""
     exemptions = _list_node_exemptions(faults, [server_exit])
     exemption = pick_exemption(each for each in exemptions if _covers_exit(each, server_exit))
     return "" if exemption is None else exemption.reason
 
 
 def may_stay_down(node: str, faults: Sequence[FaultWindow], exits: Sequence[ServerExit] = ()) -> bool:
-    """Whether this node need not serve at the end. Nor need one that was right to exit, if nobody started it again."""
+    """Whether this node need not serve at the end. Nor need one that was allowed to exit and was not restarted."""
     if any(each.covers(SERVER_NOT_BACK, node, END_OF_RUN) for each in _list_node_exemptions(faults, exits)):
         return True
     final_exits = [each for each in exits if each.node == node and each.back_s is None and not each.is_normal]
-    return any(find_excuse(server_exit, faults) for server_exit in final_exits)
+    return any(find_exit_exemption(server_exit, faults) for server_exit in final_exits)
 
 
 def find_probe_exemption(
@@ -144,7 +144,7 @@ def _exits_under_healed_damage(faults: Sequence[FaultWindow], exits: Sequence[Se
 
 
 def _rejections_until_restart(faults: Sequence[FaultWindow], exits: Sequence[ServerExit]) -> Iterator[Exemption]:
-    """After a failed write, a server may reject to serve until its next start."""
+    """After a failed write, a server may refuse to serve until its next start."""
     for fault in faults:
         if fault.facts.damage != "until restarted":
             continue
@@ -176,7 +176,7 @@ def _since(
 
 
 def _until_restart(fault: FaultWindow, starts_ns: Iterable[int]) -> float:
-    """Return the last moment before the first of these starts that came once the healing had begun."""
+    """Return the last time before the first of these starts that came once the healing had begun."""
     return min((start_ns - 1 for start_ns in starts_ns if start_ns >= fault.healing_ns), default=END_OF_RUN)
 
 

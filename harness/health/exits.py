@@ -2,7 +2,7 @@
 
     n2: the server exited with code 1 at 4.2 s, and never ran again: IndexError: list index out of range
 
-An exit that an exemption covers (`exemptions.py`) is no anomaly, and is only reported.
+An exit that an exemption covers (`exemptions.py`) is not an anomaly, and is only reported.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from splitbrain.checkers.core.verdict_facts import with_facts
 from splitbrain.harness.health.exemptions import (
     GRACE_S,
     SERVER_EXIT,
-    find_excuse,
+    find_exit_exemption,
     may_stay_down,
     to_ns,
 )
@@ -38,22 +38,22 @@ AFTER_UPGRADE: Final = "After the upgrade, "
 DAMAGES_MAX: Final = 2
 """How many torn files or unsynced directories a sentence names."""
 QUOTE_MAX: Final = 270
-"""How many characters to quote from the end of a log. The terminal report would cut off the end of a longer quote."""
+"""How many characters to quote from the end of a log. The terminal report would truncate a longer quote."""
 
 EXITED: Final = AnomalyKind(
     name=SERVER_EXIT,
     headline="Servers crashed",
     single="A server crashed",
     one="server crashed",
-    many="unasked exits of servers",
+    many="server crashes",
     severity=46,
 )
 TOO_SLOW: Final = AnomalyKind(
     name="server-too-slow",
-    headline="Servers overran their limits",
-    single="A server overran its limit",
-    one="limit was overrun",
-    many="limits were overrun",
+    headline="Servers exceeded their time limits",
+    single="A server exceeded its time limit",
+    one="time limit was exceeded",
+    many="time limits were exceeded",
     severity=45,
 )
 INFO: Final = CheckerInfo(name="servers", guarantees=(STABILITY,), kinds=(EXITED, TOO_SLOW))
@@ -62,11 +62,11 @@ INFO: Final = CheckerInfo(name="servers", guarantees=(STABILITY,), kinds=(EXITED
 def check_servers(
     servers: Servers, faults: Sequence[FaultWindow], upgrades: Iterable[NodeUpgrade] = ()
 ) -> Verdict | None:
-    """Return a violation for the servers that failed without an excuse, or None if none did."""
+    """Return a violation for the servers that failed without an exemption, or None if none did."""
     upgraded_at_s = {upgrade.node: upgrade.stopping_ns / 1e9 for upgrade in upgrades if upgrade.stopping_ns is not None}
     anomalies = []
     for server_exit in servers.exits or ():
-        if server_exit.code is None or find_excuse(server_exit, faults):
+        if server_exit.code is None or find_exit_exemption(server_exit, faults):
             continue
         upgrade_s = upgraded_at_s.get(server_exit.node, math.inf)
         crash = find_crash_before(server_exit, faults, servers.exits or (), upgrade_s)
@@ -113,11 +113,11 @@ def find_damaged_nodes(servers: Servers | None, faults: Sequence[FaultWindow]) -
 
 
 def find_allowed_exits(servers: Servers | None, faults: Sequence[FaultWindow]) -> dict[str, set[int]]:
-    """Return the statuses of the exits that have an excuse, by log, such as "n1/manager.log"."""
+    """Return the statuses of the exempt exits, by log, such as "n1/manager.log"."""
     statuses: dict[str, set[int]] = {}
     if servers is not None:
         for server_exit in servers.exits or ():
-            if server_exit.code is not None and find_excuse(server_exit, faults):
+            if server_exit.code is not None and find_exit_exemption(server_exit, faults):
                 statuses.setdefault(f"{server_exit.node}/{server_exit.program}.log", set()).add(server_exit.code)
     return statuses
 
@@ -128,7 +128,7 @@ def describe_exit(server_exit: ServerExit, crash: FaultWindow | None = None) -> 
     if crash is not None:
         description += f" That start followed {describe_crash(crash, server_exit.node)}"
     last_lines = keep_tail(server_exit.last_lines)
-    # If it failed at once, most of the last lines are those of the process that crashed.
+    # If it failed immediately, most of the last lines are those of the process that crashed.
     has_failed_at_once = crash is not None and server_exit.noticed_s - server_exit.started_s < GRACE_S
     is_traceback = "Traceback" in last_lines or 'File "' in last_lines
     if server_exit.reason not in last_lines or (server_exit.reason and has_failed_at_once and not is_traceback):
@@ -173,7 +173,7 @@ def find_crash_before(
 
 
 def describe_exit_status(server_exit: ServerExit) -> str:
-    """Say which program exited, when, and with which status."""
+    """Describe which program exited, when, and with which status."""
     status = f"code {server_exit.code}"
     if server_exit.out_of_memory:
         status += ", out of memory,"
@@ -181,7 +181,7 @@ def describe_exit_status(server_exit: ServerExit) -> str:
     if server_exit.was_stopping:
         when += ", when it was asked to stop"
     elif server_exit.started_s > 0:
-        when += f", {server_exit.noticed_s - server_exit.started_s:.1f} s after it was started again"
+        when += f", {server_exit.noticed_s - server_exit.started_s:.1f} s after it was restarted"
     program = describe_program(server_exit.program)
     return f"{server_exit.node}: {program} exited with {status} {when}."
 

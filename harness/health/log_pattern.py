@@ -7,15 +7,15 @@
 can declare more patterns (`interfaces.lifecycle`): `crash_log` for other lines that mean a crash, and `harmless_log`
 for lines that do not, whatever they look like.
 
-An exit that is allowed excuses the report of the crash that caused it, and nothing else in the log. So its status must
+An allowed exit exempts the report of the crash that caused it, and nothing else in the log. So its status must
 be one that crashes give, and the report must be among the last lines before the exit. A crash that a server survived is
-excused only on a node that a fault has damaged, and only if the report, or a line just before it, names such damage.
-Nothing excuses what a sanitizer or a race detector reports.
+exempt only on a node that a fault has damaged, and only if the report, or a line just before it, names such damage.
+Reports of a sanitizer or a race detector are never exempt.
 
 Logs are not part of a history, so the checker gets the directory to which the run collected them, with one subdirectory
-for each node. Without it, the answer is "unknown".
+for each node. Without it, the result is "unknown".
 
-Limits: only the first LINE_BYTES_MAX of each line are read. Links are not followed, and compressed logs are not
+Limitations: only the first LINE_BYTES_MAX of each line are read. Links are not followed, and compressed logs are not
 unpacked. The certificate names a file and a line, and the verifier only checks that this line matches.
 """
 
@@ -49,7 +49,7 @@ _DETECTORS: Final = (
     r"\.(?:[ch]|cc|hh|[chi]pp|cxx|inc|tcc):\d+(?::\d+)?: runtime error: ",  # UndefinedBehaviorSanitizer
 )
 _CRASH_SIGNAL: Final = "(?:Aborted|Segmentation fault|Bus error|Illegal instruction|Floating point exception)"
-"""Not "Killed" or "Terminated", which is what a shell says after our custom faults."""
+"""Not "Killed" or "Terminated", which is what a shell says after the faults that we inject."""
 _DEAD_PYTHON_THREAD: Final = r'^Exception in thread [^"].*:\s*$'
 _CRASHES: Final = (
     r"\bpanic: runtime error: ",  # Go
@@ -76,14 +76,14 @@ DAMAGE: Final = re.compile(
     rb"|I/?O ?(?:error|exception)|sync ?failed|out ?of ?memory|cannot allocate|corrupt|checksum|\bcrc|unexpected EOF",
     re.IGNORECASE,
 )
-"""Matches how programs speak of a failing disk, a damaged file or a lack of memory."""
+"""Matches error messages about a failing disk, a damaged file or a lack of memory."""
 PYTHON_REPORT: Final = re.compile(_DEAD_PYTHON_THREAD.encode())
 PYTHON_TRACEBACK: Final = re.compile(rb"\s|Traceback \(|During handling of the above|The above exception")
 """Matches the lines of a traceback, except those that name an exception. These follow an indented line."""
 JAVA_EXCEPTION: Final = re.compile(rb"(?:[a-z]\w*\.)+[\w$]*(?:Exception|Error)\b")
 """Matches the line that Java's loggers write below their message, such as "java.io.IOException: Disk full"."""
 LINES_BEFORE_REPORT: Final = 5
-"""How far before the report of a crash its cause may stand."""
+"""How far before the report of a crash its cause may appear."""
 REPORT_GAP_MAX: Final = 50
 """How many lines apart two lines of one crash report may be."""
 LINE_BYTES_MAX: Final = 64 * 1024
@@ -113,7 +113,7 @@ class LogPattern:
         healthy: A regular expression for exceptions to `pattern`, or "".
         skipped: The directories that hold data and are not searched, such as "n1/rollback".
         damaged: The nodes whose servers had a reason to crash, such as a failing disk.
-        allowed_exits: By log, such as "n1/manager.log": the statuses of the allowed exits that its program made.
+        allowed_exits: By log, such as "n1/manager.log": the statuses of the allowed exits of its program.
     """
 
     info = CheckerInfo(
@@ -135,7 +135,7 @@ class LogPattern:
         try:
             matcher = _CrashMatcher(self.pattern, self.healthy)
         except re.error as error:
-            return self._build_unknown(f"{error.pattern!r} is no regular expression: {error}")
+            return self._build_unknown(f"{error.pattern!r} is not a valid regular expression: {error}")
         if self.directory is None:
             return self._build_unknown("no logs were given")
         if not self.directory.is_dir():
@@ -164,7 +164,7 @@ class LogPattern:
             return Verdict(
                 checker=self.info.name,
                 answer="invalid",
-                summary=f"{counts['anomalies']:,} of {counts['lines']:,} log lines mean a crash.",
+                summary=f"{counts['anomalies']:,} of {counts['lines']:,} log lines report a crash.",
                 anomalies=tuple(anomalies),
                 counts=counts,
             )
@@ -185,17 +185,17 @@ class LogPattern:
         """Add to `counts` and `anomalies`. Returns why the search stopped early, or ""."""
         assert self.directory is not None
         relative = path.relative_to(self.directory)
-        excused_lines = _find_excused_lines(path, matcher, self.allowed_exits.get(relative.as_posix(), ()))
+        exempt_lines = _find_exempt_lines(path, matcher, self.allowed_exits.get(relative.as_posix(), ()))
         if relative.parts[0] in self.damaged:
-            excused_lines += _find_lines_about_damage(path)
+            exempt_lines += _find_lines_about_damage(path)
         for number, line in enumerate(_read_lines(path), 1):
             counts["lines"] += 1
             if number % _LINES_PER_BUDGET_CHECK == 0 and budget.spent():
                 return f"the time ran out in {relative}, line {number:,}"
             if not matcher.matches(line):
                 continue
-            has_excuse = any(number in lines for lines in excused_lines)
-            if not has_excuse or DETECTOR_REPORT.search(line):
+            is_exempt = any(number in lines for lines in exempt_lines)
+            if not is_exempt or DETECTOR_REPORT.search(line):
                 counts["anomalies"] += 1
                 if len(anomalies) < SHOWN_MAX:
                     anomalies.append(self._describe_line(relative, number, line))
@@ -221,12 +221,12 @@ class LogPattern:
         return Verdict(checker=self.info.name, answer="unknown", summary=summary, reason=reason)
 
 
-def _find_excused_lines(path: Path, matcher: _CrashMatcher, allowed_exits: Collection[int]) -> list[range]:
+def _find_exempt_lines(path: Path, matcher: _CrashMatcher, allowed_exits: Collection[int]) -> list[range]:
     """Return the numbers of the lines that lead up to each allowed exit which a crash can have caused."""
     statuses = CRASH_STATUSES.intersection(allowed_exits)
     if not statuses:
         return []
-    excused = []
+    exempt = []
     has_notes = False
     last_lines = deque[int](maxlen=FATAL_LINES)  # since the previous exit, without stack traces
     report: list[int] = []  # the first and the last line of the latest crash report
@@ -234,10 +234,11 @@ def _find_excused_lines(path: Path, matcher: _CrashMatcher, allowed_exits: Colle
     for number, line in enumerate(_read_lines(path), 1):
         if note := EXIT_NOTE.search(line.decode(errors="replace")):
             if int(note[1]) in statuses:
-                excused.append(range(min(last_lines, default=number), number))
-                # A handler of the signal may print a long stack trace in any format, while other threads go on logging.
+                exempt.append(range(min(last_lines, default=number), number))
+                # A handler of the signal may print a long stack trace in any format, while other threads continue
+                # logging.
                 if int(note[1]) in CRASHED and report and number - report[-1] <= SEARCHED_LINES:
-                    excused.append(range(report[0], number))
+                    exempt.append(range(report[0], number))
             has_notes = True
             last_lines.clear()
             report = []
@@ -248,7 +249,7 @@ def _find_excused_lines(path: Path, matcher: _CrashMatcher, allowed_exits: Colle
                 report = [report[0], number] if is_same_report else [number]
     if not has_notes:  # the logs of compose and of the simulation don't show where a program exited
         return [range(number + 1)]
-    return excused
+    return exempt
 
 
 def _find_lines_about_damage(path: Path) -> list[range]:

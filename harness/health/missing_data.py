@@ -1,9 +1,9 @@
-"""Finds a cluster that has lost all its data, and answers the final reads with an error that says so.
+"""Finds a cluster that has lost all its data, and fails the final reads with a "does not exist" error.
 
     write 5 → ok   …   final reads on n1, n2, n3 → fail: "stream not found"          a loss, and not an outage
 
 One node may say so while it catches up. So it counts only if every fault is over, no node serves a final read, and that
-is the last answer of a majority.
+is the last response of a majority.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.checkers.core.verdict_facts import with_facts
 from splitbrain.history import History
 from splitbrain.history.faults import FaultWindow
-from splitbrain.history.final_answers import find_final_answers
+from splitbrain.history.final_responses import find_final_responses
 from splitbrain.history.functions import may_write
 from splitbrain.history.operations import OK
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
@@ -31,7 +31,7 @@ DOES_NOT_EXIST: Final = re.compile(
     rf"|(?:no[ _]?such|unknown)[ _]?{_CONTAINER}(?![ _]?{_PART})",
     re.IGNORECASE,
 )
-"""Matches an error which says that the place of all keys does not exist. A single key may always be missing."""
+"""Matches an error about a missing table, topic or other container. A single key may always be missing."""
 
 LOST_DATA: Final = AnomalyKind(
     name="lost-data",
@@ -47,7 +47,7 @@ INFO: Final = CheckerInfo(name="data", guarantees=("durability",), kinds=(LOST_D
 
 def check_data_exists(history: History, faults: Sequence[FaultWindow], node_count: int) -> Verdict | None:
     """Return a violation if the cluster says that what it has acknowledged does not exist; else None."""
-    answers = find_final_answers(history.events)
+    answers = find_final_responses(history.events)
     if answers.serving or any(fault.stop_ns is None for fault in faults):
         return None
     last_rejections = {node: rejections[-1] for node, rejections in answers.rejections.items()}
@@ -64,7 +64,7 @@ def check_data_exists(history: History, faults: Sequence[FaultWindow], node_coun
     last_success = int(operations.invoke[operations.status == OK].max())
     sentence = (
         f"The cluster acknowledged {format_count(len(acknowledged), 'change')}. After all faults were over,"
-        f' {join_words(list(denials))} answered that the data does not exist: "{denial.error}".'
+        f' {join_words(list(denials))} responded that the data does not exist: "{denial.error}".'
     )
     anomaly = Anomaly(
         name=LOST_DATA.name,

@@ -1,4 +1,4 @@
-"""`RecordedRun`: what the rules of evidence know about a run."""
+"""`RecordedRun`, the input of the coverage rules, and `CoverageRequirement`."""
 
 from __future__ import annotations
 
@@ -17,31 +17,31 @@ from splitbrain.harness.health.coverage import count_errors
 from splitbrain.harness.health.exemptions import may_stay_down
 from splitbrain.harness.health.recovery_times import FaultRecovery, list_recovery_times
 from splitbrain.history import History, Operations
-from splitbrain.history.answers import MALFORMED
 from splitbrain.history.fault_effects import assess_faults
 from splitbrain.history.faults import FaultWindow
-from splitbrain.history.final_answers import (
-    FinalAnswers,
-    find_final_answers,
+from splitbrain.history.final_responses import (
+    FinalResponses,
+    find_final_responses,
 )
 from splitbrain.history.functions import CONSUMER_FUNCTIONS
 from splitbrain.history.op import FINAL_READS, Op
 from splitbrain.history.operations import NEVER, OK
 from splitbrain.history.profile import list_sightings, read_shard_leaders
+from splitbrain.history.responses import MALFORMED
 from splitbrain.history.servers import ProbeResult, ServerExit, Servers
 from splitbrain.history.upgrades import NodeUpgrade, find_upgrades
 from splitbrain.plan import Plan
-from splitbrain.verdicts.result import Gap
+from splitbrain.verdicts.result import CoverageGap
 
 PATIENCE_S: Final = 10.0
 """How long an outage may last at the end of a run, or during faults that spare a majority."""
 FINAL_READ_FUNCTIONS: Final = ("read", "txn", "contains", "drain")
 """Operations that must succeed among the final reads. Others may be rejected, as when a queue is empty."""
-ADVICE_RERUN: Final = "Run it again and let it finish."
+ADVICE_RERUN: Final = "Rerun the test and let it finish."
 HOPS: Final = {"read-your-writes": "write", "monotonic-reads": "read"}
 """A read tests such a guarantee across replicas if it follows this operation of its session on another node."""
 UNKNOWN_NODE: Final = 0
-"""The code in `Operations.node` of an operation whose client does not say which node answered."""
+"""The code in `Operations.node` of an operation whose client does not report which node responded."""
 
 Rows = npt.NDArray[np.bool_]
 """A mask of shape (operations,), such as [True, False, True] for the first and the third operation."""
@@ -52,7 +52,7 @@ class RecordedRun:
     """What was recorded for a run, and what was expected of it.
 
     Attributes:
-        servers: What the harness saw of the servers; None if that is missing or damaged.
+        servers: The harness's observations of the servers; None if that is missing or damaged.
         unread_logs: The nodes whose log could not be read.
         checked: The guarantees whose checkers decide the outcome.
         untested_guarantees: The declared guarantees that no checker checked, each with the options that would test it.
@@ -92,7 +92,7 @@ class RecordedRun:
 
     @property
     def only_leader_answers(self) -> bool:
-        """Whether the system declares that followers never answer clients."""
+        """Whether the system declares that followers never serve clients."""
         return self.servers is not None and self.servers.only_leader_answers
 
     @cached_property
@@ -117,8 +117,8 @@ class RecordedRun:
         return self.operations.invoke > marker
 
     @cached_property
-    def final_answers(self) -> FinalAnswers:
-        return find_final_answers(self.history.events)
+    def final_answers(self) -> FinalResponses:
+        return find_final_responses(self.history.events)
 
     @cached_property
     def need_a_server(self) -> Rows:
@@ -149,17 +149,17 @@ class RecordedRun:
 
     @cached_property
     def shard_count(self) -> int:
-        """How many nodes said that they lead side by side; 0 if there were never several."""
+        """How many nodes claimed to be leaders at the same time; 0 if there were never several."""
         return max((len(read_shard_leaders(sighting)) for sighting in self.sightings), default=0)
 
     @property
     def is_leaderless(self) -> bool:
-        """Whether the system said that no node stands out."""
+        """Whether the system reported that it is leaderless."""
         return bool(self.sightings) and self.sightings[-1].value.get("all_lead") is True
 
     @cached_property
     def changes_of_leader(self) -> int | None:
-        """A lower bound, from what the system said of itself; None if it never named a leader."""
+        """A lower bound, from the system's status reports; None if it never reported a leader."""
         if self.shard_count:
             shard_leaders = [read_shard_leaders(sighting).keys() for sighting in self.sightings]
             return sum(len(earlier - later) for earlier, later in pairwise(shard_leaders))
@@ -177,7 +177,7 @@ class RecordedRun:
 
     @cached_property
     def malformed_answers(self) -> Counter[str]:
-        """The errors that stand for an answer which did not fit its request."""
+        """The errors that record malformed responses."""
         return Counter({error: count for error, count in self.errors.items() if error.startswith(MALFORMED)})
 
     @cached_property
@@ -194,23 +194,23 @@ class RecordedRun:
         return next((op.index for op in self.history.fault_events if op.f == f), None)
 
     def select_node(self, node: str) -> Rows:
-        """Select the operations that this node answered or refused."""
+        """Select the operations that this node served or rejected."""
         codes = [code for code in np.unique(self.operations.node).tolist() if self.operations.names[code] == node]
         return np.isin(self.operations.node, codes)
 
     @cached_property
     def answering(self) -> list[str]:
-        """The nodes that ever answered with a success."""
+        """The nodes that served at least one operation."""
         codes = np.unique(self.operations.node[self.served]).tolist()
         return sorted(str(self.operations.names[code]) for code in codes if code != UNKNOWN_NODE)
 
 
-Need = Callable[[RecordedRun], Iterator[Gap]]
-"""A rule of evidence. It yields a gap for each thing that it does not find."""
+Need = Callable[[RecordedRun], Iterator[CoverageGap]]
+"""A coverage rule. It yields a gap for each piece of evidence that the run lacks."""
 
 
-class Requirement(NamedTuple):
-    """Something that a valid run must show.
+class CoverageRequirement(NamedTuple):
+    """A condition that a run must meet to be valid, such as "every fault type took effect".
 
     Attributes:
         needs: The rules that look for the evidence.
@@ -242,7 +242,7 @@ def _count_hops(operations: Operations, selected: Rows) -> Counter[str]:
 
 
 def _is_hop(previous_node: int | None, node: int) -> bool:
-    """Where a system does not say which node answered, every read after an earlier operation counts as a hop."""
+    """Where a system does not report which node responded, every read after an earlier operation counts as a hop."""
     if previous_node is None:
         return False
     return node != previous_node or node == UNKNOWN_NODE

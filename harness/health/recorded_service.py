@@ -1,4 +1,4 @@
-"""Says whether a history alone shows that an operation has recovered, or that it was still degraded at the end."""
+"""Reports whether a history alone shows that an operation has recovered, or that it was still degraded at the end."""
 
 from __future__ import annotations
 

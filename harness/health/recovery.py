@@ -26,7 +26,7 @@ from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.checkers.core.verdict_facts import with_facts
 from splitbrain.harness.health.baseline import ACCESSES
-from splitbrain.harness.health.exemptions import SERVER_NOT_BACK, Exemption, find_excuse, find_probe_exemption
+from splitbrain.harness.health.exemptions import SERVER_NOT_BACK, Exemption, find_exit_exemption, find_probe_exemption
 from splitbrain.harness.health.exits import (
     AFTER_UPGRADE,
     TOO_SLOW,
@@ -37,12 +37,12 @@ from splitbrain.harness.health.exits import (
 from splitbrain.harness.health.recorded_run import (
     ADVICE_RERUN,
     FINAL_READ_FUNCTIONS,
+    CoverageRequirement,
     RecordedRun,
-    Requirement,
 )
 from splitbrain.harness.health.recovery_times import describe_longest, measure_absences
 from splitbrain.history.exit_reasons import make_signature
-from splitbrain.history.final_answers import (
+from splitbrain.history.final_responses import (
     HARMLESS_READS,
     find_lapsed,
     find_unproven,
@@ -50,7 +50,7 @@ from splitbrain.history.final_answers import (
 from splitbrain.history.op import FINAL_READS
 from splitbrain.history.operations import INFO, OK
 from splitbrain.history.servers import CLUSTER, END, LISTENS, READY, Limit, ProbeResult, find_unready
-from splitbrain.verdicts.result import Gap
+from splitbrain.verdicts.result import CoverageGap
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 TIMEOUT: Final = re.compile("timeout|timed out", re.IGNORECASE)
@@ -97,7 +97,7 @@ def _rule_on(result: ProbeResult, run: RecordedRun) -> Ruling:
 
 
 def list_timed_out(run: RecordedRun) -> list[ProbeResult]:
-    """List the probes that had all their time and never passed, although nothing exempts them."""
+    """List the probes that timed out, although nothing exempts them."""
     timed_out = [result for result in _select(run, "gap", "anomaly") if result.ending == "timed out"]
     return [result for result in timed_out if not _find_exemption(result.probe, result.node, run)]
 
@@ -114,11 +114,11 @@ def _select(run: RecordedRun, *rulings: Ruling) -> list[ProbeResult]:
 
 
 def _find_crashed(run: RecordedRun) -> set[str]:
-    return {each.node for each in run.exits if each.code is not None and not find_excuse(each, run.faults)}
+    return {each.node for each in run.exits if each.code is not None and not find_exit_exemption(each, run.faults)}
 
 
 def _is_absence(result: ProbeResult, run: RecordedRun) -> bool:
-    """Whether one node is to blame. If none serves reads, each may only be waiting for the others."""
+    """Whether the failure is specific to one node. If none serves reads, each may only be waiting for the others."""
     if result.node == CLUSTER:
         return False
     if result.probe == LISTENS or result.ending == "crash loop":
@@ -205,7 +205,7 @@ def _describe_failure(result: ProbeResult, nodes: Sequence[str] = ()) -> str:
 # ── gaps ──────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _need_passed_probes(run: RecordedRun) -> Iterator[Gap]:
+def _need_passed_probes(run: RecordedRun) -> Iterator[CoverageGap]:
     """Nodes that failed a probe in the same way share a gap. An anomaly is a gap too: it may still be exempted."""
     alike: dict[tuple[str, str, str], list[ProbeResult]] = defaultdict(list)
     for result in _select(run, "gap", "anomaly"):
@@ -214,8 +214,8 @@ def _need_passed_probes(run: RecordedRun) -> Iterator[Gap]:
         first = results[0]
         detail = _describe_failure(first, [result.node for result in results])
         if exemption := _find_exemption(first.probe, first.node, run):
-            detail += f" That need not be a bug: {exemption.reason}."
-        yield Gap(detail, _advise_on_probe(first, run), rule=f"probe {first.probe}")
+            detail += f" This may not be a bug: {exemption.reason}."
+        yield CoverageGap(detail, _advise_on_probe(first, run), rule=f"probe {first.probe}")
     yield from _list_expected_failures(run)
 
 
@@ -226,7 +226,7 @@ def _advise_on_probe(result: ProbeResult, run: RecordedRun) -> str:
     return advise_on_limit(limit) if needs_a_limit else "Look at the servers' logs."
 
 
-def _list_expected_failures(run: RecordedRun) -> Iterator[Gap]:
+def _list_expected_failures(run: RecordedRun) -> Iterator[CoverageGap]:
     for result in _select(run, "note"):
         exemption = _find_exemption(result.probe, result.node, run)
         assert exemption is not None
@@ -236,7 +236,7 @@ def _list_expected_failures(run: RecordedRun) -> Iterator[Gap]:
             caveat = f"{result.probe} did not recover"
         elif result.node == CLUSTER:
             caveat = "the cluster did not recover fully"
-        yield Gap(detail, is_tolerated=True, caveat=caveat, rule=f"exempted probe {result.probe}")
+        yield CoverageGap(detail, is_tolerated=True, caveat=caveat, rule=f"exempted probe {result.probe}")
 
 
 def list_late_readers(run: RecordedRun) -> list[str]:
@@ -246,8 +246,8 @@ def list_late_readers(run: RecordedRun) -> list[str]:
     return [node for node in answers.rejections if node in passed or (CLUSTER in passed and not answers.serving)]
 
 
-def _need_responsive_nodes(run: RecordedRun) -> Iterator[Gap]:
-    """This also covers the nodes that no probe has asked, such as followers that serve no reads."""
+def _need_responsive_nodes(run: RecordedRun) -> Iterator[CoverageGap]:
+    """This also covers the nodes that no probe has queried, such as followers that serve no reads."""
     late = list_late_readers(run)
     settled = {*late, *run.may_stay_down, *(result.node for result in run.probes if not result.has_passed)}
     silent = [node for node in _find_silent_nodes(run) if node not in settled]
@@ -259,31 +259,35 @@ def _need_responsive_nodes(run: RecordedRun) -> Iterator[Gap]:
         unproven = [node for node in find_unproven(run.history.events, run.final_answers) if node not in settled]
 
     if silent:
-        yield Gap(f"{', '.join(silent)} answered none of the final reads, not even with an error.", ADVICE_LOOK_OR_WAIT)
+        yield CoverageGap(
+            f"{', '.join(silent)} responded to none of the final reads, not even with an error.", ADVICE_LOOK_OR_WAIT
+        )
     elif lapsed:
         detail = f"{', '.join(lapsed)} served reads before the faults, but none of the final reads."
-        yield Gap(detail, ADVICE_LOOK_OR_WAIT)
+        yield CoverageGap(detail, ADVICE_LOOK_OR_WAIT)
     elif unproven:
         detail = f"{', '.join(unproven)} served none of the final reads, although several other nodes did."
-        yield Gap(detail, "Look at the servers' logs. If a node never serves, give it a client before the first fault.")
+        yield CoverageGap(
+            detail, "Look at the servers' logs. If a node never serves, give it a client before the first fault."
+        )
     elif late:
-        yield Gap(f"{', '.join(late)} served again only after the final reads.", is_tolerated=True)
+        yield CoverageGap(f"{', '.join(late)} served again only after the final reads.", is_tolerated=True)
     elif find_unready(run.history.fault_events):
         if np.any(run.served & run.final):
-            yield Gap("The cluster served again, but did not report itself healthy.", is_tolerated=True)
+            yield CoverageGap("The cluster served again, but did not report itself healthy.", is_tolerated=True)
         else:
-            yield Gap("The cluster did not recover.", ADVICE_LOOK_OR_WAIT)
+            yield CoverageGap("The cluster did not recover.", ADVICE_LOOK_OR_WAIT)
 
 
-def _note_recovery_after_workload(run: RecordedRun) -> Iterator[Gap]:
+def _note_recovery_after_workload(run: RecordedRun) -> Iterator[CoverageGap]:
     """Probes use new connections, so those of the workload may never have recovered."""
     for each in run.recovery_times:
         if each.is_last and not each.was_seen and each.seconds >= LONG_RECOVERY_S and _has_passed(each.access, run):
             detail = f"{each.describe()}. They succeeded again only after the workload, on new connections."
-            yield Gap(detail, is_tolerated=True, caveat=f"{each.access} recovered only after the workload")
+            yield CoverageGap(detail, is_tolerated=True, caveat=f"{each.access} recovered only after the workload")
 
 
-def _note_untested_limit(run: RecordedRun) -> Iterator[Gap]:
+def _note_untested_limit(run: RecordedRun) -> Iterator[CoverageGap]:
     """A declared limit can expire while clients wait for lost requests, or after the main phase, when nobody writes."""
     if run.servers is None or run.servers.recovery.kind != "set" or not run.faults:
         return
@@ -296,7 +300,7 @@ def _note_untested_limit(run: RecordedRun) -> Iterator[Gap]:
         was_probed_late = any(each.probe == access and each.waited_s > limit_s for each in run.probes)
         if (was_unused and was_probed_late) or any(each.seconds > limit_s for each in last_times):
             detail = f"The clients' operations do not show whether {access} recovered within {limit_s:g} s."
-            yield Gap(detail, is_tolerated=True, caveat=f"the recovery limit was not tested for {access}")
+            yield CoverageGap(detail, is_tolerated=True, caveat=f"the recovery limit was not tested for {access}")
 
 
 def _has_passed(probe: str, run: RecordedRun) -> bool:
@@ -305,25 +309,27 @@ def _has_passed(probe: str, run: RecordedRun) -> bool:
 
 
 def advise_on_limit(limit: Limit) -> str:
-    """Say what to do about a limit that was not declared, and was too short."""
+    """Describe what to do about a limit that was not declared, and was too short."""
     return f"Raise {limit.flag} to the time that you guarantee. A server that takes longer is then a violation."
 
 
-def _need_the_whole_history(run: RecordedRun) -> Iterator[Gap]:
+def _need_the_whole_history(run: RecordedRun) -> Iterator[CoverageGap]:
     servers = run.servers
     recorded = len(run.history.events)
     if run.find_marker(FINAL_READS) is None:
-        yield Gap("The run ended before the final reads.", ADVICE_RERUN)
+        yield CoverageGap("The run ended before the final reads.", ADVICE_RERUN)
     elif servers is None and run.find_marker(END) is not None:
-        yield Gap("An event with an observation of the servers is malformed.", "The history is damaged: run it again.")
+        yield CoverageGap(
+            "An event with an observation of the servers is malformed.", "The history is corrupt: rerun the test."
+        )
     elif servers is None or servers.events is None:
-        yield Gap("Nothing shows that the run reached its end.", ADVICE_RERUN)
+        yield CoverageGap("Nothing shows that the run reached its end.", ADVICE_RERUN)
     elif recorded < servers.events:
         detail = f"The history has only {recorded:,} of the {servers.events:,} events that were recorded."
-        yield Gap(detail, ADVICE_RERUN)
+        yield CoverageGap(detail, ADVICE_RERUN)
 
 
-def _need_final_reads(run: RecordedRun) -> Iterator[Gap]:
+def _need_final_reads(run: RecordedRun) -> Iterator[CoverageGap]:
     """A final read may be tried several times, and one success is enough."""
     operations = run.operations
     tried = set()
@@ -336,13 +342,13 @@ def _need_final_reads(run: RecordedRun) -> Iterator[Gap]:
                 answered.add(request)
     failed_count = len(tried - answered)
     if tried and not answered:
-        yield Gap(f"None of the {failed_count:,} final reads succeeded.", ADVICE_LOOK_OR_WAIT)
+        yield CoverageGap(f"None of the {failed_count:,} final reads succeeded.", ADVICE_LOOK_OR_WAIT)
     elif failed_count:
-        yield Gap(f"{failed_count:,} of {len(tried):,} final reads never succeeded.", ADVICE_LOOK_OR_WAIT)
+        yield CoverageGap(f"{failed_count:,} of {len(tried):,} final reads never succeeded.", ADVICE_LOOK_OR_WAIT)
 
 
 def _find_silent_nodes(run: RecordedRun) -> list[str]:
-    """Find the nodes that were asked several times in the final reads, and let every request time out."""
+    """Find the nodes that received several of the final reads, and let every request time out."""
     operations = run.operations
     events = run.history.events
     timeouts = Counter[str]()
@@ -372,7 +378,7 @@ def _describe_recovery(run: RecordedRun) -> str:
     return " ".join(filter(None, [sentence, describe_longest(run.recovery_times)]))
 
 
-RECOVERED: Final = Requirement(
+RECOVERED: Final = CoverageRequirement(
     needs=(
         _need_passed_probes,
         _need_the_whole_history,

@@ -65,7 +65,7 @@ def list_recovery_times(
 
     Args:
         probes: They continue the measurement of the last fault, if the history ends before its recovery.
-        plan: It says how many clients and nodes there were, which makes `proven_s` more careful.
+        plan: Gives the number of clients and nodes, which makes `proven_s` more careful.
     """
     if not faults:
         return []
@@ -138,7 +138,7 @@ def _prove_degraded_s(series: Sequence[Series], healed_s: float, until_s: float,
 
     - the wait for a request that was lost, while new ones would have succeeded;
     - one failure for each client, whose connection broke while it was idle;
-    - the rejections of followers, while the leader serves or nobody asks it.
+    - the rejections of followers, while the leader serves or gets no requests.
     """
     windows = [_skip_reconnects(each.between(healed_s, until_s), healed_s) for each in series]
     attempts = [attempt for window in windows for attempt in window]

@@ -2,11 +2,11 @@
 
     n2 has no w17, while n1 and n3 have 17. All of them show later writes.
 
-A stale read says that a replica lags. An audit says that it stays wrong. So this is a finding also where stale reads
-are allowed. It is none where the system's settings allow lost writes under the run's faults.
+A stale read shows that a replica lags; an audit shows that it has diverged. So this is a finding even if stale reads
+are allowed, but not if the system's settings allow lost writes under the run's faults.
 
-A replica that has only fallen behind is blamed like a server that is not back: if it overruns a limit that is set, or
-stands still far beyond a product's estimate. Otherwise the run is untested.
+A replica that has only fallen behind is treated like a server that does not recover: it is a violation if it exceeds a
+declared limit, or stalls far beyond a product's estimate. Otherwise the run is untested.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from splitbrain.history.audits import Audit, Difference
 from splitbrain.history.faults import FaultWindow
 from splitbrain.history.servers import AGREES, Servers
 from splitbrain.verdicts.guarantees import CONVERGENCE
-from splitbrain.verdicts.result import Gap
+from splitbrain.verdicts.result import CoverageGap
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 DIVERGED: Final = AnomalyKind(
@@ -56,7 +56,7 @@ def check_replicas(servers: Servers, faults: Sequence[FaultWindow]) -> Verdict |
     for audit in servers.audits:
         if audit.is_overdue and audit.state == "diverged":
             return _report_divergence(audit, _get_final(servers), _describe_faults_since(audit, servers, faults))
-        stuck = _list_unexcused(audit, servers, faults)
+        stuck = _list_unexempted(audit, servers, faults)
         if audit.is_overdue and stuck and servers.recovery.kind != "default":
             anomalies = [
                 Anomaly(name=STUCK.name, guarantee=CONVERGENCE, sentence=_describe_lag(audit, node), key=node)
@@ -67,40 +67,40 @@ def check_replicas(servers: Servers, faults: Sequence[FaultWindow]) -> Verdict |
     return None
 
 
-def find_gaps(servers: Servers, faults: Sequence[FaultWindow]) -> Iterator[Gap]:
-    """Say why the final audit does not show that the replicas agree, unless that is a violation."""
+def find_gaps(servers: Servers, faults: Sequence[FaultWindow]) -> Iterator[CoverageGap]:
+    """Explain why the final audit does not show that the replicas agree, unless that is a violation."""
     if check_replicas(servers, faults) is not None:
         return
     audit = _get_final(servers)
     if audit is None:
         if any(result.probe == AGREES and not result.has_passed for result in servers.probes):
-            yield Gap("The final audit of the replicas did not finish.", "Look at the servers' logs.")
+            yield CoverageGap("The final audit of the replicas did not finish.", "Look at the servers' logs.")
         return
     if audit.silent:
-        yield Gap(
-            f"{join_words(audit.silent)} did not answer the final audit of the replicas.",
+        yield CoverageGap(
+            f"{join_words(audit.silent)} did not respond to the final audit of the replicas.",
             is_tolerated=True,
             rule="silent_replicas",
         )
     if audit.state == "agreed":
         if audit.unread:
-            yield Gap(
+            yield CoverageGap(
                 f"The time was too short to compare {audit.unread:,} keys on all replicas.",
                 is_tolerated=True,
                 rule="unread_keys",
             )
         return
     advice = f"If replicas need longer, raise {servers.recovery.flag}. If they may differ, add --converges false."
-    lagging = _list_unexcused(audit, servers, faults)
+    lagging = _list_unexempted(audit, servers, faults)
     if lagging:
-        yield Gap(_describe_lag(audit, lagging[0]), advice)
+        yield CoverageGap(_describe_lag(audit, lagging[0]), advice)
         return
     detail = f"The replicas differed at the end: {_describe(next(iter(audit.differences), None))}."
-    yield Gap(detail, advice, is_tolerated=audit.state != "diverged", caveat="the replicas differed at the end")
+    yield CoverageGap(detail, advice, is_tolerated=audit.state != "diverged", caveat="the replicas differed at the end")
 
 
 def describe_agreement(servers: Servers) -> str:
-    """Say what the audits have shown, if the replicas agreed at the end; else ""."""
+    """Describe what the audits have shown, if the replicas agreed at the end; else ""."""
     audit = _get_final(servers)
     if audit is None or audit.state != "agreed" or len(audit.nodes) < 2:
         return ""
@@ -141,7 +141,7 @@ def _get_final(servers: Servers) -> Audit | None:
     return next((audit for audit in servers.audits if audit.is_final), None)
 
 
-def _list_unexcused(audit: Audit, servers: Servers, faults: Sequence[FaultWindow]) -> list[str]:
+def _list_unexempted(audit: Audit, servers: Servers, faults: Sequence[FaultWindow]) -> list[str]:
     """List the replicas that are behind. One whose disk has failed may stop working."""
     if audit.state != "behind":
         return []
@@ -198,7 +198,7 @@ def _describe_lag(audit: Audit, node: str) -> str:
 
 
 def _describe(difference: Difference | None) -> str:
-    """Say who has what, the smallest group first.
+    """Describe each replica's value, the smallest group first.
 
     >>> _describe(Difference(key="w7", answers={"n1": "7", "n2": None, "n3": "7"}))
     'n2 had nothing for w7, while n1 and n3 had 7'

@@ -1,20 +1,20 @@
 """Statistics of what clients experienced: outcomes, latencies, and periods without a success. Always valid.
 
-Counts are given for each kind of operation: `read-ok`, `read-fail`, `read-info`. Measures, with the units in their
+Counts are given for each operation type: `read-ok`, `read-fail`, `read-info`. Measures, with the units in their
 names:
 
     read_ms_p50, read_ms_p95, read_ms_p99     latency of successful reads
     latency_ms_p50, ...                       the same for all operations
-    ok_share                                  share of operations that succeeded
+    ok_share                                  fraction of operations that succeeded
     unavailable_s_max, unavailable_s_total    periods without a success although clients sent operations
 
 Such a period lasts from one success to the next, or from the first invocation to the first success. A pause of at least
 IDLE_S in which no operation ran ends it, such as the quiet period before the final reads. The total covers periods of
 at least OUTAGE_S, and `outages` counts these.
 
-Quantiles are nearest-rank: the smallest latency that at least that share of the operations did not exceed.
+Quantiles are nearest-rank: the smallest latency that at least that fraction of the operations did not exceed.
 
-Limits: latencies need times. Without them there are only counts.
+Limitations: latencies need times. Without them there are only counts.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ class Statistics:
         return Verdict(checker=self.info.name, answer="valid", summary=summary, counts=counts, measures=measures)
 
 
-def sum_up_counts(events: Counter[tuple[str, str]]) -> Verdict:
+def build_count_verdict(events: Counter[tuple[str, str]]) -> Verdict:
     """Build the verdict on a history of which only the number of events is known, by function and type."""
     counts = {}
     for f in sorted({f for f, _ in events}):

@@ -1,4 +1,4 @@
-"""The evidence that a rolling upgrade needs: every node was upgraded, and the versions served side by side."""
+"""The coverage requirement of a rolling upgrade: every node was upgraded, and both versions served together."""
 
 from __future__ import annotations
 
@@ -11,55 +11,58 @@ import numpy as np
 
 from splitbrain.harness.health.recorded_run import (
     UNKNOWN_NODE,
+    CoverageRequirement,
     RecordedRun,
-    Requirement,
     Rows,
 )
-from splitbrain.history.final_answers import (
-    served_side_by_side,
+from splitbrain.history.final_responses import (
+    served_concurrently,
 )
-from splitbrain.verdicts.result import Gap
+from splitbrain.verdicts.result import CoverageGap
 
 SHUT_OUT_MIN: Final = 5
-"""How many operations must go wrong at the nodes of one version before they count as shut out by the other."""
+"""How many operations must fail at the nodes of one version before the versions count as incompatible."""
 
 
-def _need_every_node_upgraded(run: RecordedRun) -> Iterator[Gap]:
+def _need_every_node_upgraded(run: RecordedRun) -> Iterator[CoverageGap]:
     untouched = []
     for node in run.plan.node_names():
         upgrade = run.upgrades.get(node)
         if upgrade is None or upgrade.started_ns is None:
             untouched.append(node)
         elif upgrade.step == "refuted":
-            yield Gap(f"After its upgrade, {node} reported the version {upgrade.new}.", "Check what the image holds.")
+            yield CoverageGap(
+                f"After its upgrade, {node} reported the version {upgrade.new}.",
+                "Check which version the image contains.",
+            )
         elif upgrade.step != "confirmed":
-            yield Gap(f"{node} never answered after its upgrade.", "Look at its log.")
+            yield CoverageGap(f"{node} never responded after its upgrade.", "Look at its log.")
     if untouched:
-        yield Gap(f"The upgrade never reached {', '.join(untouched)}.", "Raise --time-limit.")
+        yield CoverageGap(f"The upgrade never reached {', '.join(untouched)}.", "Raise --time-limit.")
 
 
-def _need_service_with_mixed_versions(run: RecordedRun) -> Iterator[Gap]:
+def _need_service_with_mixed_versions(run: RecordedRun) -> Iterator[CoverageGap]:
     starts_ns = [upgrade.started_ns for upgrade in run.upgrades.values() if upgrade.started_ns is not None]
     if len(starts_ns) < 2:
         return
     operations = run.operations
     mixed = (operations.invoke_ns > min(starts_ns)) & (operations.response_ns < max(starts_ns))
     if not np.any(run.served & mixed):
-        yield Gap("No operation succeeded while the nodes ran different versions.", "Raise --time-limit.")
+        yield CoverageGap("No operation succeeded while the nodes ran different versions.", "Raise --time-limit.")
     elif _have_nodes_served_side_by_side(run, min(starts_ns)):
         yield from _find_versions_apart(run)
 
 
 def _have_nodes_served_side_by_side(run: RecordedRun, until_ns: int) -> bool:
-    """If only a leader answers, the answers cannot show whether the versions understand each other."""
+    """If only the leader responds, the responses cannot show whether the versions are compatible."""
     if run.only_leader_answers:
         return False
     rows = run.served & (run.operations.response_ns < until_ns)
     successes = [run.history.events[index] for index in run.operations.completion[rows].tolist()]
-    return served_side_by_side([op for op in successes if op.node])
+    return served_concurrently([op for op in successes if op.node])
 
 
-def _find_versions_apart(run: RecordedRun) -> Iterator[Gap]:
+def _find_versions_apart(run: RecordedRun) -> Iterator[CoverageGap]:
     """Versions that cannot talk to each other still serve, on the side that has the leader.
 
     So there must be one stage of the upgrade, between the starts of two nodes, in which both versions serve.
@@ -82,12 +85,14 @@ def _find_versions_apart(run: RecordedRun) -> Iterator[Gap]:
             if rejection_count >= SHUT_OUT_MIN:
                 shut_out_version = version
 
-    detail = "The old and the new version never served side by side"
+    detail = "The old and the new version never served requests together"
     if shut_out_version:
-        advice = "Look at the logs: the versions may not understand each other."
-        yield Gap(f"{detail}: without any fault, the nodes of the {shut_out_version} version served nothing.", advice)
+        advice = "Look at the logs: the versions may be incompatible."
+        yield CoverageGap(
+            f"{detail}: without any fault, the nodes of the {shut_out_version} version served nothing.", advice
+        )
     else:
-        yield Gap(f"{detail}.", is_tolerated=True, caveat="the versions were not seen to work together")
+        yield CoverageGap(f"{detail}.", is_tolerated=True, caveat="the versions were not seen to work together")
 
 
 def _select_undisturbed(run: RecordedRun, node: str) -> Rows:
@@ -106,7 +111,7 @@ def _select_undisturbed(run: RecordedRun, node: str) -> Rows:
     return rows
 
 
-UPGRADED: Final = Requirement(
+UPGRADED: Final = CoverageRequirement(
     needs=(_need_every_node_upgraded, _need_service_with_mixed_versions),
-    describe=lambda _run: "Every node was upgraded, and answered afterwards.",
+    describe=lambda _run: "Every node was upgraded and responded afterwards.",
 )

@@ -1,4 +1,4 @@
-"""Everything that a product's file needs: `from splitbrain import products as sb`."""
+"""The API for product definitions: `from splitbrain import products as sb`."""
 
 from __future__ import annotations
 

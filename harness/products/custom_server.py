@@ -26,11 +26,11 @@ from splitbrain.harness.clients.choices import insert_values
 from splitbrain.harness.clients.programs import format_address
 from splitbrain.harness.products.placeholders import (
     fill_placeholders,
+    has_first_node_variant,
     list_port_names,
     names_address,
     reject_typos,
     reject_unknown_ports,
-    treats_first_apart,
 )
 from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.interfaces.conditions import when_set
@@ -49,9 +49,9 @@ DEFAULT_PORT: Final = 7000
 PORT_MAX: Final = 65535
 LEADER_COMMAND_S: Final = 3.0
 STRAGGLER_S: Final = 0.5
-"""Once most nodes have answered the leader command, the others get this long. A paused node would take seconds."""
+"""Once most nodes have responded to the leader command, the others get this long. A paused node would take seconds."""
 NO_LEADER: Final = "none"
-"""The leader command of a system in which no node stands out."""
+"""The leader command of a system without a leader."""
 ROLE: Final = re.compile(r"""\W*(?:(?:role|mode|state|(?:is.?)?leader)\W*[:=]\W*)?([a-z]+)\W*""", re.IGNORECASE)
 """Matches an output such as `yes`, `role:master` or `{"isLeader": true}`."""
 LEADING: Final = ("yes", "true", "t", "leader", "master", "primary")
@@ -90,7 +90,7 @@ def _fill_in_for(command: str, node: Node, members: Members) -> str:
 
 
 def read_answer(output: str, node: str, names: Mapping[str, Sequence[str]]) -> str | None:
-    """Return the leader that a node's leader command names; "" if it only says "not I", and None if it says neither.
+    """Return the leader that a leader command reports; "" for "this node is not the leader"; else None.
 
     >>> read_answer("role:master", "n2", {}), read_answer("no", "n2", {}), read_answer("no leader", "n2", {})
     ('n2', '', None)
@@ -130,14 +130,14 @@ class CustomServer(System):
     """
 
     name = "custom"
-    summary = "your own server: any program (--server), or a cluster that runs already"
+    summary = "a custom system: any server program (--server), or an existing cluster"
     defaults = MappingProxyType({"on": "local"})
     ports: Mapping[str, int] = MappingProxyType({"client": DEFAULT_PORT})
     data = "/var/lib/splitbrain"
     _fault_commands: Sequence[str] = ()
     options = (
         Option("server", "", "command that starts a node: fills in {node} {host} {port} {peers} {data}"),
-        Option("upgrade_server", "", "command of the next version, which replaces node after node during the run"),
+        Option("upgrade_server", "", "command of the next version, for a rolling upgrade during the run"),
         Option(
             "server_files",
             "",
@@ -154,7 +154,7 @@ class CustomServer(System):
         Option("init_command", "", "forms the cluster: runs once, when every port is open; placeholders as for n1"),
         Option("ready_command", "", "succeeds once a node is ready; empty: when its port is open"),
         Option("leader_command", "", "prints the leader's name or address, or yes or no for its node; none: no leader"),
-        Option("only_leader_answers", False, "whether clients are served by the leader alone"),
+        Option("only_leader_answers", False, "whether only the leader serves clients"),
         NORMAL_EXITS,
     )
     settings: Mapping[str, Any] = {option.name: option.default for option in options}
@@ -169,17 +169,19 @@ class CustomServer(System):
         settings = {**self.settings, **plan.options}
         if needs_client and not settings.get("client"):
             raise PlanError(
-                "Say how clients reach your server: --client URL or CMD (docs/how-to/test-your-system.md). For a web"
-                " service, `splitbrain init` writes a plan (docs/how-to/test-a-service.md)."
+                "Specify how clients reach your server: --client URL or CMD (docs/how-to/test-your-system.md). For a"
+                " web service, `splitbrain init` writes a plan (docs/how-to/test-a-service.md)."
             )
         environment = environment_traits(plan.on)
         if not settings["server"] and not environment.attaches:
-            raise PlanError("Say how a node starts: --server CMD; or name a product, as in `splitbrain run etcd`.")
+            raise PlanError(
+                "Specify how to start a node: --server CMD; or name a product, as in `splitbrain run etcd`."
+            )
         if settings["server"] and environment.attaches:
-            raise PlanError(f"--on {plan.on} uses servers that already run: leave out --server.")
+            raise PlanError(f"--on {plan.on} uses servers that are already running: remove --server.")
         needs_image = any(option.name == "image" for option in environment.options)
         if needs_image and not settings.get("image"):
-            raise PlanError("Say which image your server runs in: --image IMAGE, such as python:3.12.")
+            raise PlanError("Specify the image that your server runs in: --image IMAGE, such as python:3.12.")
         ports = _number_ports(int(settings["server_port"]) or DEFAULT_PORT, settings)
         for name in COMMAND_OPTIONS:
             reject_typos(format_flag(name), settings[name])
@@ -191,7 +193,7 @@ class CustomServer(System):
         system._fault_commands = plan.list_fault_commands()
         local_commands = [settings[f"{name}_command"] for name in ("leader", "init", "ready")] + system._fault_commands
         system.extra_ports = [int(port) for port in HOST_AND_NUMBER.findall(" ".join(local_commands))]
-        system.has_shards = bool(settings["leader_command"])  # the answers will show
+        system.has_shards = bool(settings["leader_command"])  # the responses will show
         system.only_leader_answers = bool(settings["only_leader_answers"])
         # Outside a container, a server that is not given our directory may have one of its own.
         system.may_hold_old_data = not needs_image and "{data}" not in insert_values(settings["server"])
@@ -203,9 +205,9 @@ class CustomServer(System):
     # ── starting servers ─────────────────────────────────────────────────────────────────────────────────────────────
 
     async def start(self, node: Node, cluster: Members, options: Mapping[str, Any]) -> Start:
-        """On this machine, the server runs in the current directory. Elsewhere it runs among its files, if it has any."""
+        """On this machine, the server runs in the current directory. Elsewhere it runs beside its files, if any."""
         first = cluster.nodes[0]
-        if treats_first_apart(options["server"]) and node.name != first.name and not cluster.formed:
+        if has_first_node_variant(options["server"]) and node.name != first.name and not cluster.formed:
             await _wait_until_listening(first)  # a server may give up if the node that it is to join is not there
         command = ["sh", "-c", _fill_in_for(options["server"], node, cluster)]
         if self._current_directory:
@@ -236,7 +238,7 @@ class CustomServer(System):
                     files[file.relative_to(root).as_posix()] = file
         return files
 
-    # ── asking servers ───────────────────────────────────────────────────────────────────────────────────────────────
+    # ── querying servers ──────────────────────────────────────────────────────────────────────────────────────────────
 
     def list_needed_ports(self, *, is_called: bool) -> set[str]:
         """Return the client port, and the ports that the user's commands on this machine name."""
@@ -244,7 +246,7 @@ class CustomServer(System):
         for_any_node = " ".join([settings["leader_command"], *self._fault_commands])
         if not is_called:
             return {"client"} if names_address(insert_values(for_any_node)) else set()
-        if treats_first_apart(settings["server"]):
+        if has_first_node_variant(settings["server"]):
             return set(self.ports)  # `start` waits until any port of the first node is open
         on_this_machine = f"{for_any_node} {settings['init_command']} {settings['ready_command']}"
         return {"client", *list_port_names(insert_values(on_this_machine))}
@@ -266,17 +268,17 @@ class CustomServer(System):
         return max(timeout_s, self.lifecycle.start_s or 0.0)
 
     async def cluster_status(self, cluster: Cluster) -> ClusterStatus:
-        """Return what each node says about its leader."""
+        """Return the leader that each node reports."""
         if not self.settings["leader_command"]:
             return ClusterStatus(None, is_known=False)
-        answers, _ = await self._ask_for_leaders(cluster)
+        answers, _ = await self._query_leaders(cluster)
         return ClusterStatus.from_answers(answers, len(cluster.nodes))
 
-    async def _ask_for_leaders(self, cluster: Cluster) -> tuple[dict[str, str], str]:
+    async def _query_leaders(self, cluster: Cluster) -> tuple[dict[str, str], str]:
         """Run the leader command for each node, or once if it has no placeholders.
 
         Returns:
-            The answers, as in `ClusterStatus.answers`, and one output.
+            The responses, as in `ClusterStatus.answers`, and one output.
         """
         members = self.members_of(cluster)
         if self.settings["leader_command"] == NO_LEADER:
@@ -324,15 +326,15 @@ class CustomServer(System):
         missing = "; ".join(f"{node.name}: {reason}" for node, reason in by_node if reason)
         if missing or not self.settings["leader_command"]:
             return missing
-        answers, output = await self._ask_for_leaders(cluster)
+        answers, output = await self._query_leaders(cluster)
         if any(answers.values()):
             return ""
         if answers:
-            return f"no node says that it leads (if none ever does, give --leader-command {NO_LEADER})"
+            return f"no node reports being the leader (for a leaderless system, use --leader-command {NO_LEADER})"
         return f"--leader-command must print the name or address of one node, or yes or no, but gave {output!r}"
 
     async def _why_not_ready(self, node: Node, members: Members) -> str:
-        """Say why a node is not ready; "" if it is."""
+        """Explain why a node is not ready; "" if it is."""
         if self.settings["ready_command"]:
             command = _fill_in_for(self.settings["ready_command"], node, members)
             timeout_s = READY_COMMAND_S if members.formed else self._extend(READY_COMMAND_S)
@@ -404,7 +406,7 @@ async def _run(option: str, command: str, timeout_s: float, lines: int = 1) -> _
 async def _run_in_group(words: Sequence[str], timeout_s: float) -> subprocess.CompletedProcess[bytes]:
     """Run a program in a process group that is killed after the timeout, on cancellation, or if this process dies."""
     try:
-        process = subprocess.Popen(  # noqa: ASYNC220, S603 - starting takes no time; the command is the user's own
+        process = subprocess.Popen(  # noqa: ASYNC220, S603 - starting takes no time; the command is the user's
             words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, process_group=0
         )
     except OSError as error:

@@ -42,10 +42,10 @@ def product_fault(
         inject: Takes the product, its `Members` and the `Node`; returns the evidence as text. An exception means
             that the fault did not take effect, and the report quotes it.
         heal: Undoes the fault, with the same arguments; None if there is nothing to undo.
-        target: Which nodes it hits, as for `--target`; "" leaves that to the user.
-        isolated: Whether the nodes are cut off from all others meanwhile, from before `inject` until before `heal`.
-        is_maintenance: Whether `inject` makes the server do work of its own, such as a compaction. Hunts then crash the
-            server in the middle of it. They may cancel `inject` for that.
+        target: Which nodes it affects, as for `--target`; "" leaves that to the user.
+        isolated: Whether the nodes are isolated from all others, from before `inject` until before `heal`.
+        is_maintenance: Whether `inject` makes the server do maintenance work, such as a compaction. Hunts then crash
+            the server in the middle of it. They may cancel `inject` for that.
         effect, damage: What it does to the servers, and whether they may exit because of it; see `FaultFacts`.
         is_tailored, real_event, differs: As in `FaultKind`.
     """
@@ -74,8 +74,11 @@ def product_fault(
 
 
 def failover_fault(product: str, promote: Callable[..., Any], rejoin: Callable[..., Any]) -> FaultKind:
-    """Define the failover of a `product`: cut off the primary and call `promote`; later heal, and call `rejoin`."""
-    summary = "the primary is cut off, and a standby promoted"
+    """Define the failover of a `product`: isolate the primary and call `promote`; later heal, and call `rejoin`.
+
+    Both take the same arguments as `inject` in `product_fault`. The `Node` is the old primary.
+    """
+    summary = "isolate the primary and promote a standby"
     return product_fault(
         product,
         summary,
@@ -90,7 +93,7 @@ def failover_fault(product: str, promote: Callable[..., Any], rejoin: Callable[.
 
 
 class Command:
-    """Calls a product's own code on each node. With a `net`, the nodes are cut off from all others meanwhile."""
+    """Calls a product's own code on each node. With a `net`, the nodes are isolated from all others."""
 
     def __init__(
         self,
@@ -127,10 +130,10 @@ class Command:
 
         async def call_on(node: str) -> Evidence:
             try:
-                answer = str(await call(action, self._product, members, members[node]))
+                response = str(await call(action, self._product, members, members[node]))
             except Exception as error:  # a product's code may raise anything
                 return Evidence(f"{node}: {type(error).__name__}: {error}", proven=False)
-            one_line = " ".join(answer.split()) or "done"
+            one_line = " ".join(response.split()) or "done"
             return Evidence(f"{node}: {one_line}", proven=True)
 
         results = await on_each_node(nodes, call_on)
@@ -139,7 +142,7 @@ class Command:
 
 
 class Maintenance(Command):
-    """A command that only a server which has started can carry out. It implements `ChecksNodes`."""
+    """A command that only a server which has started can execute. It implements `ChecksNodes`."""
 
     async def check_nodes(self, nodes: Nodes) -> None:
         for node in nodes:

@@ -1,15 +1,15 @@
-"""Key-value stores: a product writes `get` and `put`, and gets register, append, set, session, counter and ids.
+"""Key-value stores: `get` and `put` suffice for the workloads register, append, set, session, counter and ids.
 
     def connect(self, node, options, deadline_s):
         return Store(...)       # get(key) → (text, version), put(key, text, version=None) → new version, close()
 
 `put` with a version writes only if the key still has it, and returns None otherwise. Compare-and-set, appends, adds and
 increments are built from these two. A store with `commit(versions, texts)`, which writes several keys if none of the
-given ones has changed, can also run the workload txn; the product then adds "txn" to its operations. Further methods
+given ones has changed, can also run the workload txn; the product then adds "txn" to its operations. Additional methods
 are optional: `get_latest`, which updates read from if `get` may be stale; `transact`, which runs the steps of a
 transaction; `increment(key, number)`, which returns the new number; `delete(key)`, which returns whether the key
-existed, and for which the product adds "delete" to its operations; and the attribute `served_by`, where another node
-than the one that was asked carries out an operation.
+existed, and for which the product adds "delete" to its operations; and the attribute `served_by`, if a node other than
+the contacted one executes an operation.
 
 This module classifies errors. `Refused` and a refused connection mean that the operation did not happen. Any
 other error leaves a write indeterminate, and fails a read.
@@ -34,29 +34,29 @@ from splitbrain.interfaces.protocols import Cluster
 from splitbrain.interfaces.system import SLOW_REQUEST, System
 
 MARGIN_S: Final = 0.1
-"""The client gives up this long before the interpreter does, so that it can still tell `fail` from `info`."""
+"""The client gives up this long before the interpreter does, so that it can still distinguish `fail` from `info`."""
 RECONNECT_PAUSE_S: Final = 0.05
 """The least time between two attempts to connect to a node that is down. Each costs more than a request."""
 ERROR_MAX: Final = 200
 SLOW_EVERY: Final = 8
-"""Every so many of a client's chances to pause are taken."""
+"""A client pauses at every nth opportunity."""
 ALL_KEYS: Final = ("\0", "\U0010ffff")
 """The range that a predicate has to scan."""
 
 
-class Refused(Exception):  # noqa: N818 (it is an answer, not a failure)
-    """The operation did not happen and never will."""
+class Refused(Exception):  # noqa: N818 (it is a result, not a failure)
+    """Raised by a `Store` for a definite failure: the operation did not happen and never will. It ends `fail`."""
 
 
 class Pauses:
-    """Says how long a client waits between two steps of one operation, so that others get in between."""
+    """Decides how long a client pauses between two steps of an operation, so that other clients can interleave."""
 
     def __init__(self, options: Mapping[str, Any], deadline_s: float) -> None:
         self._pause_s = min(options.get("slow_request_ms", 0) / 1000, deadline_s / 2)
         self._chances = 0
 
     def take_s(self) -> float:
-        """Return the length of the next pause. Most are 0."""
+        """Return the length of the next pause, in seconds. Most are 0."""
         self._chances += 1
         return self._pause_s if self._chances % SLOW_EVERY == 0 else 0.0
 
@@ -70,7 +70,7 @@ class Store(Protocol):
     """A connection to one node. Its methods may be plain functions or coroutines."""
 
     def get(self, key: str) -> Any:
-        """Return the text and its version; (None, 0) if there is none."""
+        """Return (text, version) of the key; (None, 0) if it does not exist."""
 
     def put(self, key: str, text: str, version: int | None = None) -> Any:
         """Write `text` to `key`, and return the new version; None if the key no longer has the given `version`."""
@@ -80,12 +80,12 @@ class Store(Protocol):
 
 
 class KeyValue(System):
-    """A product that stores texts by key.
+    """A product that stores strings by key.
 
     Attributes:
         has_versions: Whether a version names one write of the whole history. If not, versions are not recorded.
         reads_ranges: Whether it runs the workload ranges. Its store then has `scan(first, last)`, which returns text
-            and version by key. Its `commit` takes any number of further arguments (first, last, version), and writes
+            and version by key. Its `commit` takes any number of additional arguments (first, last, version), and writes
             only if no key in such a range has a higher version. So versions must grow across all keys. It deletes a
             key whose text is None.
     """
@@ -128,7 +128,7 @@ class KeyValueClient:
         self._stores: dict[tuple[str, bool], Any] = {}  # by the arguments of `_connect`
         self._connect_after_s: dict[str, float] = {}  # by each node that was not reached, on the loop's clock
         self._threads = self._make_thread()
-        self._is_writing = False  # whether a write may be on its way, so that an error leaves its outcome open
+        self._is_writing = False  # whether a write may be on its way, so that an error makes it indeterminate
 
     async def invoke(self, op: Op) -> Op:
         """Run one operation on the node that it names, or else on the client's own node."""
@@ -279,7 +279,7 @@ class KeyValueClient:
             await asyncio.sleep(pause_s)
 
     def _version(self, number: int) -> Version | None:
-        """Convert a store's version to (generation, index). A store counts on across leaders, so the first is fixed."""
+        """Convert a store's version to (generation, index). Versions span leaders, so the generation is fixed."""
         return (1, number) if self._product.has_versions else None
 
     # ── connections ──────────────────────────────────────────────────────────────────────────────────────────────────
@@ -306,7 +306,7 @@ class KeyValueClient:
         return ThreadPoolExecutor(1, thread_name_prefix=f"{self._product.name}-client")
 
     def _drop_connections(self) -> None:
-        """Forget all connections. Their thread may still wait for an answer; it closes them when it is done."""
+        """Forget all connections. Their thread may still wait for a response; it closes them when it is done."""
         stores = self._stores
         self._stores = {}
         threads = self._threads

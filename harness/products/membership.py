@@ -15,7 +15,7 @@ class Elastic(System):
     """A product whose members can change while it runs; it implements `ChangesMembers`.
 
     A subclass implements the first three methods, as coroutines or plain functions. If removing or adding raises, the
-    change counts as refused.
+    change counts as rejected.
     """
 
     def list_members(self, leader: Node) -> Any:
@@ -31,7 +31,7 @@ class Elastic(System):
         raise NotImplementedError
 
     async def members(self, cluster: Cluster) -> tuple[str, ...] | None:
-        """Return the members that the leader reports; None while no node leads."""
+        """Return the members that the leader reports; None while there is no leader."""
         leader = await self.leader(cluster)
         members = self.members_of(cluster)
         if leader is None:
@@ -54,7 +54,7 @@ class Elastic(System):
         leader = await self.leader(cluster)
         members = self.members_of(cluster)
         if leader is None:
-            return "no node leads"
+            return "there is no leader"
         try:
             await call(ask, members[leader], members[node])
         except Exception as error:  # whatever a client library raises

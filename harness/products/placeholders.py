@@ -49,7 +49,7 @@ SYNONYMS: Final = {
     "{first:{port}}": "first_port",
     "{if-first:TEXT}": "is_first if_first bootstrap",
 }
-"""By what is to be written, the words that people try instead."""
+"""For each placeholder, the names that users commonly try instead."""
 
 
 class _Placeholder(NamedTuple):
@@ -133,13 +133,13 @@ def names_address(command: str) -> bool:
     return any(match[1] in ("host", "port", *LISTS) for match in OPENING.finditer(command))
 
 
-def treats_first_apart(command: str) -> bool:
+def has_first_node_variant(command: str) -> bool:
     """Whether the first node runs another command than the others."""
     return any(match[1] in CONDITIONS for match in OPENING.finditer(command))
 
 
 def _find_placeholders(command: str) -> Iterator[_Placeholder]:
-    """Yield the outermost placeholders. What only begins like one, such as jq's `{host: .name}`, is none."""
+    """Yield the outermost placeholders. Lookalikes such as jq's `{host: .name}` are skipped."""
     position = 0
     while match := OPENING.search(command, position):
         name, ending = match.groups()
@@ -172,7 +172,7 @@ def _takes_argument(name: str, argument: str) -> bool:
     return name in LISTS and any(_find_placeholders(argument))
 
 
-# ── mistakes ─────────────────────────────────────────────────────────────────────────────────────────────────────────
+# ── typos ────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def reject_typos(flag: str, command: str) -> None:
@@ -180,12 +180,12 @@ def reject_typos(flag: str, command: str) -> None:
     for word in WORD_IN_BRACES.findall(command):
         for name in NAMES:
             if word in _swap_neighbours(name):
-                raise PlanError(f"{flag}: {{{word}}} is no placeholder. Did you mean {{{name}}}?")
+                raise PlanError(f"{flag}: {{{word}}} is not a placeholder. Did you mean {{{name}}}?")
     for word in _find_unquoted(command):
         advice = "" if word in NAMES else _advise_on(word)
         if advice:
             raise PlanError(
-                f"{flag}: {{{word}}} is no placeholder. {advice} To pass it on as it is, quote it: '{{{word}}}'."
+                f"{flag}: {{{word}}} is not a placeholder. {advice} To pass it literally, quote it: '{{{word}}}'."
             )
     _reject_wrong_arguments(flag, QUOTED.sub(_blank_unless_filled, command))
 
@@ -211,7 +211,7 @@ def reject_in_client(command: str) -> None:
 
 
 def _reject_wrong_arguments(flag: str, unquoted: str) -> None:
-    """Raise PlanError for a word and a colon after a brace, if that resembles a placeholder and is none."""
+    """Raise PlanError for a word and a colon after a brace, if that resembles a placeholder but is not one."""
     for match in WORD_BEFORE_COLON.finditer(unquoted):
         word = match[1]
         rest = unquoted[match.start() :]
@@ -232,7 +232,7 @@ def _reject_wrong_arguments(flag: str, unquoted: str) -> None:
             raise PlanError(f"{start} takes nothing after a colon. For other nodes, write {{addresses:{{{word}}}}}.")
         close = difflib.get_close_matches(word.lower(), ["port", *LISTS, *CONDITIONS], n=1, cutoff=SIMILARITY_MIN)
         if close:
-            raise PlanError(f"{start} is no placeholder. Did you mean {{{close[0]}:…}}?")
+            raise PlanError(f"{start} is not a placeholder. Did you mean {{{close[0]}:…}}?")
 
 
 def _blank_unless_filled(quoted: re.Match[str]) -> str:
@@ -246,13 +246,13 @@ def _find_unquoted(command: str) -> list[str]:
 
 
 def _swap_neighbours(name: str) -> set[str]:
-    """Return the misspellings of a name in which two neighbouring letters have changed places."""
+    """Return the misspellings of a name in which two neighbouring letters are swapped."""
     swapped = {name[:at] + name[at + 1] + name[at] + name[at + 2 :] for at in range(len(name) - 1)}
     return swapped - {name}
 
 
 def _advise_on(word: str) -> str:
-    """Say what to write instead of a word such as "PORT", "port2" or "data_dir"; "" if it resembles no placeholder."""
+    """Suggest a replacement for a word such as "PORT", "port2" or "data_dir"; "" if it resembles no placeholder."""
     word = word.lower().replace("-", "_")
     for meant, synonyms in SYNONYMS.items():
         if word in synonyms.split():

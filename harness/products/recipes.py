@@ -9,7 +9,7 @@
 
 Debian packages are installed inside the build. Everything else is fetched on this machine with its own client (pip,
 go, mvn, micromamba), which knows the user's mirrors and certificates, and is copied into the image. It is fetched for
-Linux on the engine's processor, whatever this machine is. All programs end up on PATH.
+Linux on the Docker engine's architecture, whatever this machine is. All programs end up on PATH.
 
 A Dockerfile that copies fetched files has a comment that names them. An image is rebuilt when its Dockerfile changes.
 """
@@ -56,7 +56,7 @@ GLIBC_MINOR: Final = 36
 CONDA_PREFIX: Final = "/opt/conda"
 CONDA_PLATFORMS: Final = {"amd64": "linux-64", "arm64": "linux-aarch64", "ppc64le": "linux-ppc64le"}
 WHEEL_PROCESSORS: Final = {"amd64": "x86_64", "arm64": "aarch64"}
-"""The processors that wheels call by another name than Docker does."""
+"""The architectures that wheels and Docker name differently."""
 MICROMAMBA_GUIDE: Final = "https://mamba.readthedocs.io/en/latest/installation/micromamba-installation.html"
 
 
@@ -82,7 +82,7 @@ def wheel(requirement: str, *programs: str, path: str = "", user: str = "") -> R
         requirement: The wheel, as "name==version".
         programs: Self-contained programs in the wheel.
         path: A directory of programs that need the whole wheel. The wheel is copied, and the directory is put on PATH.
-        user: An account to add, for servers that reject to run as root.
+        user: An account to add, for servers that refuse to run as root.
     """
 
     def fetch(directory: Path, architecture: str) -> None:
@@ -149,7 +149,7 @@ def conda(package: str, *files: str, user: str = "", on: Recipe | None = None) -
     Args:
         package: As "name=version".
         files: Glob patterns of the files and directories to keep: "bin/mysqld", "lib/*.so*". Each must match something.
-        user: An account to add, for servers that reject to run as root.
+        user: An account to add, for servers that refuse to run as root.
         on: The recipe of an image to add the files to; None for the plain Debian.
     """
     base = on or Recipe("ARG BASE\nFROM ${BASE}\n")
@@ -177,7 +177,7 @@ def _create_conda_environment(package: str, prefix: Path, architecture: str) -> 
     """Install a package in `prefix`, for use at CONDA_PREFIX in an image.
 
     Raises:
-        InfrastructureError: micromamba is missing or failed, or conda-forge has nothing for the processor.
+        InfrastructureError: micromamba is missing or failed, or conda-forge has no build for the architecture.
     """
     if commands.find_program("micromamba") is None:
         raise InfrastructureError(
@@ -185,7 +185,7 @@ def _create_conda_environment(package: str, prefix: Path, architecture: str) -> 
             f" {MICROMAMBA_GUIDE} says."
         )
     if architecture not in CONDA_PLATFORMS:
-        raise InfrastructureError(f"conda-forge has no {package} for the engine's processor, {architecture}.")
+        raise InfrastructureError(f"conda-forge has no {package} for the engine's architecture, {architecture}.")
     words = ["micromamba", "create", "--quiet", "--yes", "--no-pyc", "--override-channels", "--channel=conda-forge"]
     words += [f"--platform={CONDA_PLATFORMS[architecture]}", f"--prefix={prefix}", f"--relocate-prefix={CONDA_PREFIX}"]
     _run([*words, package], prefix.parent, CONDA_OVERRIDE_GLIBC=f"2.{GLIBC_MINOR}")
@@ -211,7 +211,7 @@ def _archive(package: str, prefix: Path, patterns: Sequence[str], target: Path) 
 
 
 def _compile_main(directory: Path, module: str, name: str, architecture: str) -> None:
-    """Build the main package at the top of a module. `go install` would reject to put it here for another processor."""
+    """Build the main package at the top of a module. `go install` cannot install a cross-compiled binary here."""
     source = directory / f"source-{name}"
     source.mkdir()
     go = _find_go(directory)
@@ -297,7 +297,7 @@ def _install(directory: Path, name: str, content: bytes) -> None:
 
 
 def _run(words: Sequence[str], directory: Path, **variables: str) -> None:
-    """Run a registry's own client, with further environment variables.
+    """Run a registry's own client, with additional environment variables.
 
     Raises:
         InfrastructureError: It is not installed, or failed. The message quotes its output.

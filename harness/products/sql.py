@@ -1,10 +1,10 @@
-"""SQL databases: a product opens connections, and gets the workloads of keys, of transactions and of a bank.
+"""SQL databases: a product that implements `open` can run the key-value, transaction and bank workloads.
 
     def open(self, node, options, deadline_s, writable):
         return psycopg.connect(...)       # a DB-API connection in autocommit mode
 
 Every key is a row of one table: its value as JSON, and a number that grows with each write. What a server rejects
-before a commit was sent did not happen. An error of the commit itself leaves that open, unless its SQLSTATE belongs to
+before a commit was sent did not happen. An error of the commit itself is indeterminate, unless its SQLSTATE belongs to
 `Sql.rejections`.
 
     --read primary     reads go where writes go
@@ -74,7 +74,7 @@ class Sql(KeyValue):
     """A product that speaks SQL.
 
     Attributes:
-        rejections: Classes of SQLSTATE that say: this did not happen. 40 is a rollback, 25 a read-only server, 22 a
+        rejections: Classes of SQLSTATE that mean a definite failure. 40 is a rollback, 25 a read-only server, 22 a
             value that is too long. The code `UNKNOWN` never counts as a rejection.
         begin: The statements that start a transaction at the isolation level `{level}`.
         upsert: Writes a row whether it exists or not. Parameters: key, value, value.
@@ -110,9 +110,9 @@ class Sql(KeyValue):
         raise NotImplementedError
 
     async def find_primary(self, nodes: Sequence[Node]) -> Node | None:
-        """Find the one of these nodes that leads in the newest term."""
+        """Find the node among these that is the leader of the newest term."""
         statuses = await self.statuses(Members(tuple(nodes)))
-        leaders = [node for node in nodes if statuses[node.name].leads]
+        leaders = [node for node in nodes if statuses[node.name].is_leader]
         return max(leaders, key=lambda node: statuses[node.name].term, default=None)
 
     def prepare(self, cluster: Members, options: Mapping[str, Any]) -> None:
@@ -135,7 +135,7 @@ class SqlStore:
     """Implements `harness.products.key_value.Store`.
 
     Attributes:
-        served_by: The node that carried out the last operation.
+        served_by: The node that executed the last operation.
     """
 
     def __init__(self, product: Sql, node: Node, options: Mapping[str, Any], deadline_s: float) -> None:

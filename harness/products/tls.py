@@ -35,7 +35,7 @@ def make_certificate(cluster: Members) -> TlsCertificate:
 
 
 def make_tls_context(cluster: Members) -> SSLContext:
-    """Return the context of a client that trusts only the cluster's certificate, and shows it if a server asks."""
+    """Return the context of a client that trusts only the cluster's certificate, and presents it on request."""
     servers = cluster.behind or cluster
     return _make_context(cluster.password, tuple(node.host for node in servers.nodes))
 

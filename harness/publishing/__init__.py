@@ -1,1 +1,1 @@
-"""What a run leaves and shows: its files in the store, its record, its pages and its lines in the terminal."""
+"""A run's output: its files in the store, its index record, its reports and its live terminal display."""

@@ -1,4 +1,4 @@
-"""Builds the counterexample, the page or the listing of a run.
+"""Builds the counterexample, the HTML report or the listing of a run.
 
 Reports know nothing of systems and plugins. This module looks up what they need, such as a system's log patterns, and
 passes it to them.
@@ -51,13 +51,13 @@ def read_result(run: Run) -> Result:
 
 
 def render_run(run: Run, result: Result) -> tuple[Counterexample, bytes]:
-    """Return the counterexample of a stored run, and its HTML page."""
-    from splitbrain.harness.publishing.pages import render_run_page
+    """Return the counterexample of a stored run, and its HTML report."""
+    from splitbrain.harness.publishing.html_reports import render_run_report
     from splitbrain.reports.counterexample import build_counterexample
 
     stored = load_stored(run, result)
     counterexample = build_counterexample(result, stored.sources)
-    return counterexample, render_run_page(run, result, counterexample, stored)
+    return counterexample, render_run_report(run, result, counterexample, stored)
 
 
 def build_run_counterexample(run: Run, result: Result) -> Counterexample:
@@ -68,7 +68,7 @@ def build_run_counterexample(run: Run, result: Result) -> Counterexample:
 
 
 def _with_deviations(sources: CounterexampleSources, result: Result) -> CounterexampleSources:
-    """Let the counterexample ask the checkers for the smallest explanation."""
+    """Let the counterexample use the checkers to find the smallest explanation."""
     from splitbrain.harness.analysis.deviations import find_deviations
 
     if sources.history is None:
@@ -95,7 +95,7 @@ def load_stored(run: Run, result: Result, system: System | None = None) -> RunCo
 
 
 def build_counterexample_within(limit_s: float | None, result: Result, history: History | None) -> Counterexample:
-    """Build the counterexample of a history that has no run directory. If time runs out, the counterexample has no example.
+    """Build the counterexample of a history without a run directory. After a timeout, it has no steps.
 
     Args:
         limit_s: The time for finding an example; None for no limit.

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from splitbrain.archive import index, pruning
-from splitbrain.archive.marks import KNOWN, KnownFinding, add_mark, read_marks
+from splitbrain.archive.known_findings import KNOWN, KnownFinding, add_known_finding, read_known_findings
 from splitbrain.archive.pruning import Retention
 from splitbrain.archive.store import Run, reject_planted_link
 from splitbrain.archive.triage import Triage, triage
@@ -18,7 +18,7 @@ PAGE: Final = "index.html"
 TITLE_END: Final = "· splitbrain</title>".encode()
 NIGHTLIES: Final = "nights"
 QUICK_INDEX_BYTES: Final = 200_000
-"""The page of an index up to this size is written in a few hundredths of a second."""
+"""The overview of an index up to this size is written in a few hundredths of a second."""
 
 
 def triage_store(store: Path, known: Path | None = None) -> Triage:
@@ -30,14 +30,14 @@ def triage_store(store: Path, known: Path | None = None) -> Triage:
     Raises:
         UsageError, StoreError: The marks or the index cannot be read.
     """
-    return triage(index.read(store), read_marks(known or Path(KNOWN)))
+    return triage(index.read(store), read_known_findings(known or Path(KNOWN)))
 
 
 def write_overview(store: Path, known: Path | None = None) -> Triage:
-    """Write the page of all runs, and return the triage that it shows.
+    """Write the HTML overview of all runs, and return the triage that it shows.
 
     Raises:
-        UsageError, StoreError: As `triage_store`, or the page cannot be written.
+        UsageError, StoreError: As `triage_store`, or the HTML report cannot be written.
     """
     from splitbrain.reports.html.index_page import render_index
 
@@ -50,19 +50,19 @@ def write_overview(store: Path, known: Path | None = None) -> Triage:
 
 
 def find_summary(store: Path) -> str:
-    """Return the path of the last `splitbrain nightly` page, relative to the store; "" if there is none."""
+    """Return the path of the last `splitbrain nightly` report, relative to the store; "" if there is none."""
     page = f"{NIGHTLIES}/latest.html"
     return page if (store / page).is_file() else ""
 
 
 def refresh(store: Path, known: Path | None = None, *, after_batch: bool = False) -> None:
-    """Write the page after a batch. After a single run, do so only if the store is small. Errors become warnings."""
+    """Write the overview after a batch. After a single run, only if the store is small. Errors become warnings."""
     try:
         index_file = store / index.INDEX
         if index_file.exists() and (after_batch or index_file.stat().st_size <= QUICK_INDEX_BYTES):
             write_overview(store, known)
     except (OSError, SplitbrainError) as error:
-        sys.stderr.write(f"The page of all runs was not written. {error}\n")
+        sys.stderr.write(f"The HTML overview of all runs was not written. {error}\n")
 
 
 def prune(store: Path, limit: Retention, known: Path, made: Iterable[Run]) -> None:
@@ -75,7 +75,7 @@ def prune(store: Path, limit: Retention, known: Path, made: Iterable[Run]) -> No
     """
     spared = {f"{run.path.parent.name}/{run.run_id}" for run in made}
     try:
-        for sentence in pruning.prune(store, limit, read_marks(known), spared):
+        for sentence in pruning.prune(store, limit, read_known_findings(known), spared):
             sys.stderr.write(f"{sentence}\n")
     except SplitbrainError as error:
         sys.stderr.write(f"Not all runs beyond the limit were removed. {error}\n")
@@ -101,5 +101,5 @@ def mark_known(store: Path, known: Path, finding_id: str, reason: str, link: str
         configuration=finding.configuration.key, fault=finding.fault, anomaly=finding.anomaly, reason=reason, link=link
     )
     reject_planted_link(known)
-    add_mark(known, mark)
+    add_known_finding(known, mark)
     return mark

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from splitbrain.reports.counterexample import Counterexample
 
 BUG_OPTION: Final = "bug"
-"""The option that plants a bug. It stands for a regression of the code, so it is not part of the configuration."""
+"""The option that seeds a bug. It stands for a regression of the code, so it is not part of the configuration."""
 DISTINGUISHING_FIELDS: Final = ("nodes", "target", "partition", "combine", "check", "level")
 """Fields of a plan that change what can be found. If such plans shared a finding, one would hide the other's."""
 COMPOSE_PROJECT: Final = ("compose_file", "service")
@@ -49,7 +49,7 @@ MEASURES: Final = {
 
 
 def update_record(run: Run, plan: Plan, result: Result, counterexample: Counterexample) -> None:
-    """Rewrite the record in the directory of a run that was checked again. It keeps its nightly run, and what that expects.
+    """Rewrite the record of a run that was checked again, keeping its nightly run and expectations.
 
     Nothing outside that directory is written, since the run may lie anywhere.
     """
@@ -116,9 +116,9 @@ def _collect_measures(result: Result) -> dict[str, Any]:
 
 
 def _explain_undecided(result: Result) -> str:
-    """Say why a run does not count as evidence; "" if it counts.
+    """Explain why a run does not count as evidence; "" if it counts.
 
-    A violation can lack coverage too. It stands, but the run then says nothing about other anomalies.
+    A violation can lack coverage too. It still counts, but the run then says nothing about other anomalies.
     """
     if result.outcome not in DECIDED:
         return result.reason or result.headline
@@ -173,7 +173,7 @@ def configuration_of(plan: Plan) -> RunConfiguration:
 
 
 def _find_changed_options(plan: Plan) -> dict[str, Setting]:
-    """Return the options that differ from their defaults, with addresses and drawn choices made generic."""
+    """Return the options that differ from their defaults, with addresses and sampled choices made generic."""
     defaults = _find_default_options(plan)
     changed: dict[str, Setting] = {}
     for name, value in plan.options.items():
@@ -224,7 +224,7 @@ def _find_default_options(plan: Plan) -> dict[str, Setting]:
 
 
 def _list_findings(result: Result) -> Iterator[RecordedAnomaly]:
-    """Yield each kind of anomaly, once for each of its signatures. Unclear ones are neither bugs nor expected."""
+    """Yield each anomaly type, once for each of its signatures. Unclear ones are neither bugs nor expected."""
     anomalies = [numbered.anomaly for numbered in list_anomalies(result)]
     for finding in merge_symptoms(result):
         if finding.is_unclear:
@@ -251,7 +251,7 @@ def add_missing_records(store: Path) -> None:
         try:
             record = make_record(run, run.plan(), run.result(), counterexample)
         except (OSError, UsageError, msgspec.MsgspecError):
-            continue  # it was cut off
+            continue  # it is truncated
         run.write(index.RECORD, record.to_line())
 
 

@@ -72,12 +72,12 @@ class _Display(Observer):
 
     def on_start(self, environment: Environment) -> None:
         command = add_directory(repeat_command(self._test.plan), self._directory)
-        header = [f"repeat  {plugin_files.add_to_command(command)}", f"run     {self._directory}"]
+        header = [f"reproduce  {plugin_files.add_to_command(command)}", f"directory  {self._directory}"]
         self.panel = LivePanel(self._plan, environment.now_ns, header=header, quiet=self._quiet)
         self._cleanup.enter_context(self.panel)
         dump_on_quit = dumping_open_operations(self.panel.under_way, self._plan.concurrency, self.panel.say)
         self._cleanup.enter_context(dump_on_quit)
-        environment.tell = self.panel.news
+        environment.report_progress = self.panel.news
 
     def on_phase(self, name: str) -> None:
         self.panel.phase(name)
@@ -194,7 +194,7 @@ def _handle_key(key: bytes) -> None:
 def dumping_open_operations(
     list_open: Callable[[], Sequence[tuple[int | str, str]]], concurrency: int, say: PrintLine
 ) -> Iterator[None]:
-    """During the block, answer SIGQUIT with a line for each open client operation.
+    """During the block, respond to SIGQUIT with a line for each open client operation.
 
     Args:
         list_open: Returns the open operations as (process, description).
@@ -220,7 +220,7 @@ def dumping_open_operations(
 
 
 def _format_stack(coroutine: Any) -> str:
-    """Say where a coroutine waits, innermost function first: "read at streams.py:713 < invoke at client.py:88"."""
+    """Describe where a coroutine waits, innermost function first: "read at streams.py:713 < invoke at client.py:88"."""
     places = []
     while (frame := getattr(coroutine, "cr_frame", None)) is not None:
         file_name = Path(frame.f_code.co_filename).name

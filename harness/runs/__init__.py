@@ -1,1 +1,1 @@
-"""One run from its plan to its verdict: `resolve` the plan, `execute` and `analyze` the test, `keep` the run."""
+"""One run from its plan to its verdict: `resolve` the plan, `execute` and `analyze` the test, `save_run` the run."""

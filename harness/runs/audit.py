@@ -2,13 +2,13 @@
 
     scenario ├──────┤ audit ├─┤ ├──────┤ audit ├── n2 lags ──┤ ├──────┤ heal, recover, quiet, final audit ├───┤
 
-`replicas.py` compares them. This module says when, and how long a replica gets:
+`replicas.py` compares them. This module decides when, and how long a replica gets:
 
     diverged     it shows later writes, but differs. It gets `CONFIRM_S`, or time for a repair if writes have no order
     behind       as long as a recovery may take, counted from its last progress unless that limit is set
 
-The next scenario waits for an audit, but only `HOLD_S` for a replica that lags. The audit goes on until a fault begins,
-and the next one takes up what it has left open. Its reads and writes are not part of the history.
+The next scenario waits for an audit, but only `HOLD_S` for a replica that lags. The audit continues until a fault
+begins, and the next audit resumes its open differences. Its reads and writes are not part of the history.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ from splitbrain.harness.runs.replicas import (
     Marks,
     ProductReader,
     Reader,
-    ask_product,
+    call_product,
 )
 from splitbrain.harness.runs.unrecorded import UnrecordedClients
 from splitbrain.history.audits import Audit, AuditState, Difference
@@ -61,12 +61,12 @@ READ_S: Final = 0.5
 FINAL_READ_S: Final = 10.0
 """How long an audit reads keys: between scenarios, and at the end."""
 ORDINARY_READS_SHARE: Final = 0.3
-"""The share of these times for ordinary reads. Many systems pass them on to the leader, and they then show nothing."""
+"""The fraction of these times for ordinary reads. Many systems forward them to the leader, which hides divergence."""
 HOLD_S: Final = 2.0
 """How long an audit waits for a replica that is silent, and the next scenario for one that lags."""
 CONFIRM_S: Final = 3.0
 UNSETTLED_S: Final = 10.0
-"""How long the final audit goes on if it cannot write a mark."""
+"""How long the final audit continues if it cannot write a mark."""
 PATIENCE_FACTOR: Final = 2
 """However a replica advances, the final audit ends after this many times its longest wait."""
 FIRST_POLL_S: Final = 0.05
@@ -77,10 +77,10 @@ DIFFERENCES_MAX: Final = 1000
 
 @dataclass(frozen=True)
 class Patience:
-    """How many seconds a replica gets that has diverged, or that is behind.
+    """How many seconds to wait for a replica that has diverged or is behind.
 
     Attributes:
-        follows_progress: Whether the wait for one that is behind begins anew when it advances.
+        follows_progress: Whether the wait for one that is behind restarts when it advances.
     """
 
     diverged_s: float
@@ -105,7 +105,7 @@ class Patience:
 
 @dataclass
 class _Progress:
-    """The audit that is under way.
+    """The audit that is in progress.
 
     Attributes:
         began_s, compared_s: When it began, and when it last compared; on the history's clock, as is `advanced_s`.
@@ -122,7 +122,7 @@ class _Progress:
 
 
 class Auditor:
-    """Makes the audits of one run.
+    """Performs the audits of one run.
 
     Args:
         options: The system's options.
@@ -168,7 +168,7 @@ class Auditor:
         self._reader: Reader = ClientReader(self._clients, read_f, workload.header(plan).model)
         if system.can_read_replicas():
             self._reader = ProductReader(system, system.members_of(cluster), options, key_prefix)
-        # Eventual consistency is guaranteed of every node, also of one that has shown no data yet.
+        # Eventual consistency applies to every node, even one that has shown no data yet.
         are_all_replicas = is_declared or read_f == READ_REPLICA or EVENTUAL in plan.check
         replicas = set(cluster.nodes if are_all_replicas else ())
         self._comparer: Comparer = KeyComparer(
@@ -216,7 +216,7 @@ class Auditor:
                 self._record(audit)
         return audit.state == "agreed"
 
-    # ── letting replicas lead ────────────────────────────────────────────────────────────────────────────────────────
+    # ── making each replica the leader ────────────────────────────────────────────────────────────────────────────────
 
     def _build_comparer_of_leaders(self) -> KeyComparer:
         reader = LeaderReader(self._reader, self._make_leader)
@@ -225,13 +225,13 @@ class Auditor:
     async def _make_leader(self, node: str) -> bool:
         if self._moves_leader:
             return (await self._clients.send(node, Op(f=LEAD, node=node))).type == "ok"
-        return bool(await ask_product(self._system.make_leader, self._system.members_of(self._cluster)[node]))
+        return bool(await call_product(self._system.make_leader, self._system.members_of(self._cluster)[node]))
 
     async def _with_differing_keys(self, audit: Audit) -> Audit:
         """Add the keys to a final audit that has found different digests."""
         digests = audit.differences[0].answers
         counts = Counter(digests.values())
-        # The odd one leads last, since the others might then take over its data.
+        # The outlier becomes leader last, since the others might then take over its data.
         commonest_first = sorted(audit.nodes, key=lambda node: -counts[digests.get(node)])
         comparison = await self._build_comparer_of_leaders().begin(commonest_first, FINAL_READ_S)
         return replace(audit, differences=(*audit.differences, *_select_oldest(comparison.differences)))
@@ -278,7 +278,7 @@ class Auditor:
                 self._auditing.result()
 
     async def _find_replicas(self) -> None:
-        """Learn which nodes answer with a copy of the data, before a fault can take it from them."""
+        """Learn which nodes respond with a copy of the data, before a fault can take it from them."""
         while self._changes.example is None:  # noqa: ASYNC110 - the first write comes at once
             await asyncio.sleep(FIRST_POLL_S)
         await asyncio.sleep(SURVEY_DELAY_S)
@@ -339,7 +339,7 @@ class Auditor:
             await asyncio.sleep(POLL_S_MAX / 2)
 
     async def _list_members(self) -> list[str]:
-        """List the nodes that should hold the data: not one that was removed, or that a fault has damaged for good."""
+        """List the nodes that should hold the data: not those that were removed or permanently damaged."""
         members: Collection[str] | None = None
         if isinstance(self._system, ChangesMembers):
             try:
@@ -384,7 +384,7 @@ class Auditor:
         took_s = audit.ended_s - audit.began_s
         if audit.state == "diverged":
             return took_s >= self._patience.total_s
-        # If the run has its finding, or the cluster is known to be unwell, waiting would show nothing new.
+        # If the run has its finding, or the cluster is known to be unhealthy, waiting would show nothing new.
         is_pointless = self._has_finding() or find_unready(self._fault_events) is not None
         if audit.state == "unsettled" and progress.distance is None:
             return took_s >= UNSETTLED_S

@@ -19,7 +19,7 @@ def logging_to(file: Path, show_warning: Callable[[str], None] | None = None) ->
 
     Args:
         file: The log file. The first record creates it.
-        show_warning: Called with the first warning of each kind, and at the end with the number of further ones.
+        show_warning: Called with the first warning of each kind, and at the end with the number of additional ones.
     """
     file_handler = logging.FileHandler(file, encoding="utf-8", delay=True)
     file_handler.setFormatter(_FirstTracebacks())

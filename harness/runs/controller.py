@@ -2,8 +2,8 @@
 
     provision → set up → main → heal → recover → quiet → final reads → confirm → collect logs → tear down
 
-The controller only sequences the phases: a driver sends the operations, monitors run beside it, and probes say
-when the cluster has recovered. It only records. `execute.py` analyzes the history afterwards, from the disk.
+The controller only sequences the phases: a driver sends the operations, monitors run beside it, and probes detect when
+the cluster has recovered. It only records. `execute.py` analyzes the history afterwards, from the disk.
 
 Every phase has a deadline, and every resource is released in reverse order, however the run ends.
 """

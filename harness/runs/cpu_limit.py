@@ -7,10 +7,11 @@ The limit is a multiple of the run's estimated cost, which grows with the plan's
 (0.128, 5.12)
 
 When the time is over, a signal stops the event loop, which ends the run between two callbacks. Code that never returns
-to the loop cannot be ended safely, so after a grace period the whole process exits. In a campaign, that is a worker.
+to the loop cannot be interrupted safely, so after a grace period the whole process exits. In a campaign, that is a
+worker.
 
-Limits: only the main thread of a process can handle signals. The same run is aborted at different points on different
-machines.
+Limitations: only the main thread of a process can handle signals. The same run is aborted at different points on
+different machines.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ SHORTEST_LIMIT_S: Final = 0.25
 DEFAULT_SLOWNESS: Final = 10.0
 """The slowness of a machine far slower than any that was measured."""
 GRACE_S: Final = 10.0
-"""Processor seconds that one callback gets after the limit. A slow import or a garbage collection must fit in."""
+"""CPU seconds that one callback gets after the limit. A slow import or a garbage collection must fit in."""
 SIGNAL_INTERVAL_S: Final = 0.1
 STUCK_EXIT_CODE: Final = 255
 error_output = 2
@@ -105,7 +106,7 @@ def limit_cpu_time(seconds: float | None) -> Iterator[CpuLimit]:
 
 def _exit_stuck(frame: FrameType | None) -> None:
     stack = "".join(traceback.format_stack(frame, limit=5))
-    message = f"splitbrain: A simulated run is stuck in code that never awaits, so this process ends:\n{stack}"
+    message = f"splitbrain: A simulated run is stuck in code that never awaits, so this process exits:\n{stack}"
     os.write(error_output, output.escape_multiline(message).encode() + b"\n")
     os._exit(STUCK_EXIT_CODE)
 

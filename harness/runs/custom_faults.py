@@ -1,4 +1,4 @@
-"""Faults from the user's own commands, which a plan declares:
+"""Custom faults: shell commands that a plan declares:
 
     [custom_faults.pod-kill]
     inject = "kubectl delete pod db-{number} --wait=false"
@@ -48,18 +48,18 @@ TIMEOUT_S_MAX: Final = 3600.0
 CANNOT_RUN: Final = (126, 127)
 """The exit statuses of a shell that cannot find or start a program."""
 CANCELLED_INJECT_S: Final = 1.5
-"""How long `inject` may go on after the run was cancelled."""
+"""How long `inject` may continue after the run was cancelled."""
 LATE_EFFECT_S: Final = 10.0
-"""How long after its deadline a killed `inject` may take effect. Its work may go on elsewhere, as with `ssh`."""
+"""How long after its deadline a killed `inject` may take effect. Its work may continue elsewhere, as with `ssh`."""
 LATE_WAIT_S_MAX: Final = 30.0
 THIS_PROCESS: Final = secrets.token_hex(8)
 """Unlike a process id, this differs between two containers."""
 TARGET_VARIABLES: Final = ("KUBECONFIG", "DOCKER_HOST", "DOCKER_CONTEXT", "COMPOSE_PROJECT_NAME", "AWS_PROFILE")
 """Variables that choose the system on which common tools act, although no command names them."""
 SPARES_SERVERS: Final = ("cuts", "degrades", "pauses", "shifts clocks", "disturbs clients")
-"""The effects under which no server may exit. Any other command may end one, which is then not the server's fault."""
+"""The effects under which no server may exit. Any other command may kill one, which is then not the server's fault."""
 VERBS: Final = {
-    "cuts": Verbs(start=("is cut off", "are cut off"), end=("is connected again", "are connected again")),
+    "cuts": Verbs(start=("is isolated", "are isolated"), end=("is connected again", "are connected again")),
     "restarts": Verbs(start=("is restarted", "are restarted"), end=("is back", "are back")),
 }
 
@@ -87,7 +87,7 @@ def _build_kind(name: str, own: CustomFault) -> FaultKind:
     if effect is None:
         raise PlanError(f"custom_faults.{name}: there is no effect {own.effect!r}.{suggest_name(own.effect, effects)}")
     return FaultKind(
-        summary=own.summary or "the plan's own command",
+        summary=own.summary or "a custom command from the plan",
         needs=frozenset(),
         make=CommandFault,
         holds=effect in ("kills", "pauses"),
@@ -111,7 +111,7 @@ def check_custom_faults(plan: Plan, system: System) -> None:
             raise PlanError(f"custom_faults.{name}.timeout_s must be above 0 and at most {TIMEOUT_S_MAX:g}.")
         if not own.inject.strip() or not own.heal.strip():
             raise PlanError(
-                f'custom_faults.{name} needs `inject` and `heal`. If nothing is to be undone: heal = "true".'
+                f'custom_faults.{name} needs `inject` and `heal`. If there is nothing to undo: heal = "true".'
             )
         if own.target:
             validate(own.target, plan.node_names())
@@ -137,7 +137,7 @@ class CommandFault:
         self._changes: list[Change] = []
 
     def choose_targets(self) -> Nodes:
-        """Return the nodes to hit; none if the command is the same for all, and the plan does not say whom it hits."""
+        """Return the target nodes; none if the command is the same for all, and the plan specifies no target."""
         context = self._context
         nodes = context.cluster.nodes
         names_no_node = len(nodes) > 1 and len(self._fill(self._own.inject, nodes)) == 1
@@ -167,7 +167,7 @@ class CommandFault:
     async def heal(self, nodes: Nodes) -> Evidence:
         """Raises `UndoError` if that fails, so that the fault stays active and is healed again.
 
-        The commands run on threads, so cancelling the run does not cut them short.
+        The commands run on threads, so cancelling the run does not interrupt them.
         """
         await asyncio.gather(*(asyncio.to_thread(change.undo) for change in self._changes))
         if not self._own.prove:
@@ -228,7 +228,7 @@ def heal_fault(entry: LedgerEntry) -> bool:
     if is_second_heal:
         _wait_for_late_effect(float(entry.details["not_before"]))
     is_own_run = entry.details["process"] == THIS_PROCESS
-    # In the run itself, a `prove` that cannot start is a mistake in the plan, which its report names. Elsewhere, it
+    # In the run itself, a `prove` that cannot start is an error in the plan, which its report names. Elsewhere, it
     # shows that a tool is missing, which `heal` may need too.
     in_effect = (0,) if is_own_run else (0, *CANNOT_RUN)
     heal, *proofs = entry.commands.values()
@@ -259,7 +259,7 @@ def _wait_for_late_effect(until_unix_s: float) -> None:
 
 
 async def _run_all(texts: list[str], deadline_s: float) -> str:
-    """Run commands side by side, and say how the first one failed; "" if all succeeded."""
+    """Run commands concurrently, and report how the first one failed; "" if all succeeded."""
     results = await asyncio.gather(*(_run(ShellCommand(text), deadline_s, dies_with_us=True) for text in texts))
     return next((description for status, description in results if status != 0), "")
 
@@ -270,7 +270,7 @@ async def _await_proofs(
     is_expected: Callable[[int], bool],
     shell: Callable[[str], ShellCommand] = ShellCommand,
 ) -> str:
-    """Repeat each command until its exit status is the expected one. Say how one ended instead; "" if none did."""
+    """Repeat each command until its exit status is the expected one. Return how one ended instead; "" if none did."""
     loop = asyncio.get_running_loop()
 
     async def repeat(text: str) -> str:

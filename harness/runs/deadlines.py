@@ -19,7 +19,7 @@ DEADLINES_S: Final = {
     "tear down": 60.0,
 }
 MAIN_PHASE_SLACK_S: Final = 120.0
-"""Added to the deadline of the main phase, for faults and operations that are still under way at its end."""
+"""Added to the deadline of the main phase, for faults and operations that are still in progress at its end."""
 FAULT_S: Final = 60.0
 """Deadline for injecting or healing one fault, unless servers may take long to stop."""
 READY_GRACE_S: Final = 5.0
@@ -27,7 +27,7 @@ READY_GRACE_S: Final = 5.0
 ABANDONED_LOGS_S: Final = 2.0
 """Deadline for collecting logs after SIGTERM or the second Ctrl-C."""
 QUERY_S: Final = 30.0
-"""Deadline for one question to the nodes."""
+"""Deadline for one status query."""
 
 
 def limit_main_phase_s(plan: Plan, lifecycle: Lifecycle) -> float:
@@ -64,4 +64,4 @@ async def deadline(phase: str, seconds: float) -> AsyncIterator[None]:
     except TimeoutError as error:
         if phase == "set up":
             raise SetupError(f"The cluster was not ready after {seconds:g} s.") from error
-        raise SetupError(f"The phase {phase!r} was not over after {seconds:g} s.") from error
+        raise SetupError(f"The phase {phase!r} did not finish within {seconds:g} s.") from error

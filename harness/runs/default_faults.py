@@ -1,8 +1,9 @@
-"""Chooses the faults of a plan that says nothing about them: a selection of the scenarios that hunts use.
+"""Chooses the faults of a plan that specifies none: a selection of the scenarios that hunts use.
 
-A default run cuts the leader off, kills it and pauses it. It sets clocks where the environment can, and cuts the power
-if that is possible and the system is meant to survive it. A system that keeps no data loses only one node at a time.
-Where the servers are out of reach, it disturbs the connections of the clients. A plan with custom faults gets those.
+A default run isolates the leader, kills it and pauses it. It sets clocks where the environment can, and injects power
+loss if that is possible and the system is meant to survive it. A system that keeps no data loses only one node at a
+time. Where the servers are out of reach, it disturbs the connections of the clients. A plan with custom faults gets
+those.
 """
 
 from __future__ import annotations
@@ -40,18 +41,18 @@ FIRST_SCENARIOS: Final = (
     "lost-replies",
     "partition-successors",
 )
-"""The scenarios that come first, because a run has time for about a dozen. Each provokes a different mistake."""
+"""The scenarios that come first, because a run has time for about a dozen. Each provokes a different bug."""
 
 
 def names_faults(fields: Collection[str]) -> bool:
-    """Whether these fields of a plan, set by a user or by a system's defaults, say anything about faults."""
+    """Whether these fields of a plan, set by a user or by a system's defaults, specify any faults."""
     return any(name in fields for name in ("scenarios", *FAULT_FIELDS))
 
 
-def drop_unasked_kills(test: ResolvedTest, kinds: Collection[str], fields: Collection[str]) -> tuple[str, ...]:
-    """Return these fault types, without kills and power failures if the user's own server keeps no data.
+def drop_unrequested_kills(test: ResolvedTest, kinds: Collection[str], fields: Collection[str]) -> tuple[str, ...]:
+    """Return these fault types, without kills and power loss if a custom system persists no data.
 
-    Outside scenarios they can hit all nodes at once. They stay if the user's `fields` name faults or a target.
+    Outside scenarios they can target all nodes at once. They stay if the user's `fields` name faults or a target.
     """
     is_custom_server = test.plan.system == "custom" and bool(test.plan.options.get("server"))
     is_asked = any(name in fields for name in ("nemesis", "target", "faults", "scenarios"))
@@ -61,7 +62,7 @@ def drop_unasked_kills(test: ResolvedTest, kinds: Collection[str], fields: Colle
 
 
 def choose_other_kinds(test: ResolvedTest, fields: Collection[str], offered: Set[str]) -> tuple[str, ...]:
-    """Return the kinds that replace the usual defaults; () if those stay, or the user's `fields` name kinds.
+    """Return the fault types that replace the usual defaults; () if those stay, or the user's `fields` name any.
 
     Args:
         offered: What the plan's environment lets faults do, as in `FaultKind.needs`.
@@ -74,7 +75,7 @@ def choose_other_kinds(test: ResolvedTest, fields: Collection[str], offered: Set
 
 
 def with_default_faults(test: ResolvedTest, available: Collection[str]) -> Plan:
-    """Return the test's plan with the default scenarios; unchanged if its cluster cannot be cut or killed.
+    """Return the test's plan with the default scenarios; unchanged if its nodes cannot be partitioned or killed.
 
     Args:
         available: The fault types that its environment can inject.

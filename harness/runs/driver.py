@@ -12,13 +12,13 @@ from splitbrain.generator import Generator, clients, sleep, time_limit
 from splitbrain.generator import any_ as either
 from splitbrain.generator.timing import rush_at_faults
 from splitbrain.harness.faults.schedule.operations import build_final_script, build_main_script
-from splitbrain.harness.faults.schedule.overtime import HealAtOnce, WithOvertime
+from splitbrain.harness.faults.schedule.overtime import HealImmediately, WithOvertime
 from splitbrain.harness.faults.schedule.recording import build_exact_plan
 from splitbrain.harness.faults.schedule.script import FaultScript
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.harness.runs.run_clients import find_unsupported_operations
-from splitbrain.history.final_answers import any_final_read_succeeded
+from splitbrain.history.final_responses import any_final_read_succeeded
 from splitbrain.history.op import NEMESIS, READS_CUT, Op
 from splitbrain.plan import Plan
 from splitbrain.workloads.convergence import find_patience_s
@@ -89,12 +89,12 @@ class PlanDriver:
 
 
 def clients_rush_at_faults(test: Test, script: FaultScript) -> bool:
-    """Whether clients send a burst at each fault. A simulation needs none: its triggers can aim at a message."""
+    """Whether clients send a burst at each fault. A simulation needs none: its triggers can target a message."""
     return not test.environment.is_simulated and test.plan.operations is None and script.follows_system
 
 
 def _build_main_generator(run: Controls) -> Generator:
-    """Combine client operations and faults, which run side by side until the time limit."""
+    """Combine client operations and faults, which run concurrently until the time limit."""
     plan = run.test.plan
     script = run.script
     takes_real_time = not run.test.environment.is_simulated
@@ -109,7 +109,7 @@ def _build_main_generator(run: Controls) -> Generator:
     )
     if takes_real_time and not (script.has_triggers or plan.watch_files or plan.upgrade_options):
         # This saves the time until the clients that a fault blocks have timed out.
-        return [generator, HealAtOnce(run.nemesis.healing_ops)]
+        return [generator, HealImmediately(run.nemesis.healing_ops)]
     return generator
 
 
@@ -120,6 +120,6 @@ def _build_client_generator(test: Test, script: FaultScript) -> Generator:
         return rush_at_faults(sampled) if clients_rush_at_faults(test, script) else sampled
     listed = clients(build_main_script(plan.operations, plan.concurrency))
     if test.workload.roles(plan).readers:
-        # Sampled readers go on until the time limit. Healing must not begin earlier just because they are listed.
+        # Sampled readers continue until the time limit. Healing must not begin earlier just because they are listed.
         return either(listed, sleep(plan.time_limit_s))
     return listed

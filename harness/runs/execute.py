@@ -1,13 +1,13 @@
-"""Runs a test and checks what it recorded. Every command, campaign and Python test makes its runs here.
+"""Runs a test and checks what it recorded. Every command, campaign and Python test executes its runs here.
 
     with scratch_directory() as directory:
         finished = execute(resolve(plan), directory)
         if finished.result.outcome == "violation":
-            keep(finished, store)
+            save_run(finished, store)
 
-`execute` shows no progress and writes no reports: observers show a run, and `keep.py` stores it.
+`execute` shows no progress and writes no reports: observers show a run, and `saving.py` stores it.
 
-Limits: `execute` must run in the main thread of a process, because it handles Ctrl-C. With a driver, it need not.
+Limitations: `execute` must run in the main thread of a process, because it handles Ctrl-C. With a driver, it need not.
 """
 
 from __future__ import annotations
@@ -47,12 +47,12 @@ from splitbrain.interfaces.recording import MESSAGES
 from splitbrain.verdicts.fault_facts import FAULTS_FILE, encode_facts
 
 Detail = Literal["nothing", "messages", "everything"]
-"""What a simulation records besides the history: messages for the report's page, or everything for a trace."""
+"""What a simulation records besides the history: messages for the HTML report, or everything for a trace."""
 _SIMULATION_RECORDS: Final[dict[str, Any]] = {"nothing": False, "messages": MESSAGES, "everything": True}
 """The value of `SimEnvironment.record` for each level of detail."""
 
 INTERRUPTED_BUDGET_S: Final = 2.0
-"""Budget of the checkers after Ctrl-C. It is not zero, because the recorded history may show a violation."""
+"""The checkers' time limit after Ctrl-C. It is not zero, because the recorded history may show a violation."""
 
 
 def execute(
@@ -65,18 +65,25 @@ def execute(
     extra_monitors: Sequence[type[Monitor]] = (),
     driver: Driver | None = None,
 ) -> FinishedRun:
-    """Run a test, and check it. If the run itself fails, the result says so.
+    """Run a test and analyze its history. Writes no reports; see `save_run`.
 
     Args:
-        directory: Receives the history and the logs. It comes from `scratch_directory` or `keep.begin_run`.
+        test: From `resolve`.
+        directory: Receives the history and the logs; it is created if necessary. It usually comes from
+            `scratch_directory` or `saving.begin_run`.
+        observers: Notified of each phase and event of the run.
         record: For a simulated run: what `FinishedRun.recording` lists.
         cpu_limit_s: For a simulated run: the CPU seconds after which it fails (`cpu_limit.py`).
         extra_monitors: Monitors that the caller wants, whatever the plan says.
-        driver: For a real run: what makes its operations and faults, instead of the plan.
+        driver: For a real run: the source of its operations and faults, instead of the plan.
+
+    Returns:
+        The run and its verdict. A failure of the environment or the harness is not raised: it gives the outcome
+        "infrastructure" or "harness".
 
     Raises:
         RunInterrupted: The user ended the run. It is a KeyboardInterrupt.
-        UsageError: The plan has a mistake that shows only while it runs.
+        UsageError: The plan has an error that is detected only at run time.
     """
     directory.mkdir(parents=True, exist_ok=True)
     run = Run(directory)
@@ -135,12 +142,12 @@ def execute(
 
 
 def execute_in_scratch(test: Test, observers: Sequence[Observer] = (), *, record: Detail = "nothing") -> FinishedRun:
-    """Like `execute`, for a run that leaves no files. A simulated run gets the usual processor limit."""
+    """Like `execute`, for a run that leaves no files. A simulated run gets the default CPU limit."""
     with scratch_directory(in_memory=test.environment.is_simulated) as directory:
         return execute(test, directory, observers, record=record, cpu_limit_s=choose_limit_s(test.plan))
 
 
-def check_remains(test: Test, run: Run, failure: Failure, observers: Sequence[Observer] = ()) -> FinishedRun:
+def check_crashed_run(test: Test, run: Run, failure: Failure, observers: Sequence[Observer] = ()) -> FinishedRun:
     """Check the history of a run whose failure became known only afterwards, as when its process died."""
     failure = failure._replace(reason=redaction.redact(failure.reason))
     return _check(test, run, failure, observers)
@@ -218,17 +225,17 @@ def _undoing_changes(controller: Controller) -> Iterator[None]:
 
 
 def _classify_error(error: BaseException) -> Failure:
-    """Decide whether an error is the fault of the infrastructure, which includes a user's system file, or ours."""
+    """Decide whether an error is an infrastructure failure (including a user's system file) or a harness bug."""
     if isinstance(error, SplitbrainError):
         return Failure("infrastructure", str(error))
-    mistake_in_file = system_files.describe_failure(error)
-    if mistake_in_file:
-        return Failure("infrastructure", mistake_in_file)
+    error_in_file = system_files.describe_failure(error)
+    if error_in_file:
+        return Failure("infrastructure", error_in_file)
     return Failure("harness", f"The harness itself failed: {type(error).__name__}: {error}")
 
 
 def _check(test: Test, run: Run, failure: Failure | None, observers: Sequence[Observer]) -> FinishedRun:
-    """Check the recorded history. After Ctrl-C, start again with a short budget."""
+    """Check the recorded history. After Ctrl-C, start again with a short time limit."""
 
     def begin_checker(name: str) -> None:
         run.log("checker", name=name)

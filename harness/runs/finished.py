@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from splitbrain.interfaces.recording import Recording
     from splitbrain.plan import Plan
     from splitbrain.plan.script import FileOperation
-    from splitbrain.randomness.moments import Memory
+    from splitbrain.randomness.timed_draws import Memory
     from splitbrain.verdicts.result import Result
 
 
@@ -36,15 +36,15 @@ class FinishedRun:
         started_ns: The environment's clock when the history began.
         file_operations: The servers' file calls in the main phase, rarest first; empty unless the plan traces files.
         crashed_in: The phases in which a server was crashed (`faults/phases.py`).
-        find_directory: Returns the directory with the run's page, for the message of a failed assertion; None without
-            one.
+        find_directory: Returns the directory with the run's HTML report, for the message of a failed assertion; None
+            without one.
 
     Only a simulated run has these:
         digest: A hash of everything that happened on the event loop.
         history_digest: A hash of the history's bytes.
         logs: The lines of each node's log.
         recording: What `execute` was asked to record.
-        memory: Which random numbers were drawn when, if the plan's world notes them (`randomness/moments.py`).
+        memory: Which random numbers were generated when, if the plan's world notes them (`randomness/timed_draws.py`).
     """
 
     test: Test
@@ -71,11 +71,11 @@ class FinishedRun:
 
     @cached_property
     def servers(self) -> Servers | None:
-        """What the harness saw of the servers; None if the history lacks its end."""
+        """The harness's observations of the servers; None if the history lacks its end."""
         return None if self.history is None else read_servers(self.history.fault_events)
 
     def anomalies(self) -> list[Anomaly]:
-        """Return all anomalies, those with the fewest operations first. A run without any need not be valid."""
+        """Return all anomalies, those with the fewest operations first. A run without any may still be untested."""
 
         def simplest_first(anomaly: Anomaly) -> tuple[int, int, str, str]:
             return len(anomaly.ops), len(anomaly.sentence), anomaly.guarantee, anomaly.name
@@ -92,7 +92,7 @@ class FinishedRun:
         self._assert_outcome_in("valid")
 
     def assert_no_violation(self) -> None:
-        """Raise AssertionError if the run broke a guarantee or did not reach its end. It need not prove anything.
+        """Raise AssertionError if the run broke a guarantee or did not reach its end. It may be untested.
 
         This is for a shrunk plan, which has too few operations to be valid. Any other test wants `assert_valid`.
         """
@@ -104,12 +104,12 @@ class FinishedRun:
         if self.result.interrupted or self.result.outcome not in accepted:
             raise AssertionError(self.describe())
 
-    def kept_in(self, directory: Path) -> FinishedRun:
-        """Return the run, knowing that this directory has its page."""
+    def saved_in(self, directory: Path) -> FinishedRun:
+        """Return a copy of the run whose HTML report is in this directory."""
         return replace(self, find_directory=lambda: directory)
 
     def describe(self) -> str:
-        """Return the outcome, an example of each kind of anomaly, and where the page is."""
+        """Return the outcome, an example of each anomaly type, and the path of the HTML report."""
         result = self.result
         outcome = "interrupted" if result.interrupted else result.outcome
         lines = [f"{outcome}: {result.headline}"]
@@ -121,7 +121,7 @@ class FinishedRun:
         lines += [f"{name}: {sentence}" for name, sentence in first_of_each_kind.items()]
         lines.append(f"({result.title}, seed {self.plan.seed})")
         if self.find_directory is not None:
-            lines.append(f"page: {self.find_directory() / 'report.html'}")
+            lines.append(f"report: {self.find_directory() / 'report.html'}")
         return output.escape_multiline("\n".join(lines))
 
 
@@ -129,7 +129,7 @@ class RunInterrupted(KeyboardInterrupt):
     """Ctrl-C or SIGTERM ended a run early. The cluster is removed, and what was recorded is checked.
 
     Attributes:
-        finished: The run, for a caller that wants to keep it before it stops.
+        finished: The run, for a caller that wants to save it before it stops.
     """
 
     def __init__(self, finished: FinishedRun) -> None:

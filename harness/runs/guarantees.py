@@ -80,7 +80,7 @@ class ResolvedTest(Protocol):
 
 
 def guarantees_of(plan: Plan, system: System) -> RunGuarantees | None:
-    """Return what is guaranteed with the plan's settings and workload; None if the system and the plan don't say."""
+    """Return what is guaranteed with the plan's settings and workload; None if nothing is declared."""
     # A system without a table guarantees whatever is checked.
     declared = plan.check if system.guarantees is None else ()
     table = _build_table(plan, declared) if declared else system.guarantees
@@ -154,7 +154,7 @@ def _asks_for_snapshots(test: ResolvedTest) -> bool:
 
 
 def uses_data_directory(plan: Plan) -> bool:
-    """Whether the user's own server command has {data}."""
+    """Whether a custom system command has {data}."""
     return "{data}" in str(plan.options.get("server", ""))
 
 
@@ -179,7 +179,7 @@ def _build_table(plan: Plan, names: Sequence[str]) -> GuaranteeTable:
     if "durability" not in names:
         given_up = " ".join([*guarantees, "durability"])
         breaks.append(
-            Break(given_up, "a power failure may lose data, and --check does not include durability", faults="power")
+            Break(given_up, "a power loss may lose data, and --check does not include durability", faults="power")
         )
         if _may_hold_only_copy_in_memory(plan, names):
             reason = "a kill may lose data that is only in memory, and --check does not include durability"

@@ -24,7 +24,7 @@ def _has_partitions(run: RunTraits) -> bool:
     return any(find_fault(name).has_shape for name in run.plan.nemesis)
 
 
-def _has_aimed_faults(run: RunTraits) -> bool:
+def _has_targeted_faults(run: RunTraits) -> bool:
     return any(not find_fault(name).target for name in run.plan.nemesis)
 
 
@@ -48,7 +48,7 @@ PCT: Final = Condition("--world scheduler=pct", lambda run: run.plan.world.get("
 FIELD_CONDITIONS: Final[dict[str, Sequence[Condition]]] = {
     "nemesis": [UNLISTED],
     "scenarios": [UNLISTED, Condition("the fault types of each scenario in `nemesis`", _has_kinds_of_scenarios)],
-    "target": [*SAMPLED, Condition("a fault without a fixed target", _has_aimed_faults)],
+    "target": [*SAMPLED, Condition("a fault without a fixed target", _has_targeted_faults)],
     "partition": [*SAMPLED, TARGETED, Condition("a partition in --nemesis", _has_partitions)],
     "interval_s": [*SAMPLED, TARGETED],
     "duration_s": [*SAMPLED, TARGETED],
@@ -93,7 +93,7 @@ def describe_ignored(configurations: Iterable[GivenSettings]) -> list[str]:
 
 
 def describe_overridden(given: Fields, overridden: Collection[str], reason: str) -> list[str]:
-    """Return a warning for each given field that a command chooses by itself."""
+    """Return a warning for each given field that a command overrides."""
     return [f"{_format_path(name)} does not apply: {reason}." for name in given if name in overridden]
 
 

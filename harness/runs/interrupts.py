@@ -15,7 +15,7 @@ class Interrupts:
     Attributes:
         count: How many SIGINTs and SIGTERMs arrived.
         stop: Set when the main phase is to end early.
-        is_abandoned: Whether the run has to end at once.
+        is_abandoned: Whether the run has to end immediately.
         is_cancelled: Whether its task was cancelled for that reason.
     """
 

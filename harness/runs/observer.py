@@ -29,7 +29,7 @@ class Observer:
         """A checker begins."""
 
     def on_progress(self, text: str) -> None:
-        """The current checker says how far it is."""
+        """The current checker reports its progress."""
 
     def on_warning(self, text: str) -> None:
         """A client library logged a warning. May be called from any thread."""

@@ -10,19 +10,19 @@ from msgspec.structs import replace
 
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.health.baseline import is_served
-from splitbrain.harness.runs.recovery import FinalAnswerError, Probe
+from splitbrain.harness.runs.recovery import PermanentProbeError, Probe
 from splitbrain.harness.runs.service_probes import CLIENT_ERRORS, Reads, Writes
-from splitbrain.history.final_answers import any_final_read_succeeded
+from splitbrain.history.final_responses import any_final_read_succeeded
 from splitbrain.history.servers import CAUGHT_UP, CLUSTER, LISTENS, READY, RUNNING, RUNS, find_unready
 
 QUIET_SHARE_MIN: Final = 1 / 3
-"""The share of the quiet period that always passes. It gives a restarted node time to start an election."""
+"""The fraction of the quiet period that always passes. It gives a restarted node time to start an election."""
 SILENCE_S: Final = 10.0
 """How much longer the quiet period lasts if no node responds, as during a slow election."""
 
 
 class Ready(Probe):
-    """The system reports that it is healthy. It is asked once: `System.wait_ready` may act as an operator meanwhile."""
+    """The system reports that it is healthy. Checked once: `System.wait_ready` may act as an operator."""
 
     name = READY
     phase = "recover"
@@ -39,7 +39,7 @@ class Ready(Probe):
             if stopped := await servers.list_stopped():
                 problem += f". Servers: {', '.join(stopped)}"
             await servers.look_for_dead()
-            raise FinalAnswerError(problem, "timed out" if is_late else "abandoned") from error
+            raise PermanentProbeError(problem, "timed out" if is_late else "abandoned") from error
         return ""
 
 
@@ -103,13 +103,13 @@ class Runs(Probe):
         try:
             state = await servers.read_state(node)
         except (InfrastructureError, TimeoutError) as error:
-            raise FinalAnswerError("the server could not be confirmed to be running") from error
+            raise PermanentProbeError("the server could not be confirmed to be running") from error
         if state == RUNNING:
             return ""
         # After a normal exit, a server stays down only if it has used up its restarts.
         exits = [server_exit for server_exit in servers.list_exits() or () if server_exit.node == node]
         was_given_up = any(server_exit.is_normal and server_exit.back_s is None for server_exit in exits)
-        raise FinalAnswerError(f"the server is {state}", "crash loop" if was_given_up else "abandoned")
+        raise PermanentProbeError(f"the server is {state}", "crash loop" if was_given_up else "abandoned")
 
 
 class Listens(Probe):
@@ -125,7 +125,7 @@ class Listens(Probe):
         try:
             is_ready = await self.run.test.system.is_node_ready(self.run.cluster, node)
         except InfrastructureError as error:
-            raise FinalAnswerError(f"the node cannot be reached: {error}") from error
+            raise PermanentProbeError(f"the node cannot be reached: {error}") from error
         return "" if is_ready else "the server runs, but is not ready"
 
 

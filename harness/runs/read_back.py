@@ -1,4 +1,4 @@
-"""Reads what a run recorded back from the disk, and has it checked. `execute` and `splitbrain check` both do so."""
+"""Reads a run's history and logs from disk, and analyzes them. Used by `execute` and `splitbrain check`."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def read_and_check(
 
     Args:
         directory: The run directory.
-        budget: The time for reading, checking and verifying; None for the plan's budget.
+        budget: The time for reading, checking and verifying; None for the plan's time limit.
         failure: How the run itself failed, if it did.
         verify: As for `analyze`.
 
@@ -36,7 +36,7 @@ def read_and_check(
         The history, which is None if the run recorded none, and the result.
 
     Raises:
-        BudgetError: Reading the history used up the budget.
+        BudgetError: Reading the history exceeded the time limit.
         HistoryError: The history is malformed.
     """
     run = Run(directory)
@@ -45,7 +45,7 @@ def read_and_check(
         return None, result_of_failure(test, failure)
     budget = budget or Budget(test.plan.check_timeout_s)
     history = read_within(budget, run.history_path, read_history, run.history_path)
-    blind_spots = run.read_optional(BLIND_SPOTS_FILE).decode(errors="replace").splitlines()
+    not_tested = run.read_optional(BLIND_SPOTS_FILE).decode(errors="replace").splitlines()
     facts = replace(
         read_run_facts(run, test.plan, test.system, history, failure),
         guarantees=guarantees_of(test.plan, test.system),
@@ -53,7 +53,7 @@ def read_and_check(
         repeat=repeat_command(test.plan),
         unchecked=find_unchecked(test),
         untested_guarantees=find_untested_guarantees(test),
-        blind_spots=tuple(blind_spots),
+        not_tested=tuple(not_tested),
         requirements=[pair for monitor in choose_monitors(test.plan) for pair in monitor.requirements.items()],
     )
     return history, analyze(history, test.checkers, budget, facts, verify=verify)

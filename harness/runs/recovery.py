@@ -31,24 +31,24 @@ Phase = Literal["recover", "quiet", "confirm"]
 POLL_S_MIN: Final = 0.05
 POLL_S_MAX: Final = 1.0
 POLL_SHARE: Final = 0.1
-"""The pause between two questions is this share of the time waited so far, within the bounds above."""
+"""The pause between two polls is this fraction of the time waited so far, within the bounds above."""
 QUESTIONS_MIN: Final = 2
 QUESTION_S: Final = 120.0
-"""How long beyond the deadline a probe may take to answer."""
+"""How long beyond the deadline a probe may take to respond."""
 SILENT_S: Final = 10.0
 """After this long, the user is told what the run waits for."""
 
 
-class FinalAnswerError(Exception):
-    """A probe has failed, and asking again would not help. The message is a clause that says why."""
+class PermanentProbeError(Exception):
+    """A probe has failed, and retrying would not help. The message is a clause that says why."""
 
     def __init__(self, problem: str, ending: Ending = "abandoned") -> None:
         super().__init__(problem)
         self.ending = ending
 
 
-class NoAnswerError(Exception):
-    """A probe could not ask its question. It is tried again, but never counts against the server."""
+class InconclusiveProbeError(Exception):
+    """A probe could not determine its condition. It is retried, but never counts against the server."""
 
 
 class Probe:
@@ -59,7 +59,7 @@ class Probe:
         phase: When it is polled. A probe of "confirm" comes after the final reads, and must pass for the run to be
             valid. Those of "recover" and "quiet" delay the final reads, and count only by rules of their own.
         saw_outage: Whether its latest failure shows that requests were not served, and not just that a replica lags.
-            Only a probe of the CLUSTER may change it, since nodes are asked concurrently.
+            Only a probe of the CLUSTER may change it, since nodes are probed concurrently.
     """
 
     name: str
@@ -73,20 +73,20 @@ class Probe:
         """Called once, when the probe's turn has come."""
 
     def list_nodes(self) -> Sequence[str]:
-        """Return the nodes to ask: [CLUSTER] for the cluster as a whole, or [] to skip the probe."""
+        """Return the nodes to probe: [CLUSTER] for the cluster as a whole, or [] to skip the probe."""
         return [CLUSTER]
 
     async def ask(self, node: str) -> str:
         """Return "" if the condition holds, and otherwise a clause that says why not.
 
         Raises:
-            FinalAnswerError: It does not hold, and waiting would not help.
-            NoAnswerError: It is unknown whether it holds.
+            PermanentProbeError: It does not hold, and waiting would not help.
+            InconclusiveProbeError: It is unknown whether it holds.
         """
         raise NotImplementedError
 
     def has_time(self, *, is_within_limit: bool) -> bool:
-        """Whether to ask again after a failure. Override it to wait longer, as while a replica makes progress."""
+        """Whether to retry after a failure. Override it to wait longer, as while a replica makes progress."""
         return is_within_limit
 
 
@@ -102,9 +102,9 @@ class Recovery:
         self._waiting_since_s = max(heals_s, default=self._began_s)
 
     async def wait_for(self, phase: Phase) -> None:
-        """Poll the probes of a phase one after another, each on all its nodes at once.
+        """Poll the probes of a phase one after another, each on all its nodes concurrently.
 
-        A node that fails a required probe is not asked the later ones.
+        A node that fails a required probe skips the later ones.
         """
         run = self._run
         deadline_s = self._choose_deadline_s(phase)
@@ -135,7 +135,9 @@ class Recovery:
         # The final reads may have used up a declared limit. An election at that moment must not fail a probe.
         election_s = min(lifecycle.elect_s, lifecycle.recovery.seconds)
         grace_s = lifecycle.grace_s
-        if lifecycle.recovery.kind == "default":  # nobody is blamed, so the rest of the main phase counts as waiting
+        if (
+            lifecycle.recovery.kind == "default"
+        ):  # a timeout is not a violation, so the rest of the main phase counts as waiting
             grace_s -= self._began_s - self._waiting_since_s
         return max(deadline_s, run.now_s() + max(election_s, grace_s, run.servers.restart_s))
 
@@ -154,10 +156,10 @@ class Recovery:
             except TimeoutError:
                 problem = f"the probe {probe.name!r} got no response"
                 was_answered = False
-            except NoAnswerError as error:
+            except InconclusiveProbeError as error:
                 problem = str(error)
                 was_answered = False
-            except FinalAnswerError as answer:
+            except PermanentProbeError as answer:
                 problem = str(answer)
                 ending = answer.ending
                 break
@@ -192,7 +194,7 @@ class Recovery:
         )
 
     async def _give_up(self, probe: Probe, node: str, *, has_time: bool) -> Ending | None:
-        """Say why the wait for a probe that has just failed is over; None if it goes on."""
+        """Explain why the wait for a probe that has just failed is over; None if it continues."""
         run = self._run
         servers = run.servers
         if probe.phase != "confirm":  # the surviving nodes need their time before the final reads in any case
@@ -207,7 +209,7 @@ class Recovery:
 
     def _cannot_recover(self, node: str) -> bool:
         servers = self._run.servers
-        has_crashed = bool(servers.dead) and servers.find_unexcused_exit(self._run.recorder.events) is not None
+        has_crashed = bool(servers.dead) and servers.find_unexpected_exit(self._run.recorder.events) is not None
         return node in servers.dead or servers.lacks_majority or has_crashed
 
     def _is_exempt(self, probe: Probe, node: str) -> bool:

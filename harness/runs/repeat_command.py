@@ -11,7 +11,7 @@ import msgspec
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.clients.urls import is_url
 from splitbrain.harness.runs.ignored_options import find_changed_fields, find_ignored
-from splitbrain.harness.runs.resolve import fill_in_options, select
+from splitbrain.harness.runs.resolve import fill_in_options, find_level, select
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.plan import Plan
 from splitbrain.plan.flags import FLAGS, THRESHOLDS, format_flag
@@ -30,13 +30,15 @@ def repeat_command(plan: Plan) -> str:
     if plan.faults is not None or plan.operations is not None or plan.list_custom_faults() or not is_printable:
         return FROM_FILE
     if plan.system.startswith("-"):
-        return FROM_FILE  # on a command line, the name from a stranger's plan would be an option, such as --plugin
+        return FROM_FILE  # on a command line, the name from an untrusted plan would be an option, such as --plugin
     if _has_ignored_options(plan):
         return FROM_FILE  # as flags they would cause warnings, and without them the plan has another digest
+    if _has_explicit_level(plan):
+        return FROM_FILE  # no flag sets `level` alone
     plan = plan.masked()
     defaults = _find_defaults(plan)
     words = ["splitbrain", "run"]
-    if not _is_practice_store(plan):
+    if not _is_leader_follower(plan):
         words.append(plan.system)
     words += ["--on", plan.on, "--seed", str(plan.seed)]
 
@@ -59,8 +61,16 @@ def repeat_command(plan: Plan) -> str:
 
 
 def add_directory(command: str, directory: Path) -> str:
-    """Make a result of `repeat_command` work outside the run's directory. A verdict has no path, since runs are moved."""
+    """Make a result of `repeat_command` work outside the run's directory. A verdict has no path: runs get moved."""
     return shlex.join(["splitbrain", "run", str(directory / "plan.json")]) if command == FROM_FILE else command
+
+
+def _has_explicit_level(plan: Plan) -> bool:
+    """Whether the plan's isolation level differs from the one that its other fields imply."""
+    try:
+        return bool(plan.level) and plan.level != find_level(msgspec.structs.replace(plan, level=""), select(plan))
+    except PlanError:  # the run may come from a machine with other plugins
+        return False
 
 
 def _has_ignored_options(plan: Plan) -> bool:
@@ -71,7 +81,7 @@ def _has_ignored_options(plan: Plan) -> bool:
         return False
 
 
-def _is_practice_store(plan: Plan) -> bool:
+def _is_leader_follower(plan: Plan) -> bool:
     return plan.system == Plan().system
 
 
@@ -83,7 +93,7 @@ def _must_name_field(plan: Plan, defaults: Plan, name: str) -> bool:
         return False  # naming one would replace the default scenarios
 
     # In these cases, the field's default may differ from the one in `defaults`.
-    if name == "nodes" and (environment_traits(plan.on).is_remote or not _is_practice_store(plan)):
+    if name == "nodes" and (environment_traits(plan.on).is_remote or not _is_leader_follower(plan)):
         return True
     if name == "workload" and (plan.level or plan.check or is_url(plan.options.get("client"))):
         return True

@@ -1,4 +1,4 @@
-"""Compares what replicas hold, key by key or by digests, and tells one that has diverged from one that is slow.
+"""Compares what replicas hold, key by key or by digests, and distinguishes divergence from lag.
 
 Replicas that agree cost one read of each key. If they differ, the comparison writes a *mark*: a key of its own, which
 the history does not have. A replica that shows the mark has caught up with all that any replica had before.
@@ -8,7 +8,7 @@ the history does not have. A replica that shows the mark has caught up with all 
     read again  n1: 17   n2: none   n3: none
     mark shown  n1: yes  n2: yes    n3: no          n2 has diverged from n1, and n3 is behind
 
-A key that clients are changing shows nothing. So a mark is compared in its place. A product may read it with its
+A key that clients are changing cannot be compared. So a mark is compared in its place. A product may read it with its
 version, and a replica that has applied a write twice numbers all later ones differently.
 
 This needs no expected values, so it holds for any workload, and for writes whose outcome is unknown. A digest comes
@@ -45,11 +45,11 @@ BATCH_S: Final = 3.0
 FIRST_MARK: Final = 900_000_000
 """Marks are named like the keys of a workload, with numbers that no run reaches."""
 MARK_AGAIN_S: Final = 3.0
-"""How often a further mark is written, because some followers apply a write only when the next one arrives."""
+"""How often an additional mark is written, because some followers apply a write only when the next one arrives."""
 TEXT_MAX: Final = 60
 
 Answers = dict[str, str | None]
-"""By node, the value of one item as a short text; None if the node has none."""
+"""By node, the value of one item as a short string; None if the node has none."""
 
 
 class Item(NamedTuple):
@@ -129,7 +129,7 @@ class Reader(Protocol):
     batch_size: ClassVar[int]
 
     async def read(self, node: str, items: Sequence[Item]) -> list[str | None] | None:
-        """Return their values as short texts; None if the node does not answer."""
+        """Return their values as short strings; None if the node does not respond."""
 
 
 @dataclass(frozen=True)
@@ -145,7 +145,7 @@ class ProductReader:
 
     async def read(self, node: str, items: Sequence[Item]) -> list[str | None] | None:
         keys = [self.prefix + item.key for item in items]
-        values = await ask_product(self.system.read_replica, self.members[node], keys, self.options)
+        values = await call_product(self.system.read_replica, self.members[node], keys, self.options)
         if values is None:
             return None
         return [shorten(values.get(key)) for key in keys]
@@ -153,7 +153,7 @@ class ProductReader:
 
 @dataclass(frozen=True)
 class ClientReader:
-    """Implements `Reader` with a client at the node. An answer that another node gave does not count.
+    """Implements `Reader` with a client at the node. A response that another node gave does not count.
 
     Attributes:
         f: The operation that reads: "read", "contains", "txn" or READ_REPLICA.
@@ -191,11 +191,11 @@ class ClientReader:
 
 @dataclass
 class LeaderReader:
-    """Implements `Reader` for a system that shows only its leader's copy: it lets one node after another lead.
+    """Implements `Reader` for a system that shows only its leader's copy: it makes each node the leader in turn.
 
     Attributes:
         reader: Reads from the leader.
-        make_leader: Asks for a node to lead, and returns whether it does.
+        make_leader: Transfers leadership to a node, and returns whether that succeeded.
     """
 
     batch_size: ClassVar[int] = 1000
@@ -229,7 +229,7 @@ def _split(items: Sequence[Item], size: int) -> list[Sequence[Item]]:
 
 
 def shorten(value: Any) -> str | None:
-    """Turn a value into a short text that differs wherever the values do.
+    """Turn a value into a short string that differs wherever the values do.
 
     >>> shorten([1, 2]), shorten(None), shorten("x" * 1000)
     ('[1,2]', None, 'xxxxxxxxxxxxxxxxxxxx… (1,000 characters, checksum 3b41c9e6)')
@@ -243,13 +243,13 @@ def shorten(value: Any) -> str | None:
     return f"{text[: TEXT_MAX // 3]}… ({len(text):,} characters, checksum {checksum:08x})"
 
 
-async def ask_product(method: Callable[..., Any], *arguments: Any) -> Any:
+async def call_product(method: Callable[..., Any], *arguments: Any) -> Any:
     """Call a method of a system; None if it fails or takes too long."""
     try:
         async with asyncio.timeout(BATCH_S):
             return await call(method, *arguments)
     except Exception as error:  # a client library may raise anything when a node is down
-        system_files.report_mistake(error)
+        system_files.report_bug_in_file(error)
         return None
 
 
@@ -258,10 +258,10 @@ async def ask_product(method: Callable[..., Any], *arguments: Any) -> Any:
 
 @dataclass(frozen=True)
 class Comparison:
-    """How the replicas stand at one moment.
+    """The result of one comparison of the replicas.
 
     Attributes:
-        nodes: Those that answered.
+        nodes: Those that responded.
         differences: What they disagree on.
         diverged: The differences between replicas that have caught up, each under a name that stays the same for as
             long as it does. None if this comparison says nothing about that.
@@ -385,7 +385,7 @@ class KeyComparer:
         caught_up = [node for node in nodes if shown_before[mark][node] and shown_after[mark][node]]
         if not caught_up:
             if asyncio.get_running_loop().time() >= self.marks.written_s + MARK_AGAIN_S:
-                self._mark = None  # a change of leader may have taken it
+                self._mark = None  # a leader change may have taken it
             return self._describe(nodes)
         diverged = self._find_diverged(caught_up)
         behind = self._find_behind(caught_up, nodes)
@@ -408,7 +408,7 @@ class KeyComparer:
         return item not in self._differing, -1 if is_changed else agreed_at
 
     async def _read(self, items: Sequence[Item], nodes: Sequence[str]) -> tuple[dict[Item, Answers], Sequence[str]]:
-        """Return the answers for each item, and the nodes that answered for all of them."""
+        """Return the responses for each item, and the nodes that responded for all of them."""
         answers: dict[Item, Answers] = {item: {} for item in items}
         for batch in _split(items, self.reader.batch_size):
             results = await asyncio.gather(*(self.reader.read(node, batch) for node in nodes))
@@ -420,7 +420,7 @@ class KeyComparer:
         return answers, nodes
 
     def _note(self, answers: Mapping[Item, Answers]) -> None:
-        """Keep the items on which replicas differ. One that a client has changed meanwhile shows nothing."""
+        """Keep the items on which replicas differ. One that a client has changed meanwhile is inconclusive."""
         for values in answers.values():
             counts = Counter(values.values())
             self.replicas.update(node for node, value in values.items() if value is not None and counts[value] > 1)
@@ -503,7 +503,7 @@ class DigestComparer:
         return await self.repeat()
 
     async def repeat(self) -> Comparison:
-        asking = [ask_product(self.system.digest_replica, self.members[node]) for node in self._nodes]
+        asking = [call_product(self.system.digest_replica, self.members[node]) for node in self._nodes]
         answers = zip(self._nodes, await asyncio.gather(*asking), strict=True)
         digests: dict[str, Digest] = {node: digest for node, digest in answers if digest is not None}
         newest = max((digest.position for digest in digests.values()), default=0)

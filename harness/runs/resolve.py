@@ -19,7 +19,7 @@ from splitbrain.archive.store import Run
 from splitbrain.base import passwords, registry
 from splitbrain.base.errors import InfrastructureError, PlanError, SplitbrainError, suggest_name
 from splitbrain.harness.analysis import suites
-from splitbrain.harness.clients.choices import draw_choices
+from splitbrain.harness.clients.choices import sample_choices
 from splitbrain.harness.clients.fresh_keys import UNSUPPORTED
 from splitbrain.harness.clients.programs import CHECK_CLIENT, CLIENT, with_client_programs
 from splitbrain.harness.clients.urls import UrlClients, find_url_clients, is_url, with_url_clients
@@ -39,7 +39,7 @@ from splitbrain.harness.runs.custom_faults import check_custom_faults, declare_c
 from splitbrain.harness.runs.default_faults import (
     NEEDED,
     choose_other_kinds,
-    drop_unasked_kills,
+    drop_unrequested_kills,
     names_faults,
     with_default_faults,
 )
@@ -166,7 +166,7 @@ def resolve(
 
     Args:
         plan: A whole plan, or the fields that the user has set.
-        system, workload: Objects of your own, instead of those that the plan names.
+        system, workload: Custom objects to use instead of those that the plan names.
         base_image: For docker: the image that node images are built from.
 
     Raises:
@@ -177,7 +177,7 @@ def resolve(
     complete_plan = _complete_plan(selection, nodes_are_set=isinstance(plan, Plan) or "nodes" in plan)
     declare_custom_faults(complete_plan)
     if isinstance(plan, Plan):
-        # Campaigns pass whole plans. Their scenarios are defaults or were drawn by a hunt, so no user asked for them.
+        # Campaigns pass whole plans. Their scenarios are defaults or were sampled by a hunt, so no user asked for them.
         may_skip_clocks = bool(plan.scenarios)
     else:
         may_skip_clocks = not names_faults(plan)
@@ -235,7 +235,7 @@ def find_system(name: str) -> System:
 
 
 def require_available(test: Test) -> None:
-    """Check that the environment is available now, for example that a Docker engine answers.
+    """Check that the environment is available now, for example that a Docker engine responds.
 
     This is not part of `resolve`, because a plan may be resolved on one machine and run on another.
 
@@ -347,7 +347,7 @@ def _require_subclass(plugin: object, base: type[Base]) -> Base:
 
 
 def _choose_system(fields: Fields) -> str:
-    """Return the system's name. If the fields name none but give commands or running servers, it is the user's own."""
+    """Return the system's name. If the fields name none but give commands or running servers, it is `custom`."""
     plan = build_plan(fields)
     has_commands = CLIENT.name in plan.options or "server" in plan.options
     if "system" not in fields and (has_commands or environment_traits(plan.on).attaches):
@@ -364,12 +364,16 @@ def _complete_plan(selection: Selection, *, nodes_are_set: bool) -> Plan:
             del options[option.name]
     plan = msgspec.structs.replace(selection.plan, options=options)
     plan = _with_node_count(plan, selection.environment, nodes_are_set=nodes_are_set)
-    plan = draw_choices(with_nodes_for_services(plan))
+    plan = sample_choices(with_nodes_for_services(plan))
     _check_numbers(plan)
     _check_passwords(plan)
     guarantees.check_names(plan)
-    level = guarantees.choose_level(plan, selection.system, selection.workload)
-    return msgspec.structs.replace(plan, level=level or _find_level_of_url(plan, selection))
+    return msgspec.structs.replace(plan, level=find_level(plan, selection))
+
+
+def find_level(plan: Plan, selection: Selection) -> str:
+    """Return the isolation level at which the plan's transactions are checked; "" for the strongest, or for none."""
+    return guarantees.choose_level(plan, selection.system, selection.workload) or _find_level_of_url(plan, selection)
 
 
 def _find_level_of_url(plan: Plan, selection: Selection) -> str:
@@ -388,7 +392,7 @@ def _choose_faults(test: Test, fields: Fields, system: System) -> Plan:
     if not names_faults({*fields, *system.defaults}):
         available = available_faults(test.build_environment(), test.plan.options)
         return with_default_faults(test, available)
-    kinds = drop_unasked_kills(test, test.plan.nemesis, fields)
+    kinds = drop_unrequested_kills(test, test.plan.nemesis, fields)
     return msgspec.structs.replace(test.plan, nemesis=kinds)
 
 
@@ -495,7 +499,7 @@ def _check_numbers(plan: Plan) -> None:
         if not value > 0:
             raise PlanError(f"The plan's {name} must be above zero, not {value!r}.")
     if not plan.quiet_s >= 0:
-        raise PlanError(f"The plan's quiet_s must not be below zero, found {plan.quiet_s!r}.")
+        raise PlanError(f"The plan's quiet_s must not be negative, found {plan.quiet_s!r}.")
     for name in (*POSITIVE_FIELDS, "quiet_s"):
         value = getattr(plan, name)
         maximum = MAXIMA.get(name, int(LONGEST_S))
@@ -510,8 +514,8 @@ def _check_numbers(plan: Plan) -> None:
             )
 
 
-def find_misfit(plan: Plan, system: System, workload: Workload) -> str:
-    """Say what the workload needs that the system's clients cannot do; "" if they can do everything."""
+def find_incompatibility(plan: Plan, system: System, workload: Workload) -> str:
+    """Describe what the workload needs that the system's clients cannot do; "" if they can do everything."""
     client = str(plan.options.get(CLIENT.name, ""))
     owner = f"the client for {client.partition(':')[0]}://" if is_url(client) else plan.system
     missing = sorted(workload.find_needed(plan) - system.operations)
@@ -523,22 +527,20 @@ def find_misfit(plan: Plan, system: System, workload: Workload) -> str:
 
 
 def _check_fit(test: Test) -> None:
-    """Reject a test whose system, workload, checkers and faults don't go together."""
+    """Reject a test whose system, workload, checkers and faults are incompatible."""
 
     plan = test.plan
     workload = test.workload
-    if misfit := find_misfit(plan, test.system, workload):
+    if misfit := find_incompatibility(plan, test.system, workload):
         raise PlanError(misfit)
     if test.environment.attaches and workload.operations & UNSUPPORTED and not test.system.keeps_runs_apart:
         raise PlanError(
-            f"The {plan.workload} workload would mix with the data that your servers hold already. On {plan.on}, it"
+            f"The {plan.workload} workload would conflict with the existing data on your servers. On {plan.on}, it"
             " needs a URL such as --client 'etcd://{host}:{port}' or 'kafka://{host}:{port}', which keeps them apart."
         )
     if plan.stop_on_violation and not can_stop_early(test):
         names = ", ".join(checker.info.name for checker in test.checkers)
         raise PlanError(f"The checkers of this run ({names}) check only a finished run: leave out --stop-on-violation.")
-    if plan.check:
-        suites.require_fit(test.checkers, workload.header(plan).model, workload.operations)
     test.system.check_plan(plan)
     check_programs(plan, test.system)
     check_custom_faults(plan, test.system)

@@ -16,7 +16,7 @@ import msgspec
 
 from splitbrain.base import redaction
 from splitbrain.base.errors import InfrastructureError, SetupError
-from splitbrain.harness.health.exemptions import find_excuse, leaves_no_majority
+from splitbrain.harness.health.exemptions import find_exit_exemption, leaves_no_majority
 from splitbrain.harness.runs.deadlines import QUERY_S, READY_GRACE_S, deadline
 from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.history.faults import fault_windows
@@ -45,7 +45,7 @@ HOPELESS_S: Final = 20.0
 
 
 class ServerWatch:
-    """Collects the exits of servers, their slow starts and stops, and which nodes were seen to lead.
+    """Collects the exits of servers, their slow starts and stops, and the observed leaders.
 
     Attributes:
         dead: The nodes whose server will not come back. It is kept up to date while `recovering` is active.
@@ -58,7 +58,7 @@ class ServerWatch:
         self._created_s = asyncio.get_running_loop().time()
         self._history_began_s = 0.0
         self._recovery_began_s = 0.0
-        self._excused_until_s: dict[str, float] = {}  # by node, when it was last ready, or a peer was still starting
+        self._exempt_until_s: dict[str, float] = {}  # by node, when it was last ready, or a peer was still starting
         self._served_s: dict[str, float] = {}  # by node, when it last served a probe
         self._slow_starts: list[Overrun] = []
         self._leaders: list[str] = []
@@ -75,7 +75,7 @@ class ServerWatch:
 
         async def poll() -> None:
             while True:
-                # Only these can be dead, so a healthy cluster is asked nothing.
+                # Only these can be dead, so a healthy cluster is not queried.
                 await self._update_dead({server_exit.node for server_exit in self._cluster.list_exits() or ()})
                 await asyncio.sleep(POLL_S)
 
@@ -85,14 +85,14 @@ class ServerWatch:
         finally:
             polling.cancel()
             await asyncio.wait([polling])
-        if self._leaders:  # note who leads at the end
+        if self._leaders:  # note which node is the leader at the end
             with suppress(InfrastructureError, TimeoutError):
                 async with asyncio.timeout(QUERY_S):
                     await self.cluster_status()
         self._is_complete = True
 
     async def look_for_dead(self) -> None:
-        """Ask every node now. An exit may not have been noticed yet."""
+        """Query every node now. An exit may not have been noticed yet."""
         await self._update_dead(self._cluster.nodes)
 
     async def wait_ready(self, options: Mapping[str, Any], timeout_s: float) -> None:
@@ -112,7 +112,7 @@ class ServerWatch:
         """Describe each server that does not run, as in "n2 stopped".
 
         Raises:
-            InfrastructureError: Some nodes do not respond, so the system is not to blame.
+            InfrastructureError: Some nodes do not respond, which is an infrastructure failure.
         """
         cluster = self._cluster
         if cluster.processes is None:
@@ -128,15 +128,15 @@ class ServerWatch:
         """Whether so many servers are dead that the others need not serve."""
         return leaves_no_majority(self.dead, self._cluster.nodes)
 
-    def find_unexcused_exit(self, events: Sequence[Op]) -> ServerExit | None:
-        """Return the first exit that is a violation, checking by the history so far."""
+    def find_unexpected_exit(self, events: Sequence[Op]) -> ServerExit | None:
+        """Return the first exit that is a violation, based on the history so far."""
         exits = [end for end in self.list_exits() or () if end.code is not None and not end.is_normal]
         if not exits:
             return None
         faults = fault_windows(events)
         if any(not fault.certain_from for fault in faults):
-            return None  # an injection is under way, and may be the excuse
-        return next((server_exit for server_exit in exits if not find_excuse(server_exit, faults)), None)
+            return None  # an injection is in progress, and may explain the exit
+        return next((server_exit for server_exit in exits if not find_exit_exemption(server_exit, faults)), None)
 
     def note_slow_start(self, reason: str) -> None:
         """Note that the new cluster was not ready within its limit. `reason` is a sentence."""
@@ -152,13 +152,13 @@ class ServerWatch:
 
     @property
     def restart_s(self) -> float:
-        """How long a restart may take, checking by the first start; 0 if a limit says so instead."""
+        """How long a restart may take, based on the first start; 0 if a limit is declared."""
         if self._system.lifecycle.recovery.kind == "set":
             return 0.0
         return RESTART_FACTOR * (self._history_began_s - self._created_s)
 
     async def cluster_status(self) -> ClusterStatus:
-        """Ask the system who leads, and note the answer."""
+        """Query the system for its leader, and record the response."""
         cluster_status = await self._system.find_clients().cluster_status(self._cluster)
         previous_leader = self._leaders[-1] if self._leaders else None
         if cluster_status.leader is not None and cluster_status.leader != previous_leader:
@@ -204,7 +204,7 @@ class ServerWatch:
         return [server_exit for server_exit in self._cluster.list_exits() or () if server_exit.node == node]
 
     def keeps_exiting(self, node: str) -> bool:
-        """Whether a server has exited again and again since the last fault."""
+        """Whether a server has exited repeatedly since the last fault."""
         recent_exits = [end for end in self._list_exits_of(node) if end.noticed_s >= self._recovery_began_s]
         return len(recent_exits) >= REPEATED_EXITS
 
@@ -229,18 +229,18 @@ class ServerWatch:
                 self.dead = self.dead | {node} if is_dead else self.dead - {node}
 
     async def _is_dead(self, node: str) -> bool:
-        if await self._ask_for_state(node) == "stopped":
+        if await self._query_state(node) == "stopped":
             return True
         if not self.keeps_exiting(node):
             return False
         now_s = asyncio.get_running_loop().time()
         if await self._system.is_node_ready(self._cluster, node) or await self._is_any_node_starting():
-            self._excused_until_s[node] = now_s
+            self._exempt_until_s[node] = now_s
             return False
         limit = self._system.lifecycle.recovery
         if limit.kind == "set" and now_s < self._recovery_began_s + limit.seconds:
             return False
-        since_s = self._excused_until_s.get(node, self._recovery_began_s)
+        since_s = self._exempt_until_s.get(node, self._recovery_began_s)
         exit_count = sum(server_exit.noticed_s >= since_s for server_exit in self._list_exits_of(node))
         return exit_count >= HOPELESS_EXITS and now_s - since_s >= HOPELESS_S
 
@@ -255,14 +255,14 @@ class ServerWatch:
     async def read_state(self, node: str) -> str:
         """Return the state of a server. If it has just made a normal exit, wait for its restart."""
         loop = asyncio.get_running_loop()
-        while (state := await self._ask_for_state(node)) != RUNNING:
+        while (state := await self._query_state(node)) != RUNNING:
             exits = self._list_exits_of(node)
             if not exits or not exits[-1].is_normal or loop.time() > exits[-1].noticed_s + RESTART_PAUSE_S:
                 break
             await asyncio.sleep(POLL_S)
         return state
 
-    async def _ask_for_state(self, node: str) -> str:
+    async def _query_state(self, node: str) -> str:
         assert self._cluster.processes is not None
         async with asyncio.timeout(QUERY_S):
             state = await self._cluster.processes.state(node)

@@ -1,9 +1,9 @@
 """The probes `reads` and `writes`: is their success rate back at its baseline (`harness/health/baseline.py`)?
 
-They pass at once if the history shows that. Otherwise they send the workload's latest operations again, with new
+They pass immediately if the history shows that. Otherwise they send the workload's latest operations again, with new
 values, until the rate is decided. These operations come after the final reads, and are not recorded.
 
-Nodes that served side by side before the faults must each serve again. Where only a leader served, one node suffices.
+Nodes that served concurrently before the faults must each serve again. Where only a leader served, one node suffices.
 Where no further operation may be sent, as in the pytest fixture, the history alone decides.
 """
 
@@ -27,10 +27,10 @@ from splitbrain.harness.health.baseline import (
     list_failures,
 )
 from splitbrain.harness.health.recorded_service import RecordedService
-from splitbrain.harness.runs.recovery import FinalAnswerError, NoAnswerError, Probe
-from splitbrain.history.answers import MALFORMED
+from splitbrain.harness.runs.recovery import InconclusiveProbeError, PermanentProbeError, Probe
 from splitbrain.history.functions import list_steps
 from splitbrain.history.op import Op
+from splitbrain.history.responses import MALFORMED
 from splitbrain.history.servers import CLUSTER
 
 CLIENT_ERRORS: Final = ("exit:", "client:", "no-client:", "starting:", MALFORMED)
@@ -42,7 +42,7 @@ TRIAL_S: Final = 20.0
 """A trial that is clearly failing ends after the first of these times, and any trial after the second. A service that
 is too slow for a decision by then passes if its success rate in the trial is above the threshold."""
 ABORTS_MAX: Final = 50
-"""A trial goes on for this many aborts without a commit. Other clients of the service may cause most of them."""
+"""A trial continues for this many aborts without a commit. Other clients of the service may cause most of them."""
 ONE_SUCCESS_SCORE: Final = 0.1
 """Unless something points to a problem, only the commonest operation needs more than one success."""
 STORES_VALUE: Final = ("write", "put", "append", "add", "enqueue", "push", "send", "w")
@@ -106,14 +106,14 @@ class _ServiceProbe(Probe):
         for series in self._stuck_keys:
             yield series, ONE_SUCCESS_SCORE
 
-    def _find_recorded_failure(self, node: str) -> FinalAnswerError | None:
+    def _find_recorded_failure(self, node: str) -> PermanentProbeError | None:
         for series in self._recorded.series:
             if degraded := self._recorded.list_degraded(series, node):
                 problem = series.describe_drop([attempt.completion for attempt in degraded])
                 had_its_time = degraded[-1].invoked_s - self._recorded.healed_s > self._limit_s
                 if self.run.is_driven and not had_its_time:
                     problem += f"; the test must show successful {self.name} after `recover()`"
-                return FinalAnswerError(problem, "timed out" if had_its_time else "abandoned")
+                return PermanentProbeError(problem, "timed out" if had_its_time else "abandoned")
         return None
 
     def _rank_nodes(self, series: Series) -> list[str]:
@@ -132,7 +132,7 @@ class _ServiceProbe(Probe):
             if not all(error.startswith(CLIENT_ERRORS) for error in errors):
                 problems.append(series.describe_drop(completions))
         if not problems:
-            raise NoAnswerError(f'the client failed ("{errors[-1]}")')
+            raise InconclusiveProbeError(f'the client failed ("{errors[-1]}")')
         return problems[0]
 
     async def _try_node(self, series: Series, node: str, needed: float) -> list[Op]:
@@ -142,7 +142,7 @@ class _ServiceProbe(Probe):
         completions = []
         for attempt in cycle(reversed(series.attempts[-REPEATED_MAX:])):
             async with self._turn:
-                completion = await self._send_again(attempt.invocation, node, keeps_key=bool(series.scope))
+                completion = await self._resend(attempt.invocation, node, keeps_key=bool(series.scope))
             completions.append(completion)
             if is_served(completion):
                 run.servers.note_served(node)
@@ -151,10 +151,10 @@ class _ServiceProbe(Probe):
             await asyncio.sleep(self._pause_s)
         return completions
 
-    async def _send_again(self, invocation: Op, node: str, *, keeps_key: bool) -> Op:
+    async def _resend(self, invocation: Op, node: str, *, keeps_key: bool) -> Op:
         clients = self.run.clients.unrecorded
         op = _renew(invocation, self._values)
-        if op.f == "acquire" and not keeps_key:  # the workload's lock may be held for good, which would show little
+        if op.f == "acquire" and not keeps_key:  # the workload's lock may be held permanently, which would show little
             op = Op(f=op.f, key=f"probe-{next(self._values)}", value=op.value)
         if op.f == "cas":  # with its old value it would mismatch, which even a read-only node can report
             read = await clients.send(node, Op(f="read", key=op.key))

@@ -12,10 +12,10 @@ from splitbrain.archive.store import BLIND_SPOTS_FILE, Run
 from splitbrain.base.errors import PlanError, SetupError
 from splitbrain.harness.clients.fresh_keys import record_key_prefix
 from splitbrain.harness.clients.urls import is_program
-from splitbrain.harness.faults.blind_spots import describe_blind_spot, describe_blind_spots
 from splitbrain.harness.faults.leaders import Leaders
 from splitbrain.harness.faults.nemesis import HEAD_START_S, FaultNemesis
-from splitbrain.harness.faults.schedule.sampling import draw_faults
+from splitbrain.harness.faults.not_tested import describe_not_tested, list_not_tested
+from splitbrain.harness.faults.schedule.sampling import sample_faults
 from splitbrain.harness.faults.schedule.script import FaultScript
 from splitbrain.harness.faults.schedule.triggers import ELECTED
 from splitbrain.harness.runs.controls import Controls
@@ -27,9 +27,9 @@ from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.harness.runs.run_clients import RunClients, find_home_node, find_unsupported_operations
 from splitbrain.harness.runs.server_watch import ServerWatch
-from splitbrain.history.answers import AnswerCheck
 from splitbrain.history.holders import Holders
 from splitbrain.history.recorder import Recorder
+from splitbrain.history.responses import ResponseCheck
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.protocols import Client, Cluster, MayMissPrograms, Traced
 from splitbrain.plan import Plan
@@ -79,7 +79,7 @@ class SetUp:
         plan = self.test.plan
         if why_no_clocks:
             script = self._build_fault_script(Streams(plan.seed))
-        self._write_blind_spots(why_no_clocks)
+        self._write_not_tested(why_no_clocks)
         for observer in self.observers:
             observer.on_cluster(cluster)
 
@@ -148,14 +148,14 @@ class SetUp:
         self.directory.write_plan(plan)
         return reason
 
-    def _write_blind_spots(self, why_no_clocks: str) -> None:
-        """Record which classes of bugs this environment and this client cannot show."""
+    def _write_not_tested(self, why_no_clocks: str) -> None:
+        """Record which classes of bugs cannot be tested with this environment and client."""
         plan = self.test.plan
         sentences = []
         if not self.test.environment.is_simulated:
-            sentences += describe_blind_spots(self.environment, plan.options, plan.list_custom_faults())
+            sentences += list_not_tested(self.environment, plan.options, plan.list_custom_faults())
         if why_no_clocks:
-            sentences.append(describe_blind_spot("clocks", why_no_clocks))
+            sentences.append(describe_not_tested("clocks", why_no_clocks))
         if unsupported := find_unsupported_operations(self.test):
             sentences.append(_describe_unsupported(plan, unsupported))
         if sentences:
@@ -165,7 +165,7 @@ class SetUp:
         plan = self.test.plan
         is_real = not self.test.environment.is_simulated  # only then does it take time to inject and to heal a fault
         return FaultScript.of(
-            () if self.is_driven else draw_faults(plan, streams),
+            () if self.is_driven else sample_faults(plan, streams),
             self.test.system.lifecycle,
             plan.time_limit_s,
             overlap=plan.combine,
@@ -199,13 +199,13 @@ class SetUp:
             random=streams.stream("generator"),
             op_timeout_s=plan.op_timeout_s,
             nemesis_timeout_s=limit_fault_s(plan, self.test.system.lifecycle),
-            answers=AnswerCheck(self.test.workload.header(plan)),
+            answers=ResponseCheck(self.test.workload.header(plan)),
         )
         return interpreter
 
 
 def _describe_unsupported(plan: Plan, operations: frozenset[str]) -> str:
-    """Say which operations were not sent, and why."""
+    """Describe which operations were not sent, and why."""
     names = " or ".join(sorted(operations))
     if is_program(plan.options):
         return f'No {names} was sent: the client lists none among its "operations".'

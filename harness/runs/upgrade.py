@@ -1,16 +1,16 @@
-"""A rolling upgrade: replaces node after node during the main phase, while clients work and faults go on.
+"""A rolling upgrade: replaces one node at a time during the main phase, while clients work and faults continue.
 
-    n2  old ──────┤ stop, start ├─ answers ── new ─────────────────────────────────
-    n3  old ───────────────────────────────────────┤ stop, start ├─ answers ── new ─
+    n2  old ──────┤ stop, start ├─ responds ─ new ─────────────────────────────────
+    n3  old ───────────────────────────────────────┤ stop, start ├─ responds ─ new ─
     n1  old ── the leader comes last ─────────────────────────────────────────────── …
 
-Like an operator, it waits for each node to answer before it replaces the next. It does not wait for a partition to
+Like an operator, it waits for each node to respond before it replaces the next. It does not wait for a partition to
 heal. While a node is being replaced, no fault begins or ends, because that would spoil the fault's evidence.
 
 The history records every step (`history/upgrades.py`). `harness/health/upgrade.py` requires that all nodes were
 confirmed, and `harness/health/exits.py` reports a new version that does not start as a violation.
 
-Limits: steps that follow an upgrade, such as raising a feature version, are not taken.
+Limitations: steps that follow an upgrade, such as raising a feature version, are not taken.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ CLOCK_CHECKS: Final = 3
 
 
 def check_upgrade(test: ResolvedTest) -> None:
-    """Reject an upgrade that cannot be made here, or that the product's makers do not support.
+    """Reject an upgrade that cannot be made here, or that the vendor does not support.
 
     Raises:
         PlanError: The message says which of the two it is.
@@ -65,10 +65,12 @@ def check_upgrade(test: ResolvedTest) -> None:
     if environment.attaches or environment.is_simulated:
         raise PlanError(f"{option} replaces real servers that splitbrain has started, which --on {plan.on} does not.")
     if is_own and version:
-        raise PlanError("Your own server has no versions: name the second with --upgrade-server or --upgrade-image.")
+        raise PlanError(
+            "A custom system has no versions: specify the new one with --upgrade-server or --upgrade-image."
+        )
     if is_own and plan.scenarios and not may_kill_all(test):
         raise PlanError(
-            "An upgrade restarts servers during faults, which one that keeps no data need not survive:"
+            "An upgrade restarts servers during faults, which a server without persistent data may not survive:"
             " give --server the directory {data}, or choose the faults with --nemesis."
         )
     if test.system.custom_build or names_directory(version):
@@ -92,7 +94,7 @@ def check_upgrade(test: ResolvedTest) -> None:
 
 
 def _find_rejection(system: System, old: str, new: str) -> str:
-    """Say why this upgrade is not supported; "" if it is."""
+    """Explain why this upgrade is not supported; "" if it is."""
     objection = system.upgrades.find_objection(old, new)
     if not objection:
         return ""
@@ -103,7 +105,7 @@ class RollingUpgrade:
     """The upgrade of one run.
 
     Args:
-        nemesis: Says which nodes its faults occupy. It is locked while a node is replaced.
+        nemesis: Reports which nodes its faults occupy. It is locked while a node is replaced.
         record: Writes an event to the history.
         shifts_clocks: Whether the run has clock faults, which must reach the new version too.
     """
@@ -128,7 +130,7 @@ class RollingUpgrade:
         self._shifts_clocks = shifts_clocks
         self._wanted_version = str(plan.options.get("upgrade_to", ""))  # "" if the plan names an image or a command
         self._old_versions: dict[str, str] = {}  # by node; "" if it reports no version
-        self._unconfirmed_node: str | None = None  # replaced, but has not answered yet
+        self._unconfirmed_node: str | None = None  # replaced, but has not responded yet
         self._started_s = 0.0  # when the latest node was replaced, on the event loop's clock
         self._is_refuted = False  # whether a replaced node reported the wrong version
         self._exit_with_preload = ""  # the last lines of a new version that exited while libfaketime was loaded
@@ -139,7 +141,7 @@ class RollingUpgrade:
         Raises:
             SetupError: The servers have a version from which the upgrade is not supported.
         """
-        image_version = await self._ask_upgrade_image()
+        image_version = await self._inspect_upgrade_image()
         for node in self._cluster.nodes:
             version = await self._system.find_version(self._cluster, node) or ""
             if version and self._wanted_version:
@@ -186,13 +188,13 @@ class RollingUpgrade:
             raise error
 
     async def confirm_last(self) -> bool:
-        """Ask a node that had not responded when the main phase ended. Returns whether none is left."""
+        """Query a node that had not responded when the main phase ended. Returns whether none is left."""
         return self._unconfirmed_node is None or await self._confirm(self._unconfirmed_node)
 
-    async def _ask_upgrade_image(self) -> str:
+    async def _inspect_upgrade_image(self) -> str:
         """Return the version in `--upgrade-image`; "" if it is unknown.
 
-        The image is asked before the upgrade, because a server of an unsupported version may never start.
+        The image is inspected before the upgrade, because a server of an unsupported version may never start.
         """
         command = self._system.upgrades.version_command
         if not command or not self._plan.options.get("upgrade_image"):
@@ -204,7 +206,7 @@ class RollingUpgrade:
     async def _replace_all(self, release_main_phase: Callable[[], None]) -> None:
         loop = asyncio.get_running_loop()
         pending = list(self._cluster.nodes)
-        # The old version gets one share of the run, each mix of versions one, and the new version two.
+        # The old version gets one slice of the run, each mix of versions one, and the new version two.
         share_s = self._plan.time_limit_s / (len(pending) + 2)
         due_s = loop.time()
         while pending and not self._is_refuted:
@@ -214,7 +216,7 @@ class RollingUpgrade:
             pending.remove(node)
             while not await self._confirm(node):
                 if self._has_exited(node) and not await self._retry_without_preload(node):
-                    release_main_phase()  # the node may never answer
+                    release_main_phase()  # the node may never respond
                 await asyncio.sleep(POLL_S)
             await asyncio.sleep(min(SETTLE_S, share_s / 2))
 
@@ -243,7 +245,7 @@ class RollingUpgrade:
         await processes.start(node)
 
     async def _confirm(self, node: str) -> bool:
-        """Ask a node that was replaced for its version, and record the answer. Returns whether there was one."""
+        """Query a node that was replaced for its version, and record the response. Returns whether there was one."""
         reported = await self._system.find_version(self._cluster, node)
         if reported is None:
             return False
@@ -265,10 +267,10 @@ class RollingUpgrade:
         return True
 
     def _has_exited(self, node: str) -> bool:
-        """Whether the new version of the node has ended by itself.
+        """Whether the new version of the node has exited unexpectedly.
 
         Raises:
-            SetupError: The shell could not run the user's second command. No server is to blame for that.
+            SetupError: The shell could not run the user's second command. That is not a server failure.
         """
         exits = self._list_new_exits(node)
         if exits and exits[0].code in CANNOT_RUN and isinstance(self._system, CustomServer):
@@ -301,7 +303,7 @@ class RollingUpgrade:
         return True
 
     async def _require_reachable_clock(self, node: str) -> None:
-        """Raise SetupError if clock faults would miss the new version, which now answers on this node."""
+        """Raise SetupError if clock faults would miss the new version, which now responds on this node."""
         remedy = "Leave out clock faults with --nemesis, or use --clock-method vdso on an x86-64 machine."
         if self._exit_with_preload:
             raise SetupError(

@@ -1,4 +1,4 @@
-"""Runs the candidates of a search for a smaller plan, and says how each fails.
+"""Runs the candidates of a search for a smaller plan, and reports how each fails.
 
     with CandidateRunner(test, frozenset({("linearizability", "stale-read")}), slowness=1.5, width=2) as trials:
         failures = trials(plans)
@@ -24,7 +24,7 @@ from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.shrink.failure import FailingRun, locate_anomaly
 from splitbrain.plan import Plan
-from splitbrain.randomness.moments import format_memory
+from splitbrain.randomness.timed_draws import format_memory
 from splitbrain.verdicts.anomalies import list_anomalies
 from splitbrain.verdicts.result import Result
 from splitbrain.verdicts.verdict import Anomaly
@@ -64,8 +64,8 @@ class CandidateRunner:
 
     Args:
         test: The run that is shrunk. Workers look up its system and workload by name.
-        slowness: Processor seconds of a run here, in multiples of `estimate_cost_s`. A candidate that takes far
-            longer is ended.
+        slowness: CPU seconds of a run here, in multiples of `estimate_cost_s`. A candidate that takes far longer is
+            killed.
         width: How many plans to run at the same time. With 1, they run in this process.
     """
 
@@ -92,7 +92,7 @@ class CandidateRunner:
         try:
             return self._run_in_workers(plans)
         except BrokenProcessPool:
-            # A candidate got stuck, and its worker has ended itself. That is not the failure that is being shrunk.
+            # A candidate got stuck, and its worker has exited. That is not the failure that is being shrunk.
             self._cleanup.close()
             self._pool = None
             if len(plans) == 1:
@@ -119,7 +119,7 @@ class CandidateRunner:
 def _run_candidate(
     plan: Plan, wanted: WantedAnomalies, slowness: float, original: Test | None = None
 ) -> tuple[FailingRun | None, int]:
-    """Return how the plan fails, and the processor nanoseconds that it took."""
+    """Return how the plan fails, and the CPU nanoseconds that it took."""
     began_ns = clock.cpu_ns()
     try:
         if original is None:

@@ -1,10 +1,10 @@
-"""Sets where a plan's random draws come from: its seed, or the memory of an earlier run.
+"""Sets where a plan's random draws come from: its seed, or the recorded draws (`memory`) of an earlier run.
 
     noted = with_recording(plan)          # the same run, but its draws are recorded
     same = with_memory(plan, memory)      # the same run again, whatever the seed
     without_memory(same) == plan
 
-Limits: simulation only. `splitbrain/randomness/moments.py` implements these settings.
+Limits: simulation only. `splitbrain/randomness/timed_draws.py` implements these settings.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from splitbrain.plan import Plan
-from splitbrain.randomness.moments import (
+from splitbrain.randomness.timed_draws import (
     Memory,
     format_memory,
     format_skips,
@@ -24,8 +24,8 @@ from splitbrain.randomness.moments import (
     with_skip,
 )
 
-RememberedDraw = tuple[str, tuple[int, int], int]
-"""(stream, moment, value). A moment is (virtual time in nanoseconds, number of earlier draws at that time)."""
+RecordedDraw = tuple[str, tuple[int, int], int]
+"""(stream, key, value). The key is (virtual time in nanoseconds, number of earlier draws at that time)."""
 DRAW_SETTINGS: Final = ("draws", "remembered", "skips")
 """The settings of `Plan.world` that control random draws."""
 
@@ -48,26 +48,26 @@ def with_memory(plan: Plan, memory: str) -> Plan:
 
 
 def list_streams(plan: Plan) -> list[str]:
-    """List the random streams that have remembered draws."""
+    """List the random streams that have recorded draws."""
     return list(_read_memory(plan))
 
 
 def with_streams(plan: Plan, kept: Sequence[str]) -> Plan:
-    """Keep only the remembered draws of these streams."""
+    """Keep only the recorded draws of these streams."""
     memory = {stream: values for stream, values in _read_memory(plan).items() if stream in kept}
     return with_memory(plan, format_memory(memory))
 
 
-def list_draws(plan: Plan) -> list[RememberedDraw]:
-    """List the remembered draws of all streams."""
+def list_draws(plan: Plan) -> list[RecordedDraw]:
+    """List the recorded draws of all streams."""
     remembered = []
     for stream, values in _read_memory(plan).items():
         remembered += [(stream, moment, value) for moment, value in values.items()]
     return remembered
 
 
-def with_draws(plan: Plan, kept: Sequence[RememberedDraw]) -> Plan:
-    """Keep only these remembered draws."""
+def with_draws(plan: Plan, kept: Sequence[RecordedDraw]) -> Plan:
+    """Keep only these recorded draws."""
     memory: dict[str, dict[tuple[int, int], int]] = {}
     for stream, moment, value in kept:
         memory.setdefault(stream, {})[moment] = value
@@ -84,7 +84,7 @@ def without_memory(plan: Plan) -> Plan:
 
 
 def with_gaps(plan: Plan, gaps: Sequence[tuple[float, float]], started_ns: int) -> Plan:
-    """Note that time was cut out of a plan, so that later events still get their original draws.
+    """Record that time was removed from a plan, so that later events still get their original draws.
 
     Args:
         plan: The shortened plan. It is returned unchanged unless its draws depend on the time.

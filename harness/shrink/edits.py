@@ -1,7 +1,7 @@
 """The steps of the shrinker. Each returns a smaller or simpler exact plan, or None if it doesn't apply.
 
 Elements are deleted as units: a fault with its end, a client or key with all its operations, a node with the faults
-aimed at it. The remaining elements keep their times, so they meet the system in the same state if possible.
+that target it. The remaining elements keep their times, so they find the system in the same state if possible.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from splitbrain.plan.script import PlannedFault, PlannedOp
 UNIT_DEFAULT_S: Final = 0.3
 """The time unit of a system without an election timeout. Constants that end in `_UNITS` are multiples of `unit_s`."""
 SLACK_S: Final = 0.05
-"""How long the main phase goes on after its last element began."""
+"""How long the main phase continues after its last element began."""
 PAUSE_UNITS: Final = 2.0
 """Idle spans are shortened to this length, which is enough for an election."""
 LEAST_GAP_S: Final = 0.002
-"""A pause is not shortened by less than this. Otherwise rounding errors would be cut again and again."""
+"""A pause is not shortened by less than this. Otherwise rounding errors would be trimmed forever."""
 DENSE_UNITS: Final = 4.0
 """A main phase shorter than this is not compressed any further."""
 
@@ -89,12 +89,12 @@ def with_keys(plan: Plan, kept: Sequence[Any]) -> Plan:
 
 
 def list_kinds(plan: Plan) -> list[str]:
-    """List the kinds of the plan's faults."""
+    """List the plan's fault types."""
     return sorted({fault.kind for fault in list_faults(plan)})
 
 
 def with_kinds(plan: Plan, kept: Sequence[str]) -> Plan:
-    """Keep only the faults of these kinds."""
+    """Keep only the faults of these types."""
     return with_faults(plan, [fault for fault in list_faults(plan) if fault.kind in kept])
 
 
@@ -123,7 +123,7 @@ def _with_elements(plan: Plan, faults: Sequence[PlannedFault], ops: Sequence[Pla
 def cut_after(plan: Plan, time_s: float) -> Plan:
     """Drop everything that begins after `time_s`, except the final phase."""
     ops = [op for op in list_operations(plan) if op.phase == "final" or op.at_s <= time_s]
-    # The `at_s` of a fault in a scenario is relative, so it says nothing about when the fault begins.
+    # The `at_s` of a fault in a scenario is relative, so it does not determine when the fault begins.
     faults = [fault for fault in list_faults(plan) if fault.scenario or fault.at_s <= time_s]
     return _with_elements(plan, faults, ops)
 
@@ -284,7 +284,7 @@ def _map_times(plan: Plan, move: Callable[[float], float]) -> Plan:
 
 
 def _move_earlier(plan: Plan, removed_s: float, started_ns: int) -> Plan:
-    """Cut `removed_s` seconds off the start of the main phase. All events keep their remembered draws."""
+    """Cut `removed_s` seconds off the start of the main phase. All events keep their recorded draws."""
     moved = _map_times(plan, lambda at_s: round(at_s - removed_s, 9))
     return with_gaps(moved, [(removed_s, removed_s)], started_ns)
 

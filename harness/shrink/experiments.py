@@ -1,12 +1,12 @@
-"""Decides which excerpt of a failing run to try next on a real cluster, and says what the trials show.
+"""Decides which excerpt of a failing run to try next on a real cluster, and interprets the results.
 
 A run takes seconds, and even the right faults fail only in some runs. So no candidate is tried many times in a row. The
 candidates take turns, and the first failure of a smaller one makes it the best:
 
 1. Until one fails, the guesses take turns. The first ones get more of them.
 2. Then the best excerpt takes turns with its smaller ones. Its own runs count how often it fails, and the others are
-   the controls: each lacks one fault. An excerpt with many faults first loses them in blocks.
-3. An excerpt that turns out to fail rarely gives way to a larger one that fails often.
+the controls: each omits one fault. An excerpt with many faults first loses them in blocks. 3. An excerpt that turns out
+to fail rarely is replaced by a larger one that fails often.
 
 Limits: the counts include the failure that made an excerpt the best one, so they are a little too high on average.
 """
@@ -22,7 +22,7 @@ from typing import Final, Literal, NamedTuple
 from splitbrain.harness.shrink.suspects import Excerpt, Suspect, cut_around
 
 TrialOutcome = Literal["same", "other", "none", "unknown"]
-"""Whether a run showed the same anomaly, only another one, or none. "unknown": it could not be made or checked."""
+"""Whether a run showed the same anomaly, only another one, or none. "unknown": it could not be executed or checked."""
 RUNS_MAX: Final = 10
 """The most runs of one excerpt."""
 CONFIRMING_FAILURES: Final = 5
@@ -33,11 +33,11 @@ SINGLES_MAX: Final = 4
 """Up to this many faults are removed one by one."""
 RARE_RUNS: Final = 6
 RARE_SHARE: Final = 0.3
-"""An excerpt is rare if a smaller share than this fails, in at least RARE_RUNS runs."""
+"""An excerpt is rare if a smaller fraction than this fails, in at least RARE_RUNS runs."""
 SIGNIFICANCE: Final = 0.05
 """The largest p-value at which a fault counts as needed."""
 UNKNOWN_MAX: Final = 3
-"""The experiments end after this many runs in a row that could not be made or checked."""
+"""The experiments end after this many runs in a row that could not be executed or checked."""
 
 
 @dataclass
@@ -48,7 +48,7 @@ class TrialCount:
         runs: How many were checked.
         failures: How many of them showed the anomaly.
         others: How many showed only another one.
-        running: How many are under way.
+        running: How many are in progress.
     """
 
     runs: int = 0
@@ -74,16 +74,16 @@ def is_needed(with_fault: TrialCount, without: TrialCount) -> bool:
     """
     if without.failures:
         return False
-    # If the fault made no difference, the failures could have fallen on any of the runs. The p-value is the share of
+    # If the fault made no difference, the failures could have fallen on any of the runs. The p-value is the fraction of
     # those arrangements in which they all fall on runs with the fault.
     failures = with_fault.failures
     return comb(with_fault.runs, failures) <= SIGNIFICANCE * comb(with_fault.runs + without.runs, failures)
 
 
 def describe_control(fault: str, without: TrialCount, *, is_certain: bool) -> str:
-    """Say what the runs without a fault showed. `fault` is a phrase such as "a kill of the leader"."""
+    """Describe the control runs without a fault. `fault` is a phrase such as "a kill of the leader"."""
     if not without.runs:
-        return f"May need {fault}; no run was made without it."
+        return f"May need {fault}; it was not tested without it."
     if without.failures:
         return f"It also fails without {fault}, in {without.failures} of {without.runs} runs."
     counts = f"0 of {without.runs} runs fail without it"
@@ -101,7 +101,7 @@ class _Turn(NamedTuple):
 
 
 class Experiments:
-    """The trials of one finding. Call `begin_next`, make the run, and pass its result to `add`.
+    """The trials of one finding. Call `begin_next`, execute the run, and pass its result to `add`.
 
     Args:
         guesses: From `guess_excerpts`.
@@ -143,7 +143,7 @@ class Experiments:
         return excerpt
 
     def add(self, excerpt: Excerpt, trial: TrialOutcome) -> None:
-        """Count a run that `begin_next` asked for."""
+        """Count a run that `begin_next` requested."""
         count = self.counts[excerpt]
         count.running -= 1
         if trial == "unknown":

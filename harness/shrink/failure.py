@@ -31,7 +31,7 @@ class FailingRun:
         exact: The plan with the faults and operations that the run carried out.
         witness: The operations that the anomaly names.
         fault_starts_s: When each fault took effect, in seconds of the main phase.
-        hit: The nodes that each fault hit.
+        hit: The nodes that each fault affected.
         started_ns: The virtual time at which the main phase began.
         memory: The run's random draws as text, if they were recorded.
         fault_lengths_s: How long each fault was in force.

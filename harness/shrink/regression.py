@@ -1,4 +1,4 @@
-"""Writes the test that `splitbrain shrink` leaves, for pasting into a test suite."""
+"""Writes the test that `splitbrain shrink` generates, for pasting into a test suite."""
 
 from __future__ import annotations
 

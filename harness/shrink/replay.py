@@ -1,4 +1,4 @@
-"""Repeats a stored simulated run, and compares history, verdict and everything that happened on the event loop."""
+"""Replays a stored simulated run, and compares history, verdict and everything that happened on the event loop."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import msgspec
 from splitbrain.archive.store import Run
 from splitbrain.base.errors import SplitbrainError, UsageError
 from splitbrain.harness.publishing.counterexamples import list_finished
-from splitbrain.harness.publishing.keep import without_certificates
+from splitbrain.harness.publishing.saving import without_certificates
 from splitbrain.harness.runs.execute import execute, scratch_directory
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import Test, resolve
@@ -26,19 +26,19 @@ DIGEST_CHARACTERS = 32
 
 
 def resolve_simulated(run: Run) -> Test:
-    """Return the test of a stored run, to run it again.
+    """Return the test of a stored run, to replay it.
 
     Raises:
         UsageError: The run was not simulated, or cannot run here.
     """
     plan = run.plan()
     if not environment_traits(plan.on).is_simulated:
-        raise UsageError(f"{run.path} ran on {plan.on}. Only simulated runs can be repeated exactly.")
+        raise UsageError(f"{run.path} ran on {plan.on}. Only simulated runs can be replayed exactly.")
     return resolve(plan)
 
 
 def replay(run: Run, trace_form: str | None = None) -> tuple[dict[str, Any], bytes]:
-    """Repeat a run in a scratch directory.
+    """Replay a run in a scratch directory.
 
     Args:
         run: A simulated run.
@@ -53,24 +53,24 @@ def replay(run: Run, trace_form: str | None = None) -> tuple[dict[str, Any], byt
     """
     test = resolve_simulated(run)
     with scratch_directory() as directory:
-        again = execute(test, directory, record="everything" if trace_form else "nothing")
-        if not again.history_digest or (trace_form and again.history is None):
-            raise SplitbrainError(f"{run.path}: the replay failed: {again.result.reason}")
+        replayed = execute(test, directory, record="everything" if trace_form else "nothing")
+        if not replayed.history_digest or (trace_form and replayed.history is None):
+            raise SplitbrainError(f"{run.path}: the replay failed: {replayed.result.reason}")
         digests = {
-            "history": {"stored": _hash_history(run), "again": _hash_history(again.run)},
-            "verdict": _hash_verdicts(run, again.result),
-            "loop": {"stored": _read_loop_digest(run), "again": again.digest},
+            "history": {"stored": _hash_history(run), "again": _hash_history(replayed.run)},
+            "verdict": _hash_verdicts(run, replayed.result),
+            "loop": {"stored": _read_loop_digest(run), "again": replayed.digest},
         }
         # A digest that the stored run lacks cannot differ.
         is_same = all(pair["stored"] in ("", pair["again"]) for pair in digests.values())
         facts = {
             "run": str(run.path),
-            "outcome": again.result.outcome,
+            "outcome": replayed.result.outcome,
             "same": is_same,
             "digests": digests,
-            "first_difference": _describe_first_difference(run.history_path, again.run.history_path),
+            "first_difference": _describe_first_difference(run.history_path, replayed.run.history_path),
         }
-        trace = _render_trace(again, trace_form) if trace_form else b""
+        trace = _render_trace(replayed, trace_form) if trace_form else b""
         return facts, trace
 
 
@@ -78,10 +78,10 @@ def _hash_history(run: Run) -> str:
     return digest_of(run.history_path)[:DIGEST_CHARACTERS] if run.history_path.is_file() else ""
 
 
-def _hash_verdicts(run: Run, again: Result) -> dict[str, str]:
+def _hash_verdicts(run: Run, replayed: Result) -> dict[str, str]:
     """Return the digests of the stored verdict and of the new one."""
     stored = run.read_optional("verdict.json")
-    new = without_certificates(again).to_json()
+    new = without_certificates(replayed).to_json()
     return {"stored": _hash_bytes(stored) if stored else "", "again": _hash_bytes(new)}
 
 
@@ -99,15 +99,15 @@ def _read_loop_digest(run: Run) -> str:
     return digest
 
 
-def _describe_first_difference(stored: Path, again: Path) -> str:
+def _describe_first_difference(stored: Path, replayed: Path) -> str:
     """Quote the first line in which two histories differ; "" if they are equal."""
     stored_lines = read_content(stored).splitlines()
-    new_lines = read_content(again).splitlines()
+    new_lines = read_content(replayed).splitlines()
     for number, (stored_line, new_line) in enumerate(zip(stored_lines, new_lines, strict=False), 1):
         if stored_line != new_line:
-            return f"line {number}: stored {stored_line.decode()[:200]}, again {new_line.decode()[:200]}"
+            return f"line {number}: stored {stored_line.decode()[:200]}, replayed {new_line.decode()[:200]}"
     if len(stored_lines) != len(new_lines):
-        return f"stored {len(stored_lines)} lines, again {len(new_lines)}"
+        return f"stored {len(stored_lines)} lines, replayed {len(new_lines)}"
     return ""
 
 
@@ -126,6 +126,6 @@ def _format_text_trace(finished: FinishedRun, recording: Recording) -> str:
     parts = [list_finished(finished, smallest_anomaly)]
     for node, log in finished.logs.items():
         parts += [f"The log of {node}:\n", *log, ""]
-    parts.append(f"Everything, on the nodes' clock, which showed {began_s:.6f} s when the history began:\n")
+    parts.append(f"All events, on the nodes' clock, which read {began_s:.6f} s when the history began:\n")
     parts += format_events(recording.events, recording.left_out)
     return "\n".join(parts) + "\n"

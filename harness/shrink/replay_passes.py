@@ -1,8 +1,9 @@
 """The fast passes of the shrinker, which replay the failing run's random draws instead of trying many seeds.
 
 Deleting an element normally shifts all later draws, and the failure disappears. So the draws are recorded with their
-virtual times and replayed (`randomness/moments.py`). Most unneeded elements can then be deleted at the first attempt,
-in large blocks. The end and the start of the run are trimmed first, because that makes all later trials cheaper.
+virtual times and replayed (`randomness/timed_draws.py`). Most unneeded elements can then be deleted at the first
+attempt, in large blocks. The end and the start of the run are trimmed first, because that makes all later trials
+cheaper.
 
     pin_draws(search)
     shrink_quickly(search)

@@ -1,4 +1,4 @@
-"""The state that all passes of the shrinker share: the smallest failing plan so far, and the remaining budget.
+"""The state that all passes of the shrinker share: the smallest failing plan so far, and the remaining time.
 
 Any edit changes the timing of a run, so a candidate may pass although it still contains everything that the bug needs.
 A candidate that passes with its own seed is therefore retried with others, and keeps the seed with which it fails. The
@@ -28,7 +28,7 @@ SEEDS_MAX: Final = 80
 SEEDS_FACTOR: Final = 3.0
 """Multiplies the number of seeds needed recently. 3m runs miss a 1-in-m failure with probability e^-3, or 5 %."""
 COST_PER_CANDIDATE: Final = 1 / 40
-"""The share of the budget that one candidate may use for all its seeds, as estimated by `estimate_cost_s`."""
+"""The fraction of the time limit that one candidate may use for all its seeds, as estimated by `estimate_cost_s`."""
 
 RunPlans = Callable[[Sequence[Plan]], Sequence[FailingRun | None]]
 """Runs plans, in parallel if it can. Returns how each one failed, or None if it did not."""
@@ -51,7 +51,7 @@ class PlanSearch:
         failure: How `plan` failed, once it has run.
         seeds_needed: A moving average of how many seeds it took to make a candidate fail.
         fixed_seeds: If set, replaces the adaptive number of seeds.
-        updates_memory: Whether an adopted plan remembers all the random draws of the run in which it failed.
+        updates_memory: Whether an adopted plan records all the random draws of the run in which it failed.
         seeds_min: The lower bound of the adaptive number of seeds.
         runs: The number of runs so far.
         passed: The hashes of the plans that did not fail. They are never run again.
@@ -88,7 +88,7 @@ class PlanSearch:
         return max(1, min(wanted, affordable))
 
     def run_once(self, plan: Plan) -> FailingRun | None:
-        """Run a plan without adopting it, even if the budget is used up."""
+        """Run a plan without adopting it, even after the time limit."""
         (failure,) = self.run_plans([plan])
         self.runs += 1
         return failure
@@ -154,7 +154,7 @@ def hash_plan(plan: Plan) -> bytes:
 
 
 def reseed(plan: Plan, number: int) -> Plan:
-    """Return the plan with its nth alternative seed (0 = unchanged). Even numbers also drop the remembered draws."""
+    """Return the plan with its nth alternative seed (0 = unchanged). Even numbers also drop the recorded draws."""
     if number == 0:
         return plan
     # Any formula would do that gives different small seeds for different numbers.

@@ -8,7 +8,7 @@ A candidate is accepted if its run shows an anomaly with the same name and guara
    (`replay_passes.py`).
 4. With other seeds too, delete fault types, nodes, keys and clients. Then delete faults and operations and simplify
    times, targets and values, until nothing changes.
-5. Look for a seed that fails without remembered draws, or else keep as few draws as possible.
+5. Look for a seed that fails without recorded draws, or else keep as few draws as possible.
 
 Deleting in blocks follows the adaptive deletion of Hypothesis.
 
@@ -58,13 +58,13 @@ SEEDS_SMALL: Final = 40
 GUESSING_SHARE: Final = 0.1
 GUESSING_SHARE_MAX: Final = 0.3
 GUESSING_RUNS: Final = 10
-"""Guessing may take as long as this many full runs, but stays between the two shares of the budget above."""
+"""Guessing may take as long as this many full runs, but stays between the two fractions of the time limit above."""
 SECOND_GUESSING_SHARE: Final = 0.5
-"""If the first guesses found nothing, more are tried until this share of the budget is used."""
+"""If the first guesses found nothing, more are tried until this fraction of the time limit is used."""
 GUESSED_OPERATIONS: Final = 40
 """Guessing ends when the plan has at most this many operations."""
 FORGETTING_SHARE: Final = 0.1
-"""The share of the budget that is reserved for the last pass, which drops the remembered draws."""
+"""The fraction of the time limit that is reserved for the last pass, which drops the recorded draws."""
 FORGETTING_SEEDS: Final = 40
 GUESS_OVERHEAD_S: Final = 0.001
 """What it costs to build a guess, even if it is not run."""
@@ -111,9 +111,9 @@ class ShrinkResult:
         plan: The smallest failing plan that was found.
         before, after: The sizes of the original and the shrunk plan.
         runs: The number of runs that it took.
-        is_minimal: Whether deleting any single element made the failure disappear. False if the budget ran out first.
+        is_minimal: Whether deleting any single element made the failure disappear. False if time ran out first.
         seeds: With how many seeds each deletion was tried.
-        seconds: How long it took, on the clock of the budget.
+        seconds: How long it took, on the clock of the time limit.
     """
 
     plan: Plan
@@ -152,7 +152,7 @@ def run_exactly(test: Test) -> FinishedRun:
     if plan.faults is None or plan.operations is None:
         drawn = execute_in_scratch(test)
         if drawn.exact is None:
-            raise SplitbrainError(f"The run cannot be made again: {drawn.result.reason}")
+            raise SplitbrainError(f"The run cannot be reproduced: {drawn.result.reason}")
         plan = drawn.exact
     exact_test = _with_plan(test, _without_stop(plan))
     runs = [execute_in_scratch(exact_test) for _ in range(DETERMINISM_RUNS)]
@@ -162,9 +162,9 @@ def run_exactly(test: Test) -> FinishedRun:
         )
     first_run = runs[0]
     if first_run.exact is None:
-        raise SplitbrainError(f"The run cannot be made again: {first_run.result.reason}")
+        raise SplitbrainError(f"The run cannot be reproduced: {first_run.result.reason}")
     if not first_run.anomalies():
-        raise UsageError(f"Nothing to shrink: the run was repeated and is {first_run.result.outcome}.")
+        raise UsageError(f"Nothing to shrink: the rerun is {first_run.result.outcome}.")
     return first_run
 
 
@@ -180,7 +180,7 @@ def shrink_run(
     Args:
         finished: A run that reached its end, so that it has an exact plan.
         wanted: The anomalies that count as the same failure.
-        budget_s: Processor seconds for each worker.
+        budget_s: CPU seconds for each worker.
         jobs: The number of worker processes.
     """
     assert finished.exact is not None
@@ -245,7 +245,7 @@ def shrink(
     try:
         _cut_after_witness(search)
 
-        # Guesses are short runs. The more a full run costs, the more of the budget they get.
+        # Guesses are short runs. The more a full run costs, the more time they get.
         seconds_per_run = (now_ns() - search.began_ns) / 1e9 / max(1, search.runs)
         guessing_share = GUESSING_RUNS * seconds_per_run / budget_s
         guessing_share = min(GUESSING_SHARE_MAX, max(GUESSING_SHARE, guessing_share))
@@ -263,10 +263,10 @@ def shrink(
             search.seeds_min *= 2
             is_minimal = _minimize(search)
     except OutOfBudget:
-        if is_minimal:  # a round with twice the seeds was cut short, so report the previous round's seeds
+        if is_minimal:  # a round with twice the seeds timed out, so report the previous round's seeds
             search.seeds_min //= 2
 
-    # The last pass gets the share of the budget that was held back for it.
+    # The last pass gets the time that was reserved for it.
     search.deadline_ns = search.began_ns + round(budget_s * 1e9)
     try:
         _forget_draws(search)
@@ -302,14 +302,14 @@ def _cut_after_witness(search: PlanSearch) -> None:
 
 
 def _try_guesses(search: PlanSearch, share: float) -> bool:
-    """Try guesses, starting again from each one that fails, until `share` of the budget is used.
+    """Try guesses, starting again from each one that fails, until `share` of the time limit is used.
 
     Returns whether the plan got smaller.
     """
     until_ns = search.began_ns + round(search.budget_s * share * 1e9)
     original = search.plan
     while search.failure is not None:
-        # After the first success, guessing again is less likely to pay.
+        # After the first success, guessing again is less likely to help.
         allowance_share = GUESSING_SHARE if search.plan is original else GUESSING_SHARE / 2
         guesses = _generate_smaller_guesses(search.failure, search.plan, search.budget_s * allowance_share)
         tried = search.adopt_first_failing(guesses, until_ns)
@@ -382,7 +382,7 @@ def _minimize(search: PlanSearch) -> bool:
 
 
 def _forget_draws(search: PlanSearch) -> None:
-    """Look for a seed that fails without remembered draws, or else minimize them.
+    """Look for a seed that fails without recorded draws, or else minimize them.
 
     Then delete the elements that this made unnecessary.
     """

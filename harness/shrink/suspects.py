@@ -1,7 +1,8 @@
 """Builds short plans from the faults of a failing run on a real cluster.
 
-Such a run is not deterministic: next time, another node leads. So a plan names its targets by the roles that they
-had, and keeps the triggers of its faults. It has only some of the faults, and lasts only as long as these need.
+Such a run is not deterministic: next time, another node may be the leader. So a plan names its targets by the roles
+that they had, and keeps the triggers of its faults. It has only some of the faults, and lasts only as long as these
+need.
 
 Limits: a fault keeps its target if the roles of its nodes are unknown.
 """
@@ -31,7 +32,7 @@ TAIL_S: Final = 1.0
 TAIL_MAX_S: Final = 4.0
 """How long they may work after the last one, if the witness ended that late."""
 SCENARIO_GAP_S: Final = 0.25
-"""Faults that name no scenario are taken for one if they overlap, or if one follows the other within this time."""
+"""Faults that name no scenario are grouped into one if they overlap, or if one follows the other within this time."""
 _BY_ROLE: Final = (THERE, LEADER, VOTER, LOCK_HOLDER, LEASE_HOLDER, "followers", "all")
 """Targets that are roles already, and so mean the same in every run."""
 
@@ -41,9 +42,9 @@ class Suspect:
     """A fault that was injected in the failing run.
 
     Attributes:
-        planned: As the plan listed it, or as it was drawn.
+        planned: As the plan listed it, or as it was sampled.
         position: Its index in that list.
-        window: What it hit, and when.
+        window: Which nodes it affected, and when.
         start_s, stop_s: When it was active, in seconds of the main phase.
     """
 
@@ -56,7 +57,7 @@ class Suspect:
 
 @dataclass(frozen=True)
 class Excerpt:
-    """Some faults of the failing run, and the part of its main phase that is played again.
+    """Some faults of the failing run, and the part of its main phase that is rerun.
 
     Attributes:
         faults: In the order in which they began.
@@ -102,7 +103,7 @@ def find_suspects(plan: Plan, events: Sequence[Op]) -> list[Suspect]:
 
 
 def guess_excerpts(suspects: Sequence[Suspect], first_s: float, last_s: float, length_s: float) -> list[Excerpt]:
-    """Return the excerpts that may repeat a failure, the most promising first.
+    """Return the excerpts that may reproduce a failure, the most promising first.
 
     Args:
         suspects: All faults of the run.
@@ -183,7 +184,7 @@ def build_short_plan(plan: Plan, excerpt: Excerpt) -> Plan:
     length_s = excerpt.stop_s - shift_s
     faults = []
     previous = None  # the last fault that belongs to a scenario
-    for suspect, fault in zip(excerpt.faults, aim_by_roles(excerpt.faults, plan.node_names()), strict=True):
+    for suspect, fault in zip(excerpt.faults, target_by_roles(excerpt.faults, plan.node_names()), strict=True):
         if fault.scenario:
             placed = _place_in_scenario(fault, suspect, previous, shift_s)
             previous = suspect
@@ -193,7 +194,7 @@ def build_short_plan(plan: Plan, excerpt: Excerpt) -> Plan:
         faults.append(replace(placed, at_s=round(max(0.0, placed.at_s), 3), hit=""))
         if fault.until:
             # A fault waits for a new leader for at most `WAIT_SHARE` of the run. Leave room for an election that takes
-            # half as long again as this one did.
+            # 50% longer than this one did.
             waited_s = suspect.stop_s - suspect.start_s - (fault.duration_s or 0.0)
             length_s = max(length_s, min(plan.time_limit_s, 1.5 * waited_s / WAIT_SHARE))
     return replace(
@@ -215,8 +216,8 @@ def _place_in_scenario(fault: PlannedFault, suspect: Suspect, previous: Suspect 
     return replace(fault, cue="started", at_s=min(LEAD_IN_S, suspect.start_s - previous.stop_s))
 
 
-def aim_by_roles(suspects: Sequence[Suspect], nodes: Sequence[str]) -> list[PlannedFault]:
-    """Return the faults, each aimed at the roles that its nodes had among these faults."""
+def target_by_roles(suspects: Sequence[Suspect], nodes: Sequence[str]) -> list[PlannedFault]:
+    """Return the faults, each targeting the roles that its nodes had among these faults."""
     former_leader = ""
     followers: list[str] = []
 
@@ -227,8 +228,8 @@ def aim_by_roles(suspects: Sequence[Suspect], nodes: Sequence[str]) -> list[Plan
             return OLD_LEADER
         if node not in followers:
             followers.append(node)
-        # Followers are numbered from 1 in order of appearance. If leaders change, more nodes may have followed than
-        # there are followers at any one time, so the numbers wrap around.
+        # Followers are numbered from 1 in order of appearance. If leaders change, more nodes may have been followers
+        # than there are followers at any one time, so the numbers wrap around.
         number = followers.index(node) % (len(nodes) - 1) + 1
         return f"follower-{number}"
 
@@ -237,8 +238,8 @@ def aim_by_roles(suspects: Sequence[Suspect], nodes: Sequence[str]) -> list[Plan
     for suspect in suspects:
         window = suspect.window
         roles = dict(zip(window.nodes, window.roles, strict=False))
-        if _needs_aim(suspect, positions) and _knows_roles(suspect, nodes):
-            faults.append(_aim_at_roles(suspect, [name_role(node, role) for node, role in roles.items()], nodes))
+        if _needs_role_target(suspect, positions) and _knows_roles(suspect, nodes):
+            faults.append(_target_roles(suspect, [name_role(node, role) for node, role in roles.items()], nodes))
         else:
             faults.append(suspect.planned)
         leaders = [node for node, role in roles.items() if role == LEADER]
@@ -247,7 +248,7 @@ def aim_by_roles(suspects: Sequence[Suspect], nodes: Sequence[str]) -> list[Plan
     return faults
 
 
-def _needs_aim(suspect: Suspect, positions: Container[int]) -> bool:
+def _needs_role_target(suspect: Suspect, positions: Container[int]) -> bool:
     """Whether a fault's target would mean other nodes in a run that has only the faults at these `positions`."""
     fault = suspect.planned
     target, _ = split_target(fault.target)
@@ -264,7 +265,7 @@ def _knows_roles(suspect: Suspect, nodes: Sequence[str]) -> bool:
     return len(window.roles) == len(window.nodes) and window.phase != ELECTING
 
 
-def _aim_at_roles(suspect: Suspect, roles: Sequence[str], nodes: Sequence[str]) -> PlannedFault:
+def _target_roles(suspect: Suspect, roles: Sequence[str], nodes: Sequence[str]) -> PlannedFault:
     fault = suspect.planned
     target = "all" if len(roles) == len(nodes) else ",".join(roles)
     _, program = split_target(fault.target)
@@ -281,7 +282,7 @@ _TARGETS: Final = {
     LEADER: "the leader",
     OLD_LEADER: "the old leader",
     VOTER: "a voter",
-    LEASE_HOLDER: "the holder of the lease",
+    LEASE_HOLDER: "the leaseholder",
     "all": "all nodes",
     "followers": "the followers",
     "one": "one node",
@@ -292,7 +293,7 @@ def describe_fault(fault: PlannedFault) -> str:
     """Name a fault as the object of a sentence.
 
     >>> describe_fault(PlannedFault(kind="partition", target="leader"))
-    'a partition that cuts off the leader'
+    'a partition that isolates the leader'
     >>> describe_fault(PlannedFault(kind="kill", target="leader,follower-2"))
     'a kill of the leader and a follower'
     """
@@ -310,7 +311,7 @@ def describe_fault(fault: PlannedFault) -> str:
     elif not target:
         text = noun
     elif kind.is_partition and fault.partition in ("auto", "isolate"):
-        text = f"{noun} that cuts off {target}"
+        text = f"{noun} that isolates {target}"
     elif kind.is_partition:
         text = f"{noun} ({fault.partition}) around {target}"
     elif kind.noun:

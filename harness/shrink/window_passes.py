@@ -1,6 +1,6 @@
 """Guesses small failing plans: a few consecutive faults, and the operations around them.
 
-A bug that needs rare timing, such as two nodes that start an election in the same millisecond, shows in a long run
+A bug that needs rare timing, such as two nodes that start an election in the same millisecond, occurs in a long run
 because that run has many chances. Deleting any element changes all later draws, so the failure disappears whether or
 not the element was needed. It is faster to run a short window of the plan with many seeds: each trial is cheap, and a
 window that fails leaves little to delete.

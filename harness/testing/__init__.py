@@ -1,4 +1,4 @@
-"""For test suites: run a plan, or a test of your own over many seeds, from Python.
+"""For test suites: run a plan, or a test over many seeds, from Python.
 
     from splitbrain import run_plan, simulate
 

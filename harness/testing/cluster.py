@@ -7,8 +7,8 @@
 This is an ordinary run with the test as its `Driver`. The test keeps its thread, and the run gets another one. Only
 the run's event loop touches the history and the nemesis, so the test may call from as many threads as it likes.
 
-The system's own client takes no part. It might store keys and values in another way than the test does, and its reads
-would then look like losses.
+The system's own client is not used. It might store keys and values differently from the test, and its reads would then
+look like lost writes.
 """
 
 from __future__ import annotations
@@ -34,17 +34,17 @@ from splitbrain.generator import phases
 from splitbrain.harness.faults.catalogue import available_faults
 from splitbrain.harness.faults.schedule.recording import build_exact_plan
 from splitbrain.harness.faults.schedule.validation import check_lists, check_programs
-from splitbrain.harness.faults.targets import aim_at_nodes, expand_service, validate
-from splitbrain.harness.publishing.keep import begin_run, keep
+from splitbrain.harness.faults.targets import expand_service, expand_service_targets, validate
+from splitbrain.harness.publishing.saving import begin_run, save_run
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.ignored_options import GivenSettings, describe_ignored, describe_overridden
 from splitbrain.harness.runs.resolve import Test, require_available, resolve, select
 from splitbrain.history import Header
-from splitbrain.history.answers import AnswerCheck
 from splitbrain.history.functions import READS, is_read_only
 from splitbrain.history.op import FINAL_READS, NEMESIS, OBSERVATIONS, Op
+from splitbrain.history.responses import ResponseCheck
 from splitbrain.history.validate import EventCheck
 from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan
@@ -68,8 +68,8 @@ USUAL_FAULTS: Final = ("partition", "kill", "pause")
 """A test may inject these without naming them in its plan. Others may need nodes that are prepared for them."""
 TIME_LIMIT_S: Final = 1800.0
 """Replaces the plan's, because the test decides when it ends. It only bounds a test that hangs."""
-MISTAKES: Final = (AssertionError, AttributeError, ImportError, NameError, TypeError, UsageError)
-"""Exceptions that come from the test itself and not from a server, so that `record` passes them on."""
+PROGRAMMING_ERRORS: Final = (AssertionError, AttributeError, ImportError, NameError, TypeError, UsageError)
+"""Exceptions that come from the test itself and not from a server, so `record` re-raises them."""
 WITH_RESULT: Final = READS | {"txn", "increment", "acquire", "generate"}
 
 
@@ -88,7 +88,7 @@ class RecordedCall:
     error: str = ""
 
     def fail(self, error: str) -> None:
-        """Say that the call certainly had no effect, as with "mismatch" for a `cas` or "refused"."""
+        """Mark the call as definitely failed, as with "mismatch" for a `cas` or "refused"."""
         self.outcome = "fail"
         self.error = error
 
@@ -105,28 +105,28 @@ class DrivenCluster:
         self.nodes = run.test.plan.node_names()
 
     def address(self, node: str) -> tuple[str, int]:
-        """Return the host and the port at which a node serves clients. Ask again after a restart."""
+        """Return the host and the port at which a node serves clients. They may change after a restart."""
         return self._run.controls.cluster.for_clients().address(self._find_node(node))
 
     def leader(self) -> str | None:
-        """Return the node that leads now; None if there is none, or the system does not say."""
+        """Return the current leader; None if there is none, or the system does not report one."""
         return self._run.call(self._run.controls.leaders.cluster_status).leader
 
     def partition(self, target: str) -> AbstractContextManager[tuple[str, ...]]:
-        """Cut these nodes off from the others during the block. Clients still reach them. See `fault`."""
+        """Partition these nodes from the others during the block. Clients still reach them. See `fault`."""
         return self.fault("partition", target)
 
     def kill(self, target: str) -> AbstractContextManager[tuple[str, ...]]:
-        """Kill the servers of these nodes, and start them again after the block. See `fault`."""
+        """Kill the servers of these nodes, and restart them after the block. See `fault`."""
         return self.fault("kill", target)
 
     def pause(self, target: str) -> AbstractContextManager[tuple[str, ...]]:
-        """Freeze the servers of these nodes during the block. See `fault`."""
+        """Pause the servers of these nodes (SIGSTOP) during the block. See `fault`."""
         return self.fault("pause", target)
 
     @contextmanager
     def fault(self, kind: str, target: str, **fields: Any) -> Iterator[tuple[str, ...]]:
-        """Inject a fault, yield the nodes that it hit, and heal it after the block.
+        """Inject a fault, yield the affected nodes, and heal it after the block.
 
         Args:
             kind: Any but those of `USUAL_FAULTS` must be in the plan's `nemesis`.
@@ -134,8 +134,8 @@ class DrivenCluster:
             fields: More fields of a listed fault, such as `partition` for its shape or `offset_ms`.
 
         Raises:
-            PlanError: The kind or the target does not fit the plan.
-            InfrastructureError: The fault could not be injected or healed, as when no node leads.
+            PlanError: The fault type or the target is invalid for this plan.
+            InfrastructureError: The fault could not be injected or healed, for example because there is no leader.
         """
         __tracebackhide__ = True
         kind = FAULT_ALIASES.get(kind, kind)
@@ -150,11 +150,11 @@ class DrivenCluster:
         """Record the block as one operation of the history.
 
         The outcome is `ok` if the block ends normally. An exception makes it `info`, or `fail` for a read, and the test
-        goes on. Only `MISTAKES` are raised again.
+        continues. Only `PROGRAMMING_ERRORS` are re-raised.
 
         Args:
             f, key, value: The operation, as in a history: ("write", "k", 1), ("cas", "k", [1, 2]) or ("read", "k").
-            node: The node that the block asks, for the report.
+            node: The node that the block calls, for the report.
 
         Raises:
             UsageError: The workload has no such operation, or the block of a read did not set `value`.
@@ -173,13 +173,13 @@ class DrivenCluster:
             if not call.outcome:
                 call.outcome = "fail" if is_read_only(invocation) else "info"
                 call.error = f"{type(error).__name__}: {error}"
-            if isinstance(error, MISTAKES) or not isinstance(error, Exception):
+            if isinstance(error, PROGRAMMING_ERRORS) or not isinstance(error, Exception):
                 raise
         finally:
             self._run.end_call(invocation, call)
 
     def recover(self) -> None:
-        """Wait until the cluster has recovered and was quiet. The calls after this are the run's final reads."""
+        """Wait for recovery and the quiet period. Later calls are the run's final reads."""
         self._run.recover()
 
     def _find_node(self, name: str) -> str:
@@ -187,7 +187,7 @@ class DrivenCluster:
         plan = self._run.test.plan
         node, *others = expand_service(name, plan)
         if others:
-            raise UsageError(f"The service {name} has several nodes; name one of {', '.join([node, *others])}.")
+            raise UsageError(f"The service {name} has several nodes; specify one of {', '.join([node, *others])}.")
         if node not in self.nodes:
             known = [f"{each} ({service.name})" for each, service in plan.find_services().items()] or self.nodes
             raise UsageError(f"There is no node {name!r}; the cluster has {', '.join(known)}.")
@@ -195,7 +195,7 @@ class DrivenCluster:
 
 
 class DrivenRun:
-    """A run in a thread of its own. It is its own `Driver`; its other methods are for the test's threads.
+    """A run in a separate thread. It is its own `Driver`; its other methods are for the test's threads.
 
     Attributes:
         controls: Set once `start` has returned.
@@ -209,28 +209,28 @@ class DrivenRun:
         self.has_recovered = False
         self._store = store
         self._header = test.workload.header(test.plan)
-        self._answers = AnswerCheck(self._header)
+        self._answers = ResponseCheck(self._header)
         self._faults: list[PlannedFault] = []
         self._processes = itertools.count()
         self._idle_process_of: dict[int, int] = {}  # by thread
 
-        # The run tells the test.
+        # Signals from the run to the test.
         self._loop: Future[asyncio.AbstractEventLoop] = Future()
         self._recovered: Future[None] = Future()
         self._finished: Future[FinishedRun] = Future()
-        # The test tells the run.
+        # Signals from the test to the run.
         self._main_phase_ended: Future[None] = Future()
         self._test_ended: Future[None] = Future()
 
     # ── for the test ─────────────────────────────────────────────────────────────────────────────────────────────────
 
     def start(self) -> None:
-        """Start the cluster, and wait until it serves. If that fails, the error names the run's page."""
+        """Start the cluster, and wait until it serves. If that fails, the error names the run's HTML report."""
         threading.Thread(target=self._execute, name="splitbrain run").start()
         self._wait_for(self._loop)
 
     def finish(self) -> FinishedRun:
-        """End the run, and return it once it is checked and kept. Further calls return the same."""
+        """End the run, and return it once it is checked and stored. Further calls return the same."""
         _resolve_once(self._main_phase_ended)
         _resolve_once(self._test_ended)
         return self._finished.result()
@@ -254,7 +254,7 @@ class DrivenRun:
     def begin_call(self, op: Op) -> Op:
         """Record an invocation. The calls of one thread belong to one process, until one of them is indeterminate."""
         if problem := EventCheck(self._header, str).describe_problem("invoke", op.f, op.value):
-            raise UsageError(f"The workload {self.test.plan.workload} cannot have this call: {problem}")
+            raise UsageError(f"The workload {self.test.plan.workload} does not support this call: {problem}")
         process = self._idle_process_of.pop(threading.get_ident(), None)
         if process is None:
             process = next(self._processes)
@@ -273,7 +273,7 @@ class DrivenRun:
             self._idle_process_of[threading.get_ident()] = int(invocation.process)
 
     def inject(self, fault: PlannedFault) -> tuple[int, tuple[str, ...]]:
-        """Inject a fault. Returns its index for `heal`, and the nodes that it hit."""
+        """Inject a fault. Returns its index for `heal`, and the affected nodes."""
         plan = self.test.plan
         if self._main_phase_ended.done():
             raise UsageError("No fault can follow `cluster.recover()`.")
@@ -281,7 +281,7 @@ class DrivenRun:
             raise PlanError(
                 f"This cluster is not prepared for the fault {fault.kind}: add nemesis=[{fault.kind!r}] to its plan."
             )
-        fault = aim_at_nodes(fault, plan)
+        fault = expand_service_targets(fault, plan)
         validate(fault.target, plan.node_names())
         check_programs(replace(plan, faults=(fault,)), self.test.system)
         check_lists(replace(plan, faults=(fault,)), self.test.system, observed=False)
@@ -290,7 +290,7 @@ class DrivenRun:
             planned = replace(fault, at_s=self._elapsed_s(), draw=plan.seed + len(self._faults))
             self._faults.append(planned)
             index = self.controls.nemesis.add(planned)
-            return index, tuple((await self._ask_nemesis("start", index))["nodes"])
+            return index, tuple((await self._invoke_nemesis("start", index))["nodes"])
 
         return self.call(start)
 
@@ -300,7 +300,7 @@ class DrivenRun:
         async def stop() -> None:
             fault = self._faults[index]
             self._faults[index] = replace(fault, duration_s=self._elapsed_s() - fault.at_s)
-            await self._ask_nemesis("stop", index)
+            await self._invoke_nemesis("stop", index)
 
         if not self._main_phase_ended.done():
             self.call(stop)
@@ -324,18 +324,18 @@ class DrivenRun:
     def _execute(self) -> None:
         try:
             finished = execute(self.test, begin_run(self.test, self._store), driver=self)
-            keep(finished, self._store)
+            save_run(finished, self._store)
         except BaseException as error:  # the test's thread raises it
             self._finished.set_exception(error)
         else:
-            self._finished.set_result(finished.kept_in(finished.run.path))
+            self._finished.set_result(finished.saved_in(finished.run.path))
 
     async def run_main_phase(self, run: Controls) -> None:
         self.controls = run
         self._nemesis_lock = asyncio.Lock()
         self._loop.set_result(asyncio.get_running_loop())
         await asyncio.shield(asyncio.wrap_future(self._main_phase_ended))
-        async with self._nemesis_lock:  # after Ctrl-C, a fault may still be under way
+        async with self._nemesis_lock:  # after Ctrl-C, a fault may still be in progress
             pass
 
     async def run_final_reads(self, run: Controls) -> None:
@@ -349,7 +349,7 @@ class DrivenRun:
         main_phase_s = max((op.time or 0 for op in events[:final_index] if op.f not in OBSERVATIONS), default=0) / 1e9
         return replace(build_exact_plan(plan, self._faults, events, final_index), time_limit_s=main_phase_s + 1)
 
-    async def _ask_nemesis(self, verb: str, index: int) -> Any:
+    async def _invoke_nemesis(self, verb: str, index: int) -> Any:
         """Start or stop a fault, and return the value of the completion."""
         f = f"{verb}-{self._faults[index].kind}"
         async with self._nemesis_lock:
@@ -394,7 +394,7 @@ def resolve_for_test(fields: Fields, system: System | None = None, workload: Wor
     """
     for name in ("faults", "operations", "scenarios", "stop_on_violation"):
         if fields.get(name):
-            raise PlanError(f"The test makes its own operations and faults: leave {name} out of its plan.")
+            raise PlanError(f"The test issues its own operations and faults: remove {name} from its plan.")
     selection = select(fields, system=system, workload=workload)
     if selection.environment.is_simulated:
         raise PlanError('A test cannot call simulated servers: add on="local" or on="docker", or use @simulate.')
@@ -407,7 +407,7 @@ def resolve_for_test(fields: Fields, system: System | None = None, workload: Wor
     usual = [kind for kind in USUAL_FAULTS if kind in available and (kind != "partition" or plain.plan.nodes > 1)]
     kinds = tuple(dict.fromkeys([*usual, *fields.get("nemesis", ())]))
     test = resolve({**fields, "nemesis": kinds}, system=system, workload=own_calls)
-    overridden = describe_overridden(given, DRIVEN_FIELDS, "the test makes its own operations and faults")
+    overridden = describe_overridden(given, DRIVEN_FIELDS, "the test issues its own operations and faults")
     ignored = describe_ignored([GivenSettings(given, [dataclasses.replace(test, workload=selection.workload)])])
     for sentence in [*overridden, *ignored]:
         warnings.warn(sentence, stacklevel=2)

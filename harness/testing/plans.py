@@ -13,7 +13,7 @@ import msgspec
 from splitbrain.archive.store import default_store
 from splitbrain.base import system_files
 from splitbrain.base.errors import PlanError
-from splitbrain.harness.publishing.keep import begin_run, keep
+from splitbrain.harness.publishing.saving import begin_run, save_run
 from splitbrain.harness.runs.cpu_limit import choose_limit_s, discard_quietly
 from splitbrain.harness.runs.execute import execute, execute_in_scratch, scratch_directory
 from splitbrain.harness.runs.finished import FinishedRun
@@ -39,7 +39,7 @@ def resolve(
 
     Args:
         plan: A whole plan, or the fields that differ from the system's defaults.
-        system, workload: Objects of your own, instead of those that the plan names.
+        system, workload: Custom objects that replace those that the plan names.
         base_image: For docker: the image that node images are built from.
 
     Raises:
@@ -68,9 +68,9 @@ def run_plan(
     Args:
         plan: A `Plan`, or the fields that differ from the system's defaults, as in a plan file. If its
             system is a Python file, that is loaded.
-        system, workload: Objects of your own, instead of those that the plan names.
-        store: Where to keep the run with its reports; With None, a valid run leaves no files. Any other real one is
-            kept in the default store, and so is a simulated one once an assertion about it fails.
+        system, workload: Custom objects that replace those that the plan names.
+        store: Where to store the run and its reports. With None, a valid run leaves no files. Other runs go to the
+            default store: real ones always, simulated ones when an assertion about them fails.
 
     Raises:
         PlanError, InfrastructureError: `splitbrain run` would reject the plan on this machine.
@@ -82,7 +82,7 @@ def run_plan(
     test = resolve(plan, system=system, workload=workload)
     require_available(test)
     if store is not None:
-        return _execute_and_keep(test, store)
+        return _execute_and_save(test, store)
     if test.environment.is_simulated:
         finished = execute_in_scratch(test)
         if finished.history is None:
@@ -93,20 +93,20 @@ def run_plan(
         finished = execute(test, directory)
         if finished.result.outcome == "valid":
             return finished
-        kept = keep(finished, default_store()).run
-    return replace(finished, run=kept).kept_in(kept.path)
+        kept = save_run(finished, default_store()).run
+    return replace(finished, run=kept).saved_in(kept.path)
 
 
 def _repeat_in_default_store(test: Test) -> Path:
     with discard_quietly():  # else pytest blames the caller for the sockets that simulated servers leave open
-        return _execute_and_keep(test, default_store()).run.path
+        return _execute_and_save(test, default_store()).run.path
 
 
-def _execute_and_keep(test: Test, store: Path) -> FinishedRun:
+def _execute_and_save(test: Test, store: Path) -> FinishedRun:
     directory = begin_run(test, store)
     finished = execute(test, directory, record="messages", cpu_limit_s=choose_limit_s(test.plan))
-    keep(finished, store)
-    return finished.kept_in(directory)
+    save_run(finished, store)
+    return finished.saved_in(directory)
 
 
 def allow_if_file(system: str, directory: Path = Path()) -> str:

@@ -6,11 +6,11 @@ ended, the run is checked, and the test fails unless the run is valid.
     pytest --splitbrain-seeds 200
 
 A test under `@simulate` receives the finished run as the fixture `checked`. If the test fails and the run has a
-violation, the run is shrunk, and the report shows the anomaly, the counterexample and the command that repeats this
+violation, the run is shrunk, and the report shows the anomaly, the counterexample and the command that reproduces this
 seed.
 
 The body of the test sees only valid runs and violations. A run that failed or is inconclusive fails the test. An
-untested one is skipped if other seeds can make up for it; if all seeds of a test are skipped, the session fails.
+untested one is skipped if the test has other seeds; if all seeds of a test are skipped, the session fails.
 
 Pytest loads this module into every session, so it must change nothing for a suite that does not use splitbrain.
 
@@ -82,7 +82,7 @@ class UntestedTests:
 
 
 class XdistRestart:
-    """Restarts the controller of pytest-xdist when a worker asks for a hash seed. Only workers import the tests."""
+    """Restarts the controller of pytest-xdist when a worker requests a hash seed. Only workers import the tests."""
 
     def __init__(self, config: pytest.Config) -> None:
         self._config = config
@@ -164,7 +164,7 @@ def _choose_seeds(config: pytest.Config, simulation: SimulateArguments) -> list[
 
 @pytest.hookimpl(tryfirst=True)  # before a worker of pytest-xdist reports that it is ready
 def pytest_collection_finish(session: pytest.Session) -> None:
-    """Restart pytest with a fixed hash seed if any test simulates. Otherwise a failure might not be repeatable."""
+    """Restart pytest with a fixed hash seed if any test simulates. Otherwise a failure might not be reproducible."""
     config = session.config
     if set_order.VARIABLE in os.environ:  # the user has chosen a hash seed
         return
@@ -182,7 +182,7 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 
 
 def _restart(config: pytest.Config) -> None:
-    config.get_terminal_writer().line(f"\nStarting again with {set_order.VARIABLE}=0: equal seeds give equal runs.")
+    config.get_terminal_writer().line(f"\nRestarting with {set_order.VARIABLE}=0 to make runs reproducible.")
     capture = config.pluginmanager.getplugin("capturemanager")
     if capture is not None:
         capture.suspend_global_capture(in_=True)
@@ -199,7 +199,7 @@ def _can_restart(config: pytest.Config) -> bool:
 
 
 def checked(request: pytest.FixtureRequest) -> FinishedRun:
-    """The finished run of this test's seed. A run outside the simulation is kept in the store, with its logs."""
+    """The finished run of this test's seed. A run outside the simulation is saved in the store, with its logs."""
     from splitbrain.archive.store import default_store
     from splitbrain.harness.runs import cpu_limit
     from splitbrain.harness.runs.resolve import select
@@ -230,7 +230,7 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> None:
         return
     if finished.result.outcome == "valid" and not finished.result.interrupted:
         return
-    # Among many seeds, some draw faults that test nothing. The system is not to blame, unless no operation succeeded.
+    # Among many seeds, some produce faults that test nothing. That is not a failure, unless no operation succeeded.
     seeds = _choose_seeds(pyfuncitem.config, getattr(pyfuncitem.function, MARK))
     has_other_seeds = len(seeds) > 1
     if finished.result.outcome == "untested" and finished.result.counts.ok and has_other_seeds:
@@ -271,7 +271,7 @@ def _read_cluster_mark(request: pytest.FixtureRequest) -> dict[str, Any]:
 
     mark = request.node.get_closest_marker("cluster")
     if mark is None:
-        raise UsageError('Say which cluster the test needs: @pytest.mark.cluster(system="etcd"), or ("plan.toml").')
+        raise UsageError('Specify the cluster: @pytest.mark.cluster(system="etcd"), or ("plan.toml").')
     directory = request.path.parent
     fields = read_fields(directory / mark.args[0]) if mark.args else {}
     fields = merge_fields(fields, mark.kwargs)
@@ -282,7 +282,7 @@ def _read_cluster_mark(request: pytest.FixtureRequest) -> dict[str, Any]:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
-    """Check what a test did with its `cluster`. If the test has failed by itself, add the verdict to its report."""
+    """Check what a test did with its `cluster`. If the test has already failed, add the verdict to its report."""
     __tracebackhide__ = True
     run = item.stash.get(DRIVEN_RUN, None)
     try:
@@ -298,7 +298,7 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
         return
     lines = [finished.describe()]
     if not finished.result.counts.operations:
-        lines.insert(0, "The test recorded nothing: put each call to the servers into `with cluster.record(...)`.")
+        lines.insert(0, "The test recorded nothing: wrap each call to the servers in `with cluster.record(...)`.")
     elif finished.result.outcome == "inconclusive" and not run.has_recovered:
         lines.append("The test has no final reads: call `cluster.recover()`, and then read what it wrote.")
     pytest.fail("\n".join(lines), pytrace=False)
@@ -362,10 +362,10 @@ def _shrink(finished: FinishedRun) -> list[str]:
         small = execute(test, directory)
         anomaly = find_wanted(small, wanted)
         if anomaly is None:
-            return ["not shrunk: the run does not fail in the same way again. Does the system read the real clock?"]
+            return ["not shrunk: the failure does not reproduce. Does the system read the real clock?"]
         listing = list_finished(small, anomaly)
     before, after = (f"{size.operations} operations, {size.faults} faults" for size in (shrunk.before, shrunk.after))
     summary = f"shrunk   {before} → {after}"
     if not shrunk.is_minimal:
-        summary += " (the budget ended before the search did)"
+        summary += " (shrinking timed out)"
     return [summary, "", listing]

@@ -37,12 +37,16 @@ def simulate(
     """Run the test once for each seed, and pass it the finished run as `checked`.
 
     Args:
-        system, workload: Registered names, or objects of your own. A system may also be the path of a Python file,
-            from the directory of the test or else from the current one.
+        system, workload: Registered names, or custom objects. A system may also be the path of a Python file,
+            relative to the test's directory or else to the current one.
         seeds: The number of seeds; 20 by default. `--splitbrain-seeds` overrides it.
         first_seed: The first of these consecutive seeds.
         plan: Fields of the plan, such as `nodes`, `nemesis`, `rate`, `time_limit_s` or `options`. With `on`, the runs
             happen in that environment instead of the simulation.
+
+    Raises:
+        TypeError: `plan` has a `seed`.
+        ValueError: `seeds` is less than 1.
     """
     if "seed" in plan:
         raise TypeError("@simulate chooses the seeds: use first_seed and seeds instead of seed.")

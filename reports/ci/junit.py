@@ -2,7 +2,7 @@
 
 Results map to JUnit as follows:
 
-    failure   a checker shows that a guarantee was broken
+    failure   a checker shows that a guarantee was violated
     error     a checker could not decide, nothing was really tested, or the run itself failed
     skipped   a guarantee was not checked or not tested, or an advisory checker could not decide
 
@@ -155,7 +155,8 @@ def _add_checker_case(
         _add_failure(case, verdict, counterexample)
     elif verdict.answer == "unknown":
         message = sanitize(summary or "undecided")
-        if verdict.role == "advisory":
+        # After a violation, coverage gaps are usually its consequence: a cluster that is down serves no final reads.
+        if verdict.role == "advisory" or (verdict.role == "coverage" and result.outcome == "violation"):
             ElementTree.SubElement(case, "skipped", message=message)
         else:
             ElementTree.SubElement(case, "error", type="undecided", message=message).text = summary

@@ -86,7 +86,7 @@ def _render_paragraphs(result: Result, counterexample: Counterexample | None) ->
     if result.coverage:
         yield _render_coverage(result)
     if result.repeat:
-        yield "### Repeat it"
+        yield "### Reproduce"
         yield _render_code(sanitize(plugin_files.add_to_command(result.repeat), limit=4000), "sh")
     if result.plan:
         plan = sanitize(format_json(result.plan), limit=20000)
@@ -103,9 +103,9 @@ def _render_anomalies(result: Result, counterexample: Counterexample | None) -> 
     if not numbered_anomalies:
         return
     if counterexample is not None and counterexample.moments:
-        yield "### What happened"
+        yield "### Counterexample"
         yield _render_code(format_counterexample(counterexample, width=100), "text")
-    yield "### What went wrong"
+    yield "### Anomalies"
     if counterexample is not None:
         yield "\n".join(f"- {escape_markdown(_describe_group(group))}" for group in counterexample.groups)
     lines = []
@@ -140,7 +140,7 @@ def _render_checkers(verdicts: tuple[Verdict, ...]) -> str:
     for verdict in sort_worst_first(verdicts):
         answer = f"{ANSWER_GLYPHS[verdict.answer].unicode} {verdict.answer}"
         rows.append((answer, sanitize(verdict.checker, LABEL_LIMIT), summarize_verdict(verdict)))
-    return _render_table(("", "checker", "what it says"), rows)
+    return _render_table(("", "checker", "summary"), rows)
 
 
 def _render_faults(faults: Sequence[FaultEvidence]) -> str:

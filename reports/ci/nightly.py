@@ -2,42 +2,35 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 from urllib.parse import quote
 from xml.etree import ElementTree
 
-from splitbrain.archive.triage import STATES, URGENT, TriagedFinding
+from splitbrain.archive.triage import URGENT, TriagedFinding
 from splitbrain.reports.ci.junit_xml import add_outcome_counts, serialize_suite
 from splitbrain.reports.ci.markdown import escape_markdown
-from splitbrain.reports.nightly import (
-    DETAIL_MAX,
-    SEEN,
-    NightlyCombination,
-    NightlySummary,
-    describe_place,
-    format_frequency,
-)
+from splitbrain.reports.nightly import DETAIL_MAX, SEEN, NightlyCombination, NightlyEntry, NightlySummary
 from splitbrain.reports.text import format_json, sanitize
 
 _ROWS_MAX: Final = 200
 
 
 def render_nightly_markdown(summary: NightlySummary) -> str:
-    """Render the headline, links to the pages, the gaps in the evidence, and a table of all findings."""
-    lines = [f"## {escape_markdown(summary.headline)}", "", escape_markdown(summary.lead), ""]
+    """Render the verdict, links to the HTML reports, each problem, and a table with one row per bug."""
+    lead = " ".join([f"{summary.describe_tested()}.", *summary.list_gaps()])
+    lines = [f"## {summary.verdict}: {escape_markdown(summary.headline)}", "", escape_markdown(lead), ""]
     if summary.url:
         lines += [" · ".join(f"[{label}]({url})" for label, url in _link_overviews(summary)), ""]
-    if summary.gaps:
-        lines += ["**Not shown**", ""]
-        for gap in summary.gaps[:_ROWS_MAX]:
-            lines.append(
-                f"- {escape_markdown(sanitize(gap.clause))}. {escape_markdown(sanitize(gap.detail, DETAIL_MAX))}"
-            )
+    if summary.problems:
+        lines += ["**Missing or failed jobs and runs**", ""]
+        for problem in summary.problems[:_ROWS_MAX]:
+            text = f"{sanitize(problem.clause)}. {sanitize(problem.detail, DETAIL_MAX)}"
+            lines.append(f"- {escape_markdown(text)}")
         lines.append("")
     rows = list(_list_rows(summary))
     if rows:
-        lines += ["| state | finding | where | failed | since | run |", "| --- | --- | --- | --- | --- | --- |"]
+        lines += ["| state | finding | configuration | reproduce | run |", "| --- | --- | --- | --- | --- |"]
         lines += [f"| {' | '.join(row)} |" for row in rows[:_ROWS_MAX]]
     if len(rows) > _ROWS_MAX:
         lines += ["", f"and {len(rows) - _ROWS_MAX} more"]
@@ -45,22 +38,20 @@ def render_nightly_markdown(summary: NightlySummary) -> str:
 
 
 def _list_rows(summary: NightlySummary) -> Iterator[tuple[str, ...]]:
-    for finding in summary.triage.of(*STATES):
-        cells = (
-            finding.word,
-            sanitize(finding.headline),
-            describe_place(finding),
-            format_frequency(finding),
-            finding.since,
-        )
-        run = escape_markdown(sanitize(finding.example.run))
-        if link := _link_run(summary, finding):
+    for entry in summary.entries():
+        finding = f"{entry.headline}: {entry.why}" if entry.why else entry.headline
+        run = escape_markdown(sanitize(entry.run))
+        if link := _link_run(summary, entry.first):
             run = f"[{run}]({link})"
-        yield *map(escape_markdown, cells), run
+        yield *map(escape_markdown, (entry.first.word, finding, entry.configuration, entry.reproduce)), run
+
+
+def _list_urgent(summary: NightlySummary) -> list[NightlyEntry]:
+    return [entry for entry in summary.entries() if entry.first.state in URGENT]
 
 
 def _link(summary: NightlySummary, page: str) -> str:
-    """Return the address of a page of the store; "" if the store is not published."""
+    """Return the URL of a file in the store; "" if the store is not published."""
     if not summary.url:
         return ""
     store_url = quote(summary.url.rstrip("/"), safe=":/%@")
@@ -82,17 +73,16 @@ def _link_overviews(summary: NightlySummary) -> list[tuple[str, str]]:
 
 
 def render_github_annotations(summary: NightlySummary) -> str:
-    """Render workflow commands: an error for each gap and new finding, a warning for other urgent findings."""
+    """Render workflow commands: an error for each problem and new finding, a warning for other urgent findings."""
     lines = []
-    for gap in summary.gaps:
-        text = f"{sanitize(gap.clause)}. {sanitize(gap.detail, DETAIL_MAX)}"
-        lines.append(_format_annotation("error", gap.state, text))
-    for finding in summary.triage.of(*URGENT):
-        if finding.tonight:
-            level = "error" if finding.state == "new" else "warning"
-            run = _link_run(summary, finding) or sanitize(finding.example.run)
-            text = f"{sanitize(finding.headline)}: {describe_place(finding)}; {format_frequency(finding)}. {run}"
-            lines.append(_format_annotation(level, finding.word, text))
+    for problem in summary.problems:
+        text = f"{sanitize(problem.clause)}. {sanitize(problem.detail, DETAIL_MAX)}"
+        lines.append(_format_annotation("error", problem.state, text))
+    for entry in _list_urgent(summary):
+        if entry.first.tonight:
+            level = "error" if entry.first.state == "new" else "warning"
+            run = _link_run(summary, entry.first) or entry.reproduce or sanitize(entry.run)
+            lines.append(_format_annotation(level, entry.first.word, f"{entry.headline}: {entry.configuration}. {run}"))
     return "".join(lines)
 
 
@@ -104,27 +94,32 @@ def _format_annotation(level: str, state: str, text: str) -> str:
 def render_gitlab_annotations(summary: NightlySummary) -> bytes:
     """Render the report `artifacts:reports:annotations`: links that GitLab shows beside the job's log."""
     links = _link_overviews(summary)
-    for finding in summary.triage.of(*URGENT)[:_ROWS_MAX]:
-        label = f"{finding.word}: {sanitize(finding.headline)} ({describe_place(finding)})"
-        links.append((label, _link_run(summary, finding)))
+    for entry in _list_urgent(summary)[:_ROWS_MAX]:
+        label = f"{entry.first.word}: {entry.headline}: {entry.configuration}"
+        links.append((label, _link_run(summary, entry.first)))
     annotations = [{"external_link": {"label": label, "url": url}} for label, url in links if url]
     return format_json({"splitbrain": annotations}).encode()
 
 
 def render_nightly_junit(summary: NightlySummary) -> bytes:
-    """Render one case for each gap, and one for each configuration and fault.
+    """Render one case for each problem, and one for each configuration and fault.
 
-    Known findings and untested guarantees are skipped cases, so that a server shows only what needs a look as failed.
+    Known findings and untested guarantees are skipped cases, so that a server shows only what needs attention as
+    failed.
     """
     combinations = summary.combinations()
-    tests = len(summary.gaps) + sum(1 + len(combination.untested) for combination in combinations)
+    tests = len(summary.problems) + sum(1 + len(combination.untested) for combination in combinations)
     suite = ElementTree.Element("testsuite", name=f"splitbrain {summary.nightly}", tests=str(tests))
-    for gap in summary.gaps:
-        case = ElementTree.SubElement(suite, "testcase", classname="not shown", name=sanitize(gap.subject))
-        error = ElementTree.SubElement(case, "error", message=sanitize(gap.clause), type=gap.state)
-        error.text = sanitize(gap.detail, DETAIL_MAX)
+    for problem in summary.problems:
+        case = ElementTree.SubElement(suite, "testcase", classname="incomplete", name=sanitize(problem.subject))
+        error = ElementTree.SubElement(case, "error", message=sanitize(problem.clause), type=problem.state)
+        error.text = sanitize(problem.detail, DETAIL_MAX)
+    entries: dict[tuple[str, str], list[NightlyEntry]] = {}
+    for entry in summary.entries():
+        if entry.first.tonight:
+            entries.setdefault(entry.first.example.combination, []).append(entry)
     for combination in combinations:
-        _add_case(suite, combination)
+        _add_case(suite, combination, entries.get((combination.configuration, combination.fault), ()))
         for guarantee in combination.untested:
             name = sanitize(f"{combination.fault}: {guarantee}")
             case = ElementTree.SubElement(suite, "testcase", classname=sanitize(combination.configuration), name=name)
@@ -133,7 +128,7 @@ def render_nightly_junit(summary: NightlySummary) -> bytes:
     return serialize_suite(suite, root_attributes={})
 
 
-def _add_case(suite: ElementTree.Element, combination: NightlyCombination) -> None:
+def _add_case(suite: ElementTree.Element, combination: NightlyCombination, entries: Sequence[NightlyEntry]) -> None:
     seconds = sum(record.duration_s for record in combination.records)
     case = ElementTree.SubElement(
         suite,
@@ -146,20 +141,20 @@ def _add_case(suite: ElementTree.Element, combination: NightlyCombination) -> No
         crash = combination.crashed[0]
         error = ElementTree.SubElement(case, "error", message=sanitize(crash.reason), type=crash.outcome)
         error.text = sanitize(crash.run)
-    elif combination.findings:
-        _add_findings(case, combination)
+    elif entries:
+        _add_entries(case, entries)
 
 
-def _add_findings(case: ElementTree.Element, combination: NightlyCombination) -> None:
-    findings = combination.findings
-    worst = min(findings, key=lambda finding: STATES.index(finding.state))
-    message = sanitize(f"{worst.word}: {worst.headline}")
-    if worst.state in SEEN:
-        tag = "failure"
-    elif worst.state == "untested":
-        tag = "error"
-    else:
+def _add_entries(case: ElementTree.Element, entries: Sequence[NightlyEntry]) -> None:
+    """Add the result of a test case from its entries, the most urgent of which comes first."""
+    worst = entries[0].first
+    message = f"{worst.word}: {entries[0].headline}"
+    if worst.state not in URGENT:
         ElementTree.SubElement(case, "skipped", message=message)
         return
-    lines = [f"{finding.word}: {sanitize(finding.headline)}, {finding.example.run}" for finding in findings]
-    ElementTree.SubElement(case, tag, message=message, type=worst.state).text = "\n".join(lines)
+    lines = []
+    for entry in entries:
+        lines += [f"{entry.first.word}: {entry.headline}", entry.why]
+        lines.append(f"reproduce: {entry.reproduce}" if entry.reproduce else sanitize(entry.run))
+    tag = "failure" if worst.state in SEEN else "error"
+    ElementTree.SubElement(case, tag, message=message, type=worst.state).text = "\n".join(filter(None, lines))

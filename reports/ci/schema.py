@@ -1,4 +1,4 @@
-"""Derives the JSON Schemas of verdict.json and counterexample.json from the types that write them, so that neither can drift.
+"""Derives the JSON Schemas of verdict.json and counterexample.json from the types that write them.
 
     python -m splitbrain.reports.ci.schema > docs/reference/verdict.schema.json
     python -m splitbrain.reports.ci.schema counterexample > docs/reference/counterexample.schema.json
@@ -32,7 +32,7 @@ def verdict_schema() -> dict[str, Any]:
 
 
 def counterexample_schema() -> dict[str, Any]:
-    """Return the JSON Schema of `Counterexample.to_json`. Fields that have their default value are left out of the file."""
+    """Return the JSON Schema of `Counterexample.to_json`, which omits fields that have their default value."""
     return _build_schema(Counterexample, "counterexample.json")
 
 

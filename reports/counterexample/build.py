@@ -7,8 +7,8 @@
 3. Put the symptoms first, which are easier to understand than the anomalies that prove them (`symptoms.py`).
 4. Choose the simplest example of the most serious group (`examples.py`).
 5. Name the smallest explanation of that example (`explanation.py`).
-6. Select the faults and elections that have to do with the example (`relations.py`), and number them (`moments.py`).
-7. Put into words whether the analysis has found it to be a bug.
+6. Select the faults and elections that have to do with the example (`relations.py`), and number them (`steps.py`).
+7. State whether the analysis classified it as a bug or as expected.
 """
 
 from __future__ import annotations
@@ -37,36 +37,35 @@ from splitbrain.reports.counterexample.guarantees import list_guarantee_rows
 from splitbrain.reports.counterexample.links import build_links, describe_cycle, name_transactions
 from splitbrain.reports.counterexample.logs import LogEvent
 from splitbrain.reports.counterexample.losses import mark_loss, narrow_loss
-from splitbrain.reports.counterexample.moments import Narrator, find_deleted_changes
 from splitbrain.reports.counterexample.nodes import build_node_rows, with_fault_starts
 from splitbrain.reports.counterexample.observers import add_observers
 from splitbrain.reports.counterexample.recoveries import find_slow_recoveries
 from splitbrain.reports.counterexample.relations import Relations, find_deletion
 from splitbrain.reports.counterexample.services import with_services
 from splitbrain.reports.counterexample.shards import select_shards
+from splitbrain.reports.counterexample.steps import StepBuilder, find_deleted_changes
 from splitbrain.reports.counterexample.structure import (
     AnomalyGroup,
     Counterexample,
     CounterexampleOperation,
-    Moment,
     NodeRow,
+    Step,
     Why,
 )
 from splitbrain.reports.counterexample.symptoms import regroup
-from splitbrain.reports.strength import list_untested
-from splitbrain.reports.text import SENTENCE_LIMIT, TITLE_LIMIT, sanitize
+from splitbrain.reports.coverage import list_untested
+from splitbrain.reports.summary import NO_ANOMALIES
+from splitbrain.reports.text import LABEL_LIMIT, NOTE_LIMIT, SENTENCE_LIMIT, TITLE_LIMIT, sanitize
 from splitbrain.verdicts.anomalies import find_kind, list_anomalies, merge_symptoms
-from splitbrain.verdicts.result import Result
+from splitbrain.verdicts.result import Finding, Result
 from splitbrain.verdicts.verdict import AnomalyKind
 
 NODES_MAX: Final = 1000
 """A stored plan is not trusted. If it claims more nodes than this, its count is ignored."""
 _HEADLINES_WITHOUT_FINDING: Final = {
-    "valid": "Nothing found",
-    "inconclusive": "The checkers could not decide",
-    "untested": "This run proves nothing",
+    "valid": NO_ANOMALIES,
     "infrastructure": "The run failed",
-    "harness": "splitbrain itself failed",
+    "harness": "Internal error in splitbrain",
 }
 
 
@@ -78,7 +77,7 @@ class CounterexampleSources:
         history: None if it cannot be read.
         events: The events in the nodes' logs, by time.
         tried: What experiments showed about the cause, as sentences.
-        needed_faults: The ids of the faults that were enough to repeat the failure; None if it was not repeated.
+        needed_faults: The ids of the faults that were enough to reproduce the failure; None if it was not reproduced.
         slow_stops: The stops that ended with a kill.
         find_deviations: Tries single deviations on a key of the history. That takes checkers, which reports lack.
     """
@@ -93,7 +92,7 @@ class CounterexampleSources:
 
 @gc_paused()
 def build_counterexample(result: Result, sources: CounterexampleSources) -> Counterexample:
-    """Explain what broke in a run and why. If nothing broke, say what was tested.
+    """Explain the violation in a run. If there is none, report what was tested.
 
     Raises:
         TimeIsUp: The caller's deadline passed while the history was searched.
@@ -137,7 +136,7 @@ def build_counterexample(result: Result, sources: CounterexampleSources) -> Coun
         smallest = explain_example(relations, worst_kind, groups[0].keys, history.operations, sources.find_deviations)
         if smallest.example is not example:
             relations = _relate(smallest.example, result, sources, history, nodes)
-        counterexample = _tell_example(relations, smallest.text, groups[0], result, history)
+        counterexample = _describe_example(relations, smallest.text, groups[0], result, history)
         counterexample = with_services(
             replace(counterexample, headline=smallest.headline or counterexample.headline), relations
         )
@@ -185,7 +184,7 @@ def _list_forced_kills(result: Result, sources: CounterexampleSources) -> tuple[
     kills = Counter(overrun.detail for overrun in sources.slow_stops)
     for fault in result.faults:
         for node in fault.killed_to_heal:
-            kills[f"{node} had its server killed to end the fault {fault.kind}."] += 1
+            kills[f"{node} had its server killed to heal the {fault.kind} fault."] += 1
     sentences = [text if count == 1 else f"{text} That happened {count} times." for text, count in kills.items()]
     return tuple(sanitize(sentence) for sentence in sentences)
 
@@ -215,21 +214,24 @@ def _explain_group(result: Result, group: AnomalyGroup) -> Why | None:
                 reason = sanitize(finding.reason)
                 text = f"This is neither a bug nor a pass: {reason}."
                 return Why(guaranteed=False, text=text, reason=reason, is_unclear=True)
-            return _format_why(finding.guaranteed, finding.reason, finding.option, finding.remedy)
+            return _format_why(finding)
     return None
 
 
-def _format_why(guaranteed: bool | None, reason: str, option: str, remedy: str) -> Why | None:
-    if guaranteed is None:
+def _format_why(finding: Finding) -> Why | None:
+    if finding.guaranteed is None:
         return None
-    reason = sanitize(reason)
-    if guaranteed:
-        return Why(guaranteed=True, text="This is a bug: the configuration guarantees it.", reason=reason)
-    if not remedy:
-        return Why(guaranteed=False, text=f"This configuration does not guarantee it: {reason}.", reason=reason)
-    option = sanitize(option, limit=80)
-    remedy = sanitize(remedy, limit=80)
-    return Why(guaranteed=False, text=f"With {option}, {reason}.", reason=reason, option=option, remedy=remedy)
+    reason = sanitize(finding.reason)
+    if finding.guaranteed:
+        # The other guarantees of a finding may be exempt in part, so only `breaks` is safe to name.
+        guarantee = sanitize(finding.kind.breaks, LABEL_LIMIT) or "that it cannot happen"
+        return Why(guaranteed=True, text=f"This is a bug: this configuration guarantees {guarantee}.", reason=reason)
+    if not finding.remedy:
+        return Why(guaranteed=False, text=f"Expected in this configuration: {reason}.", reason=reason)
+    option = sanitize(finding.option, limit=80)
+    remedy = sanitize(finding.remedy, limit=80)
+    text = f"Expected with {option}: {reason}."
+    return Why(guaranteed=False, text=text, reason=reason, option=option, remedy=remedy)
 
 
 def _find_first_sentence(result: Result, group: AnomalyGroup) -> str:
@@ -298,7 +300,7 @@ def _relate(
     history: History,
     nodes: Mapping[str, NodeRow],
 ) -> Relations:
-    is_foreign = not result.plan and not history.header.splitbrain  # other tools do not prove their faults
+    is_foreign = not result.plan and not history.header.splitbrain  # other tools do not verify their faults
     return Relations(
         example=example,
         faults=[fault for fault in result.faults if fault.proven or is_foreign],
@@ -309,19 +311,19 @@ def _relate(
     )
 
 
-def _tell_example(
+def _describe_example(
     relations: Relations, explanation: str, worst_group: AnomalyGroup, result: Result, history: History
 ) -> Counterexample:
     """Build the parts of the counterexample that depend on its example."""
     example = relations.example
     names = name_transactions(example)
-    narrator = Narrator(
+    builder = StepBuilder(
         operations=history.operations,
         relations=relations,
         names=names,
         injected_ns=find_injections_ns(history.fault_events),
     )
-    moments = tuple(map(_mark_ambiguous_time, narrator.build_moments()))
+    steps = tuple(map(_mark_ambiguous_time, builder.build_steps()))
     links = build_links(example, names)
 
     if links:
@@ -339,19 +341,19 @@ def _tell_example(
     return Counterexample(
         headline=headline,
         summary=summary,
-        moments=moments,
+        moments=steps,
         conclusion=conclusion,
         explanation=explanation,
-        operations=_build_operations(example, names, moments, history),
+        operations=_build_operations(example, names, steps, history),
         links=links,
-        nodes=_fit_nodes_to_moments(relations.nodes.values(), moments),
+        nodes=_fit_nodes_to_steps(relations.nodes.values(), steps),
     )
 
 
-def _mark_ambiguous_time(moment: Moment) -> Moment:
-    if moment.log is None or not moment.log.is_time_ambiguous:
-        return moment
-    return replace(moment, text=f"{moment.text} (Clock skew makes this time ambiguous.)")
+def _mark_ambiguous_time(step: Step) -> Step:
+    if step.log is None or not step.log.is_time_ambiguous:
+        return step
+    return replace(step, text=f"{step.text} (Clock skew makes this time ambiguous.)")
 
 
 def _find_other_cause(result: Result, example: AnomalyExample) -> str:
@@ -363,9 +365,9 @@ def _find_other_cause(result: Result, example: AnomalyExample) -> str:
 
 
 def _build_operations(
-    example: AnomalyExample, names: Mapping[int, str], moments: Sequence[Moment], history: History
+    example: AnomalyExample, names: Mapping[int, str], steps: Sequence[Step], history: History
 ) -> tuple[CounterexampleOperation, ...]:
-    moment_numbers = {moment.operation: moment.number for moment in moments}
+    step_numbers = {step.operation: step.number for step in steps}
     operations = []
     for call in example.calls:
         is_decisive = call is example.decisive
@@ -378,7 +380,7 @@ def _build_operations(
             status=call.status,
             start_event=call.index,
             stop_event=call.end,
-            moment=moment_numbers.get(call.index, 0),
+            moment=step_numbers.get(call.index, 0),
             node=call.node,
             start_ns=call.start_ns,
             stop_ns=call.stop_ns,
@@ -398,26 +400,26 @@ def _find_file_lines(call: ClientCall, history: History) -> tuple[int, ...]:
     return tuple(sorted(lines))
 
 
-def _fit_nodes_to_moments(rows: Iterable[NodeRow], moments: Sequence[Moment]) -> tuple[NodeRow, ...]:
-    """Give the nodes their places in the picture, and let their faults begin when the moments say."""
-    places = _assign_places(moments)
-    starts_ns = {moment.fault: moment.time_ns or 0 for moment in moments if moment.form == "fault"}
+def _fit_nodes_to_steps(rows: Iterable[NodeRow], steps: Sequence[Step]) -> tuple[NodeRow, ...]:
+    """Give the nodes their places in the picture, and let their faults begin when the steps say."""
+    places = _assign_places(steps)
+    starts_ns = {step.fault: step.time_ns or 0 for step in steps if step.form == "fault"}
     return tuple(replace(with_fault_starts(row, starts_ns), place=places.get(row.node, 0)) for row in rows)
 
 
-def _assign_places(moments: Sequence[Moment]) -> dict[str, int]:
+def _assign_places(steps: Sequence[Step]) -> dict[str, int]:
     """Number the nodes for the picture, from 1.
 
-    An actor answered, led or deleted entries, and a victim was the only target of a fault. Nodes that are both come
-    first, then the other actors, then the other victims, each in the order of the counterexample.
+    An actor served an operation, was the leader or deleted entries, and a victim was the only target of a fault. Nodes
+    that are both come first, then the other actors, then the other victims, each in the order of the counterexample.
     """
     actors: list[str] = []
     victims: list[str] = []
-    for moment in moments:
-        if moment.form not in ("fault", "healed"):
-            actors += moment.nodes
-        elif moment.form == "fault" and len(moment.nodes) == 1:
-            victims += moment.nodes
+    for step in steps:
+        if step.form not in ("fault", "healed"):
+            actors += step.nodes
+        elif step.form == "fault" and len(step.nodes) == 1:
+            victims += step.nodes
     acting_victims = [node for node in victims if node in actors]
     ordered = dict.fromkeys(acting_victims + actors + victims)
     return {node: place for place, node in enumerate(ordered, 1)}
@@ -427,9 +429,11 @@ def _assign_places(moments: Sequence[Moment]) -> dict[str, int]:
 
 
 def _make_headline_without_finding(result: Result) -> str:
-    if result.outcome == "untested" and not result.plan:
-        return "This history proves nothing"
-    headline = _HEADLINES_WITHOUT_FINDING.get(result.outcome) or sanitize(result.headline, TITLE_LIMIT)
+    gaps = [gap.detail for gap in result.gaps if not gap.is_tolerated]
+    if result.outcome == "untested" and (gaps or result.reason):
+        first_sentence, _, _ = (gaps[0] if gaps else result.reason).partition(". ")
+        return sanitize(first_sentence.removesuffix("."), NOTE_LIMIT)
+    headline = _HEADLINES_WITHOUT_FINDING.get(result.outcome) or sanitize(result.headline.rstrip("."), TITLE_LIMIT)
     if result.outcome != "valid":
         return headline
     if result.interrupted:

@@ -1,7 +1,7 @@
 """Reads one client operation from the history's columns, and describes it in the present tense.
 
-p5 writes 1543 to k8. n2 says "done".
-p5 reads k8 from n4: nothing there.
+p5 writes 1543 to k8, acknowledged by n2.
+p5 reads k8 from n4: not found.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ _CHANGE_PHRASES: Final = {  # what the client does, and where
     "append": ("appends {value}", " to {key}"),
     "add": ("adds {value}", " to {key}"),
     "remove": ("removes {value}", " from {key}"),
-    "enqueue": ("puts {value}", " into {key}"),
+    "enqueue": ("enqueues {value}", " to {key}"),
     "push": ("pushes {value}", " onto {key}"),
     "increment": ("adds {value}", " to {key}"),
     "release": ("releases lock", " {key} with token {value}"),
@@ -151,7 +151,7 @@ def label_call(call: ClientCall, missing: str = "") -> str:
     if call.f in ("read", "get"):
         return f"read: {format_call_value(call.result)}" if call.status == "ok" else "read"
     if call.f == "cas" and _has_length(call.argument, 2):
-        return f"change to {format_call_value(call.argument[1])}"
+        return f"CAS {'→'.join(map(format_call_value, call.argument))}"
     if call.f == "write" and call.argument is None and call.key is not None:
         return "delete"
     label = sanitize(call.f, WORD_LIMIT)
@@ -166,20 +166,20 @@ def label_call(call: ClientCall, missing: str = "") -> str:
 
 
 class _Predicate(NamedTuple):
-    """A sentence without its subject, such as `writes 5 to k1` and `. n2 says "done".`.
+    """A sentence without its subject, such as `writes 5 to k1` and `, acknowledged by n2.`.
 
-    The two parts are separate because a counterexample may replace the answer with what is wrong about it.
+    The two parts are separate because a counterexample may replace the outcome with what is wrong about it.
     """
 
     action: str
-    answer: str = "."
+    outcome: str = "."
 
 
 def describe_call(call: ClientCall, ending: str = "", name: str = "", keys: Collection[Any] = ()) -> str:
-    """Say what a client did and which answer it got.
+    """Describe an operation and its outcome.
 
     Args:
-        ending: Replaces the description of the answer. It begins with its own punctuation.
+        ending: Replaces the description of the outcome. It begins with its own punctuation.
         name: The subject, such as "T1" for a transaction. By default it is the client.
         keys: For a transaction or a drain, the keys to mention.
     """
@@ -187,23 +187,23 @@ def describe_call(call: ClientCall, ending: str = "", name: str = "", keys: Coll
         _, revision = call.version
         ending = describe_revision(call.f, call.result, revision)
     predicate = _build_predicate(call, keys)
-    return f"{name or call.client} {predicate.action}{ending or predicate.answer}"
+    return f"{name or call.client} {predicate.action}{ending or predicate.outcome}"
 
 
 def _build_predicate(call: ClientCall, keys: Collection[Any]) -> _Predicate:
     if action := describe_operation(call.f, call.argument, call.result, keys):  # on a log or a watch stream
         if call.status == "ok" and call.f not in ("send", "txn"):
             return _Predicate(action)
-        return _Predicate(action, _describe_answer(call))
+        return _Predicate(action, _describe_outcome(call))
     if call.f == "txn" and isinstance(call.argument, list):
         if call.is_read and call.status == "ok":
             return _Predicate(_describe_steps(call, keys))
-        return _Predicate(_describe_steps(call, keys), _describe_answer(call))
+        return _Predicate(_describe_steps(call, keys), _describe_outcome(call))
 
     key = _name_object(call)
     is_delete = call.f == "delete" or (call.f == "write" and call.argument is None)
     if is_delete and key:
-        return _Predicate(f"deletes {key}", _describe_answer(call))
+        return _Predicate(f"deletes {key}", _describe_outcome(call))
     if call.f == "read-at":
         return _describe_read(call, f"{key} as of revision {call.argument}")
     if call.f in ("read", "get"):
@@ -212,7 +212,7 @@ def _build_predicate(call: ClientCall, keys: Collection[Any]) -> _Predicate:
         return _describe_cas(call, key)
     if call.f == "transfer" and isinstance(call.argument, dict) and call.argument.keys() == {"from", "to", "amount"}:
         amount, source, destination = (format_call_value(call.argument[name]) for name in ("amount", "from", "to"))
-        return _Predicate(f"transfers {amount} from {source} to {destination}", _describe_answer(call))
+        return _Predicate(f"transfers {amount} from {source} to {destination}", _describe_outcome(call))
     if call.f == "acquire" and not call.is_indeterminate:
         return _describe_acquire(call, key)
     if call.f in _CHANGE_PHRASES and call.argument is not None:
@@ -229,25 +229,25 @@ def _name_object(call: ClientCall) -> str:
 def _describe_read(call: ClientCall, key: str) -> _Predicate:
     action = "reads" + _optional(" ", key) + _optional(" from ", call.node)
     if call.status != "ok":
-        return _Predicate(action, _describe_answer(call))
+        return _Predicate(action, _describe_outcome(call))
     if call.result is None:
-        return _Predicate(action, ": nothing there.")
+        return _Predicate(action, ": not found.")
     return _Predicate(action, f": {format_call_value(call.result)}.")
 
 
 def _describe_cas(call: ClientCall, key: str) -> _Predicate:
     old, new = map(format_call_value, call.argument)
-    change = f"{_optional(' ', key)} from {old} to {new}"
+    action = f"CAS{_optional(' ', key)} {old}→{new}"
     if call.status == "fail" and _has_length(call.result, 3):  # [old, new, the value that it found]
-        return _Predicate(f"wants to change{change}", f", but finds {format_call_value(call.result[2])}.")
-    return _Predicate(f"changes{change}", _describe_answer(call))
+        return _Predicate(action, f" fails: the current value is {format_call_value(call.result[2])}.")
+    return _Predicate(action, _describe_outcome(call))
 
 
 def _describe_acquire(call: ClientCall, key: str) -> _Predicate:
     lock = "lock" + _optional(" ", key)
     if call.status == "fail":
-        return _Predicate(f"asks for {lock}", ", but it is held.")
-    action = f"gets {lock}" + _optional(" from ", call.node)
+        return _Predicate(f"tries to acquire {lock}", ", but it is held.")
+    action = f"acquires {lock}" + _optional(" from ", call.node)
     if call.result is None or call.result == call.argument:
         return _Predicate(action)
     return _Predicate(action, f", with token {format_call_value(call.result)}.")
@@ -261,7 +261,7 @@ def _describe_change(call: ClientCall, key: str) -> _Predicate:
     if call.f == "increment" and call.status == "ok" and isinstance(call.result, int):
         source = _optional(" from ", call.node)
         return _Predicate(action, f" and gets {format_call_value(call.result)}{source}.")
-    return _Predicate(action, _describe_answer(call))
+    return _Predicate(action, _describe_outcome(call))
 
 
 def _describe_retrieval(call: ClientCall, key: str) -> _Predicate | None:
@@ -273,7 +273,7 @@ def _describe_retrieval(call: ClientCall, key: str) -> _Predicate | None:
         case "pop", "ok":
             return _Predicate(f"pops {format_call_value(call.result)} from {key or 'the stack'}")
         case "dequeue", "ok" if call.result is not None:
-            return _Predicate(f"takes {format_call_value(call.result)} out of {key or 'the queue'}")
+            return _Predicate(f"dequeues {format_call_value(call.result)} from {key or 'the queue'}")
         case "dequeue", "ok" | "fail":
             return _Predicate(f"finds {key or 'the queue'}", " empty.")
         case "generate", "ok":
@@ -283,22 +283,22 @@ def _describe_retrieval(call: ClientCall, key: str) -> _Predicate | None:
 
 def _describe_unknown(call: ClientCall, key: str) -> _Predicate:
     """Describe an operation for which there are no special words."""
-    action = f"asks for {sanitize(call.f, WORD_LIMIT)}"
+    action = f"invokes {sanitize(call.f, WORD_LIMIT)}"
     if call.argument is not None:
         action += f" {format_call_value(call.argument)}"
-    action += _optional(" of ", key)
+    action += _optional(" on ", key)
     if call.status == "ok" and call.result != call.argument:
         return _Predicate(action, f": {format_call_value(call.result)}.")
-    return _Predicate(action, _describe_answer(call))
+    return _Predicate(action, _describe_outcome(call))
 
 
-def _describe_answer(call: ClientCall) -> str:
+def _describe_outcome(call: ClientCall) -> str:
     """Describe the outcome, as the end of a sentence."""
     if call.status == "ok":
-        return f'. {call.node or "The system"} says "done".'
+        return f", acknowledged{_optional(' by ', call.node)}."
     if call.status == "fail":
-        return ", but the transaction fails." if call.f == "txn" else ", but is rejected."
-    return ", and gets no answer."
+        return ", but aborts." if call.f == "txn" else ", but the operation fails."
+    return ", outcome unknown."
 
 
 def _optional(prefix: str, name: str) -> str:
@@ -355,7 +355,7 @@ def normalize_steps(steps: Any) -> list[list[Any]]:
 
 
 def describe_transaction_step(step: list[Any]) -> str:
-    """Say what one step of a transaction did: "appends 1 to k43"."""
+    """Describe what one step of a transaction did: "appends 1 to k43"."""
     f, key, value = step
     if f == "rr" and isinstance(key, list) and len(key) == 2:  # a range read
         first, last = (format_name(bound, 24) for bound in key)

@@ -1,4 +1,4 @@
-"""Puts operations on logs and watch streams into words.
+"""Describes operations on logs and watch streams.
 
 >>> describe_step(["poll", {"a": [[0, "x"], [2, "y"]]}])
 'reads offsets 0, 2 of a'
@@ -23,13 +23,13 @@ NUMBERS_MAX: Final = 6
 
 
 def describe_operation(f: str, argument: Any, result: Any, keys: Collection[Any] = ()) -> str:
-    """Say what a client did, without a subject; "" for an operation of another model.
+    """Describe an operation, without a subject; "" for an operation of another model.
 
     Args:
         argument, result: The values of the invocation and of the completion.
         keys: The logs of a drain to mention; empty for all.
     """
-    if f in ("send", "poll", "txn") and shapes.fits(shapes.LOG_ASKED, argument):
+    if f in ("send", "poll", "txn") and shapes.fits(shapes.LOG_REQUEST, argument):
         return _describe_log_steps(argument, result)
     if f == "txn" and shapes.fits(shapes.CHANGES, argument):
         return _join([describe_step(step) for step in argument])
@@ -42,7 +42,7 @@ def describe_operation(f: str, argument: Any, result: Any, keys: Collection[Any]
     if f == "commit" and isinstance(argument, dict):
         return describe_step(["commit", argument])
     if f == "committed" and isinstance(result, dict):
-        return f"asks where its group goes on: {_format_positions(result)}"
+        return f"fetches its group's committed offsets: {_format_positions(result)}"
     if f == "watch" and shapes.fits(shapes.WatchFilter, argument):
         return _describe_watch(argument)
     if f == "events" and shapes.fits(shapes.RESPONSES, result):
@@ -52,15 +52,15 @@ def describe_operation(f: str, argument: Any, result: Any, keys: Collection[Any]
 
 def _describe_log_steps(argument: Any, result: Any) -> str:
     steps = result
-    if not shapes.fits(shapes.LOG_ANSWERED, result):
-        steps = [_as_answered(step) for step in argument]
+    if not shapes.fits(shapes.LOG_RESPONSE, result):
+        steps = [_as_completed(step) for step in argument]
     if len(steps) > PARTS_MAX:  # rebalances must not crowd out what it sent and read
         steps = [step for step in steps if step[0] != "rebalance"] or steps
     return _join([describe_step(step) for step in steps], STEPS_MAX)
 
 
-def _as_answered(step: list[Any]) -> list[Any]:
-    """Give a step that got no answer the shape of one that did: a send has no offset, and others have no content."""
+def _as_completed(step: list[Any]) -> list[Any]:
+    """Give a step that got no response the shape of one that did: a send has no offset, and others have no content."""
     match step:
         case ["send", key, value, *_]:
             return ["send", key, [None, value]]
@@ -102,7 +102,7 @@ def describe_revision(f: str, result: Any, revision: int) -> str:
 
 
 def describe_step(step: list[Any]) -> str:
-    """Say what one answered step did."""
+    """Describe what one completed step did."""
     match step:
         case ["send", key, [offset, value]]:
             place = "" if offset is None else f" at offset {offset}"

@@ -1,11 +1,11 @@
 """Chooses the example for a run's counterexample: the simplest one that shows the worst finding.
 
 The checkers' anomalies are candidates, and `_Complexity` ranks them. A checker reports just one anomaly per key, so
-registers are also searched for a simpler example of the same kind:
+registers are also searched for a simpler example of the same type:
 
     write 5 → ok, then read → 3                3 was written once, and that was over before the write of 5 began
 
-This proves that the read missed the write, whatever else happened on that key. Whether the write is gone for good
+This proves that the read missed the write, whatever else happened on that key. Whether the write is permanently lost
 is known from the checker of durability or from a node's log; only such a write is the example for a lost write.
 
 Limits: at most ROWS_MAX operations are searched, on the keys that the verdicts name.
@@ -45,7 +45,7 @@ class AnomalyExample:
         calls: At most CALLS_MAX operations, by time.
         decisive: The operation that reveals the anomaly.
         summary: The anomaly from a client's point of view.
-        ending: The end of the sentence about the decisive operation; "" for its plain answer.
+        ending: The end of the sentence about the decisive operation; "" for its plain outcome.
         missed: The acknowledged write that the decisive operation should have seen.
         value: The value of that write, formatted.
         anomaly: The checker's anomaly; None if our own search found the example.
@@ -57,7 +57,7 @@ class AnomalyExample:
         source: The change that left what the decisive read returned, unless it is among `calls`. It gets a line, but
             no place in the picture.
         repeated: The write that was applied again, if that is what the example shows.
-        is_loss: Whether `missed` is known to be gone for good.
+        is_loss: Whether `missed` is known to be permanently lost.
     """
 
     calls: tuple[ClientCall, ...]
@@ -186,7 +186,7 @@ def describe_delay(first: ClientCall, then: ClientCall) -> str:
 
 
 def find_missed_writes(history: History, keys: Iterable[Any], missing_since: MissingSince) -> Iterator[AnomalyExample]:
-    """For each of these registers, yield the simplest read that missed a finished write, if there is one."""
+    """For each of these registers, yield the simplest read that missed an acknowledged write, if there is one."""
     initial = Interner.token(history.header.initial)
     landmarks = _find_landmarks(history)
     for calls in read_calls_by_key(history.operations, keys):
@@ -198,7 +198,7 @@ def find_missed_writes(history: History, keys: Iterable[Any], missing_since: Mis
 def _search_register(
     calls: Sequence[ClientCall], initial: Any, missing_since: MissingSince
 ) -> Iterator[AnomalyExample]:
-    """Yield an example for each read among the operations of one register that missed a finished write."""
+    """Yield an example for each read among the operations of one register that missed an acknowledged write."""
     if any(call.f not in ("read", "write", "cas") for call in calls):
         return
     writes = [call for call in calls if call.f != "read" and call.status != "fail"]
@@ -206,7 +206,7 @@ def _search_register(
     for write in writes:
         writes_by_value.setdefault(Interner.token(written_value(write)), []).append(write)
 
-    # Collect the acknowledged writes that the caller is interested in, in the order of their answers.
+    # Collect the acknowledged writes that the caller is interested in, in the order of their responses.
     missing_since_ns: dict[int, int] = {}
     finished = []
     finished_by_process: dict[Any, list[ClientCall]] = {}
@@ -244,7 +244,7 @@ def _describe_missed_write(write: ClientCall, read: ClientCall) -> AnomalyExampl
     value = format_call_value(written_value(write))
     if read.result is None:
         result = "nothing"
-        ending = ": nothing there."
+        ending = ": not found."
     else:
         result = f"{format_call_value(read.result)}, an older value"
         ending = f": {result}."

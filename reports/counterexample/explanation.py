@@ -26,7 +26,7 @@ KEYS_MAX: Final = 5
 """If a finding has more keys, only that of the example is explained."""
 ALTERNATIVES_MAX: Final = 2
 """If more deviations fit, the history says nothing about the cause."""
-REPEATED_HEADLINE: Final = "A write was applied twice"
+REPEATED_HEADLINE: Final = "Duplicate write: a write was applied twice"
 
 
 @dataclass(frozen=True)
@@ -34,7 +34,7 @@ class SmallestExplanation:
     """What a counterexample says about the deviation.
 
     Attributes:
-        example: The example to tell.
+        example: The example to show.
         text: One or two sentences; "" if no single deviation explains the example's key.
         headline: Replaces that of the finding; "" to keep it.
     """
@@ -76,7 +76,7 @@ def explain_example(
 
 
 def _select(deviations: Sequence[Deviation], kind: AnomalyKind) -> list[Deviation]:
-    """A change that is gone for good was not merely missed by one node, if a loss explains it too."""
+    """A change that is permanently lost was not merely missed by one node, if a loss explains it too."""
     if kind.witness == "lost change" and any(deviation.form != "stale node" for deviation in deviations):
         return [deviation for deviation in deviations if deviation.form != "stale node"]
     return list(deviations)
@@ -90,7 +90,7 @@ def _describe(deviation: Deviation, operations: Operations) -> str:
         assert deviation.source is not None
         write = _name_write(_read(operations, deviation.source).argument)
         covered = format_count(count, "later write")
-        return f"the {write} was applied again over {covered}, as when a client retries by itself"
+        return f"the {write} was applied again over {covered}, as when a client retries automatically"
     first_value = written_value(_read(operations, deviation.missed[0]))
     if count == 1:
         return f"the {_name_write(first_value)} was undone"

@@ -1,4 +1,4 @@
-"""Describes faults in sentences, such as "The network cuts n2, the leader, off from the other four"."""
+"""Describes faults in sentences, such as "A partition isolates n2, the leader, from the other four"."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _NUMBER_WORDS: Final = ("no", "one", "two", "three", "four", "five", "six", "sev
 def backdate_fault_ends(faults: Iterable[FaultEvidence], events: Iterable[Op]) -> tuple[FaultEvidence, ...]:
     """Return the faults, with `stop_ns` moved to the time when the nemesis began to heal them.
 
-    `FaultEvidence.stop_ns` is when the healing was also proven. Probes take time, and the servers do not wait.
+    `FaultEvidence.stop_ns` is when the healing was also verified. Probes take time, and the servers do not wait.
     """
     last_invocation_ns: dict[str, int | None] = {}  # by function
     healing_ns: dict[Any, int | None] = {}  # by the id of the fault
@@ -54,53 +54,62 @@ def find_sides(fault: FaultEvidence) -> list[list[str]]:
 
 
 def describe_fault_start(fault: FaultEvidence, *, has_shards: bool = False) -> str:
-    """Say how a fault begins, such as "n2, the leader, is killed"."""
+    """Describe the start of a fault, such as "n2, the leader, is killed"."""
     kind = sanitize(fault.kind, WORD_LIMIT)
-    if not fault.nodes and not _is_plain_cut(fault):
-        return f"The fault {kind} begins."
+    if not fault.nodes and not _is_plain_partition(fault):
+        return f"The {kind} fault begins."
     targets = _name_targets(fault, "the leader of a shard" if has_shards else "the leader") if fault.nodes else ""
-    if _is_plain_cut(fault):
+    if _is_plain_partition(fault):
         return _describe_partition(fault, targets)
+    if _is_plain_skew(fault):
+        offset = f" of up to {fault.offset_ms:,.0f} ms" if fault.offset_ms else ""
+        return f"Clock skew{offset} on {targets.removesuffix(',')}."
     verbs = _find_verbs(fault)
     if fault.program:
         program = sanitize(fault.program, WORD_LIMIT)
         if verbs is not None:
             return f"The program {program} on {targets} {_inflect(verbs.start, 1)}."
-        return f"The fault {kind} begins for the program {program} on {_join_nodes(fault.nodes)}."
+        return f"The {kind} fault begins for the program {program} on {_join_nodes(fault.nodes)}."
     if verbs is not None:
         crash_point = f" {sanitize(fault.crash_point, limit=120)}" if fault.crash_point else ""
         return f"{targets} {_inflect(verbs.start, len(fault.nodes))}{crash_point}.{_describe_damage(fault)}"
     meaning = f": {sanitize(fault.facts.summary, limit=120)}" if fault.facts.summary else ""
-    return f"The fault {kind} begins on {_join_nodes(fault.nodes)}{meaning}."
+    return f"The {kind} fault begins on {_join_nodes(fault.nodes)}{meaning}."
 
 
 def describe_fault_end(fault: FaultEvidence) -> str:
-    """Say how a fault ends, such as "n2 starts again"."""
-    if _is_plain_cut(fault):
-        return "The network is whole again."
+    """Describe the end of a fault, such as "n2 starts again"."""
+    if _is_plain_partition(fault):
+        return "The partition heals."
     kind = sanitize(fault.kind, WORD_LIMIT)
     if not fault.nodes:
-        return f"The fault {kind} ends."
+        return f"The {kind} fault ends."
     nodes = _join_nodes(fault.nodes)
+    if _is_plain_skew(fault):
+        return f"The clock skew on {nodes} ends."
     verbs = _find_verbs(fault)
     if verbs is None:
-        return f"The fault {kind} on {nodes} ends."
+        return f"The {kind} fault on {nodes} ends."
     if fault.program:
         return f"The program {sanitize(fault.program, WORD_LIMIT)} on {nodes} {_inflect(verbs.end, 1)}."
     return f"{nodes} {_inflect(verbs.end, len(fault.nodes))}."
 
 
 def _describe_damage(fault: FaultEvidence) -> str:
-    """Return a space and a sentence about the first directory or file that a power failure undid or tore; "" if none."""
+    """Return a space and a sentence about the first directory or file that a power loss undid or tore; "" if none."""
     if not fault.file_damage:
         return ""
     node, phrase = fault.file_damage[0]
     return f" On {sanitize(node, LABEL_LIMIT)}, {sanitize(phrase, limit=200)}."
 
 
-def _is_plain_cut(fault: FaultEvidence) -> bool:
-    """Whether a fault cuts links and has no words of its own. Then the sentence is about the network."""
+def _is_plain_partition(fault: FaultEvidence) -> bool:
+    """Whether a fault is a partition that declares no wording of its own."""
     return fault.facts.effect == "cuts" and fault.facts.verbs is None
+
+
+def _is_plain_skew(fault: FaultEvidence) -> bool:
+    return fault.facts.effect == "shifts clocks" and fault.facts.verbs is None and not fault.program
 
 
 def _find_verbs(fault: FaultEvidence) -> Verbs | None:
@@ -115,12 +124,12 @@ def _inflect(verb: tuple[str, str], subject_count: int) -> str:
 def _describe_partition(fault: FaultEvidence, targets: str) -> str:
     sides = find_sides(fault)
     if not sides:
-        return f"The network is cut: {sanitize(fault.detail, limit=80)}."
+        return f"Partition: {sanitize(fault.detail, limit=80)}."
     first, second = sides
     if len(first) != 1:
-        return f"The network splits into {' '.join(first)} and {' '.join(second)}."
+        return f"A partition separates {' '.join(first)} from {' '.join(second)}."
     rest = f"the other {_spell_number(len(second))}" if len(second) > 1 else _join_nodes(second)
-    return f"The network cuts {targets} off from {rest}."
+    return f"A partition isolates {targets} from {rest}."
 
 
 def _name_targets(fault: FaultEvidence, leader: str) -> str:

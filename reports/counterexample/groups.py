@@ -1,10 +1,10 @@
-"""Groups anomalies by what a reader would do about them: by kind, then by circumstance.
+"""Groups anomalies by what a reader would do about them: by type, then by circumstance.
 
-    856 of 2,923 acknowledged writes are gone, all acknowledged by a leader that was cut off or had been replaced
-        239  acknowledged by n1 while it was cut off
+    856 of 2,923 acknowledged writes are gone, all acknowledged by a leader that was partitioned or had been replaced
+        239  acknowledged by n1 while it was partitioned
         ...
 
-An anomaly's circumstance is the condition of the node that answered its decisive operation, at the time of the answer.
+An anomaly's circumstance is the condition of the node that responded its decisive operation, at the time of the answer.
 A cause is named only if it applies to every anomaly of the group.
 """
 
@@ -20,7 +20,7 @@ from splitbrain.history import Operations
 from splitbrain.history.operations import Interner
 from splitbrain.reports.counterexample.calls import ClientCall, read_call
 from splitbrain.reports.counterexample.kinds import with_count
-from splitbrain.reports.counterexample.nodes import fault_at, role_at
+from splitbrain.reports.counterexample.nodes import CONDITION_LABELS, fault_at, role_at
 from splitbrain.reports.counterexample.structure import AnomalyGroup, GroupPart, NodeRow
 from splitbrain.reports.rows import find_rows
 from splitbrain.verdicts.anomalies import count_findings, describe_count_limit, list_anomalies
@@ -29,12 +29,12 @@ from splitbrain.verdicts.verdict import NO_OPERATION, AnomalyKind
 
 PARTS_MAX: Final = 20
 DENSITY_BINS: Final = 100
-CAUSES: Final = {"cut off": "was cut off", "replaced": "had been replaced"}
+CAUSES: Final = {"cut off": "was partitioned", "replaced": "had been replaced"}
 """The conditions of a node that are named as a cause, with their wording."""
 
 
 class _Circumstance(NamedTuple):
-    """The state of a node when it answered.
+    """The state of a node when it responded.
 
     Attributes:
         condition: That of the fault on it, such as "cut off"; else "replaced", or "" if it was healthy.
@@ -115,7 +115,7 @@ def with_parts(
             by_circumstance.setdefault(_find_circumstance(call, nodes.get(call.node)), []).append(call)
     all_calls = [call for calls in by_circumstance.values() for call in calls]
 
-    verb = "acknowledged" if kind.witness == "lost change" else "answered"
+    verb = "acknowledged" if kind.witness == "lost change" else "served"
     parts = [_make_part(verb, circumstance, calls) for circumstance, calls in by_circumstance.items()]
     cause = ""
     if len(all_calls) == group.count:  # the cause describes those that are counted; see `with_counterexample`
@@ -133,7 +133,7 @@ def with_parts(
 def with_counterexample(group: AnomalyGroup, call: ClientCall, nodes: Mapping[str, NodeRow]) -> AnomalyGroup:
     """Drop the group's cause if the counterexample's decisive `call` does not share it.
 
-    A checker may name only one anomaly per key, and the counterexample may tell another. Without this, the report would
+    A checker may name only one anomaly per key, and the counterexample may show another. Without this, the report would
     claim a cause for all anomalies that its own example contradicts.
     """
     if not group.cause or _find_circumstance(call, nodes.get(call.node)).condition in CAUSES:
@@ -184,13 +184,13 @@ def _make_part(verb: str, circumstance: _Circumstance, calls: Sequence[ClientCal
 def _describe_condition(condition: str) -> str:
     if condition == "replaced":
         return "after it had been replaced"
-    if condition in ("cut off", "paused", "off"):
-        return f"while it was {condition}"
-    return f"during the fault {condition}"
+    if condition in CONDITION_LABELS:
+        return f"while it was {CONDITION_LABELS[condition]}"
+    return f"during the {condition} fault"
 
 
 def _describe_common_cause(opening: str, circumstances: Sequence[_Circumstance]) -> str:
-    """Say what all circumstances have in common, after an `opening` such as "all answered"; "" if nothing."""
+    """Describe what all circumstances have in common, after an `opening` such as "all served"; "" if nothing."""
     conditions = {circumstance.condition for circumstance in circumstances}
     if not conditions or not conditions <= CAUSES.keys():
         return ""

@@ -24,7 +24,7 @@ from splitbrain.verdicts.guarantees import (
     is_isolation_level,
     level_of,
 )
-from splitbrain.verdicts.result import Gap, Result
+from splitbrain.verdicts.result import CoverageGap, Result
 from splitbrain.verdicts.verdict import FAILED, Verdict
 
 _ORDER: Final = {name: position for position, name in enumerate(OBJECTS)}
@@ -51,7 +51,7 @@ def select_untested(names: Collection[str], rows: Iterable[GuaranteeRow]) -> tup
     return tuple(row.guarantee for row in rows if row.outcome == "untested" and row.guarantee in names)
 
 
-def find_gap(guarantees: Collection[str], result: Result) -> Gap | None:
+def find_gap(guarantees: Collection[str], result: Result) -> CoverageGap | None:
     """Return the first gap in the evidence that leaves one of these guarantees untested."""
     return next((gap for gap in result.gaps if any(name in guarantees for name in gap.guarantees)), None)
 

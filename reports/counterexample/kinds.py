@@ -1,4 +1,4 @@
-"""Puts the kinds of anomalies into words."""
+"""Formats the headline and the count of an anomaly group."""
 
 from __future__ import annotations
 

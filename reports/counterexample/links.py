@@ -1,6 +1,6 @@
 """Names the transactions of an example, and says why one comes before another.
 
-No order fits: p0 ran T1 before T2, but T2 missed what T1 wrote to k43.
+Dependency cycle: p0 ran T1 before T2, but T2 missed what T1 wrote to k43.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ _REASONS: Final = {
     "ww": "{target} wrote to {key} after {source}",
     "rw": "{source} missed what {target} wrote to {key}",
     "so": "{client} ran {source} before {target}",
-    "rt": "{source} had ended before {target} began",
+    "rt": "{source} completed before {target} began",
     "cm": "{reader} had to see {source} and yet read {key} from {target}",
 }
 _BY_SUSPICION: Final = ("rt", "so", "wr", "ww", "cm", "rw")
-"""The kinds of links, from those that clients saw for themselves to those that the system chose."""
+"""The edge types, from those that clients saw for themselves to those that the system chose."""
 _NAMED_BY_CLIENT: Final = ("log-consistency", "offset-consistency", "watch-consistency")
 """The guarantees whose checkers name clients in their sentences, and not transactions."""
 
@@ -62,9 +62,9 @@ def build_links(example: AnomalyExample, names: Mapping[int, str]) -> tuple[Cycl
 
 
 def describe_cycle(links: Sequence[CycleLink]) -> str:
-    """Say why no order fits. The sentence ends with the link that is most likely to be the mistake."""
+    """Describe a dependency cycle. The sentence ends with the edge that most likely reveals the bug."""
     last = max(range(len(links)), key=lambda place: (_BY_SUSPICION.index(links[place].kind), place))
     others = [*links[last + 1 :], *links[:last]]  # once around the cycle
     reasons = ", ".join(link.text for link in others)
     conjunction = "and" if len({link.kind for link in links}) == 1 else "but"
-    return f"No order fits: {reasons}, {conjunction} {links[last].text}."
+    return f"Dependency cycle: {reasons}, {conjunction} {links[last].text}."

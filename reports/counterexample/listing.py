@@ -1,8 +1,8 @@
 """Lists everything that happened in a small run, in order of time and in the sentences of its report.
 
 0.000 s  n1 leads.
-0.102 s  The network cuts n1, the leader, off from the other two.
-0.120 s  p0 writes 1 to k0. n1 says "done".
+0.102 s  A partition isolates n1, the leader, from the other two.
+0.120 s  p0 writes 1 to k0, acknowledged by n1.
 0.391 s  n2 is elected.
 So: ...
 """

@@ -3,8 +3,8 @@
 A system provides a regular expression for each event (`System.events`). These are the
 known events and their optional named groups:
 
-    elected     this node leads            generation; end_generation, end_index: where its log ended then
-    deposed     it no longer leads
+    elected     this node became leader            generation; end_generation, end_index: where its log ended then
+    deposed     it stepped down
     standing    it stands for election     generation
     following   it follows a leader        leader, generation
     dropped     it deleted log entries     count; after: the index of the last entry that stayed
@@ -101,7 +101,7 @@ class LogEvent:
         log: None for an election that the harness saw itself.
         log_end: The (generation, index) of the last entry in the node's replicated log.
         is_inferred: Whether the harness guessed the leader, because the system does not name it.
-        shard: Where several nodes lead, the number of the shard that the event is about; else 0.
+        shard: In a sharded system, the number of the shard that the event is about; else 0.
     """
 
     time_ns: int
@@ -183,7 +183,7 @@ def read_events(
 
     Args:
         directory: Holds a directory of logs for each node.
-        patterns: A regular expression for each kind of event.
+        patterns: A regular expression for each event type.
         origin: If None, the logs cannot be placed beside the history, so nothing is read.
         errors: The (file, line number) of lines that are errors whatever the patterns say.
         clocks: Corrects the timestamps.
@@ -208,7 +208,7 @@ def read_events(
 def find_seen_leaders(fault_events: Iterable[Op]) -> list[LogEvent]:
     """Return the changes of leader that the harness recorded in a history, as elections.
 
-    Where several nodes lead, one that has lost its shard to an unknown successor gets the event "deposed".
+    In a sharded system, one that has lost its shard to an unknown successor gets the event "deposed".
     """
     events: list[LogEvent] = []
     earlier: dict[str, int] = {}  # leader → its shard

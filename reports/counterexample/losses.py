@@ -16,7 +16,7 @@ from splitbrain.verdicts.verdict import AnomalyKind
 
 
 def mark_loss(example: AnomalyExample, kind: AnomalyKind) -> AnomalyExample:
-    """Note in an example of this kind whether its missed change is gone for good."""
+    """Note in an example of this kind whether its missed change is permanently lost."""
     return replace(example, is_loss=kind.witness == "lost change")
 
 
@@ -34,8 +34,8 @@ def narrow_loss(operations: Operations, example: AnomalyExample) -> AnomalyExamp
         sign_ending = f": {example.value} is not there."
     else:
         last_sight, first_sign = _bracket_in_queue(missed, calls, between)
-        sight_ending = f", which was put in before {example.value}."
-        sign_ending = f", which was put in after {example.value}."
+        sight_ending = f", which was enqueued before {example.value}."
+        sign_ending = f", which was enqueued after {example.value}."
 
     shown = list(example.calls)
     endings = {}

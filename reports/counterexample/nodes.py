@@ -1,7 +1,7 @@
-"""Derives each node's roles over time from its log, and its outages from the proven faults.
+"""Derives each node's roles over time from its log, and its outages from the verified faults.
 
-A node leads from "elected" until it steps down, follows another node or restarts. Once another node leads a newer
-generation, it counts as "replaced": it still acts as leader, and both may answer clients.
+A node is the leader from "elected" until it steps down, follows another node or restarts. Once another node leads a
+newer generation, it counts as "replaced": it still acts as leader, and both may serve clients.
 
 Limits: a node whose log names no election has only the leaderships that the harness saw, and is never "replaced".
 """
@@ -31,6 +31,13 @@ _STATE_AFTER: Final[dict[str, State]] = {
 }
 NO_UPGRADES: Final[Mapping[str, NodeUpgrade]] = MappingProxyType({})
 _MARK_FORMS: Final = {"dropped": "deleted", "standing": "candidate", "up": "started", "error": "error"}
+CONDITION_LABELS: Final = {"cut off": "partitioned", "paused": "paused", "off": "down"}
+"""How reports word the values of `NodeFault.condition`."""
+
+
+def label_condition(condition: str) -> str:
+    """Return the word that reports show for a `NodeFault.condition`."""
+    return CONDITION_LABELS.get(condition, condition)
 
 
 def find_condition(fault: FaultEvidence) -> str:
@@ -55,7 +62,7 @@ def build_node_rows(
 
     Args:
         events: The log events of all nodes, by time.
-        faults: The faults of the run. Only proven ones count.
+        faults: The faults of the run. Only verified ones count.
         end_ns: The end of the run, from the start of the history.
         upgrades: By node, if the run has a rolling upgrade.
     """
@@ -108,20 +115,20 @@ def _find_fault_spans(node: str, faults: Sequence[FaultEvidence], upgrade: NodeU
 
 
 def describe_versions(row: NodeRow) -> str:
-    """Say which versions a node ran in a run with an upgrade, as in "3.6.17 until 6.1 s, then 3.7.4"."""
+    """Describe which versions a node ran in a run with an upgrade, as in "3.6.17 until 6.1 s, then 3.7.4"."""
     old = row.versions[0]
     if len(row.versions) == 1:
         return f"{old.version} throughout"
     new = row.versions[1]
-    suffix = "" if new.is_proven else " (unproven)"
+    suffix = "" if new.is_proven else " (unverified)"
     return f"{old.version} until {new.start_ns / 1e9:.1f} s, then {new.version}{suffix}"
 
 
 def with_fault_starts(row: NodeRow, starts_ns: Mapping[str, int]) -> NodeRow:
     """Move the starts of a node's faults to `starts_ns`, by their id, and let its roles last until then.
 
-    A kill takes a moment, in which its victim may still answer. The counterexample then places the kill after that
-    answer.
+    A kill takes time, during which its victim may still respond. The counterexample then places the kill after that
+    response.
     """
     faults = []
     roles = list(row.roles)
@@ -157,9 +164,9 @@ def _find_versions(upgrade: NodeUpgrade, end_ns: int) -> tuple[VersionSpan, ...]
     )
     if upgrade.started_ns is None:
         return (old,)
-    has_answered = upgrade.step != "started"
+    has_responded = upgrade.step != "started"
     new = VersionSpan(
-        version=sanitize(upgrade.new, NAME_LIMIT), start_ns=upgrade.started_ns, stop_ns=end_ns, is_proven=has_answered
+        version=sanitize(upgrade.new, NAME_LIMIT), start_ns=upgrade.started_ns, stop_ns=end_ns, is_proven=has_responded
     )
     return old, new
 

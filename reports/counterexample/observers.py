@@ -6,7 +6,7 @@ T1 writes 2 to x, T2 reads x: 1              the write of 1, which came first
 a get that nothing explains                  the last change of its key that had finished
 a read of an older value                     the write or the cas that left this value
 a list that has an element twice             the append of that element
-a change without an answer                   the read that shows that it happened
+a change without a response                   the read that shows that it happened
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def add_observers(operations: Operations, example: AnomalyExample) -> AnomalyExa
     calls = {call.index: call for call in example.calls}
     if (append := _find_repeated_append(operations, example)) is not None:
         return replace(example, calls=sort_calls({**calls, append.index: append}.values()), repeated=append)
-    for find in (_find_reads_of_unanswered, _find_reads_of_order, _find_older_writes, _find_last_change):
+    for find in (_find_reads_of_indeterminate, _find_reads_of_order, _find_older_writes, _find_last_change):
         for call in find(operations, example):
             if len(calls) < CALLS_MAX:
                 calls.setdefault(call.index, call)
@@ -81,7 +81,7 @@ def _find_source(operations: Operations, read: ClientCall) -> ClientCall | None:
     return sources[0] if len(sources) == 1 else None
 
 
-def _find_reads_of_unanswered(operations: Operations, example: AnomalyExample) -> Iterator[ClientCall]:
+def _find_reads_of_indeterminate(operations: Operations, example: AnomalyExample) -> Iterator[ClientCall]:
     """For each indeterminate cas, yield the first read that shows its value, unless the example has one."""
     shown_values = [call.result for call in example.calls if call.f == "read"]
     for change in example.calls:
@@ -94,9 +94,9 @@ def _find_reads_of_unanswered(operations: Operations, example: AnomalyExample) -
 
 
 def _find_last_change(operations: Operations, example: AnomalyExample) -> Iterator[ClientCall]:
-    """Yield the last change before an answer that stands alone.
+    """Yield the last change before a response that is the example's only operation.
 
-    A search for an order may blame one answer alone, because it begins with the state that others left.
+    A search for an order may report a single operation, because it begins with the state that others left.
     """
     anomaly = example.anomaly
     if anomaly is None or anomaly.rule != "no-order" or len(example.calls) > 1:

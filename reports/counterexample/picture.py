@@ -1,4 +1,4 @@
-"""Draws a counterexample as text: its numbered moments, and a row for each node, client and fault involved.
+"""Draws a counterexample as text: its numbered steps, and a row for each node, client and fault involved.
 
     time       1── 0.32 s ───2───── 2.8 s ──────3── 182 ms ──4─ 25 ms ──5─ 14 ms ─6
     n2         ━ leader ━━━━━┅ still acts as leader ┅┅┅┅┅┅┅┅┅┅┅┅┅┅┅┅┅┅┅┅── −324 ─────
@@ -23,6 +23,7 @@ import msgspec
 from rich.cells import cell_len
 from rich.text import Text
 
+from splitbrain.reports.counterexample.nodes import label_condition
 from splitbrain.reports.counterexample.structure import Counterexample, CounterexampleOperation, NodeFault, NodeRow
 from splitbrain.reports.summary import Glyph
 from splitbrain.reports.text import format_pause
@@ -38,7 +39,7 @@ IN_ROW: Final = ("off", "paused")
 """The conditions that are drawn in the node's own row."""
 LABEL_MAX: Final = 28
 GAP_MIN: Final = 5
-"""The least number of columns between two moments."""
+"""The least number of columns between two steps."""
 _ROLE_LABELS: Final = {"leader": (" leader ",), "replaced": (" still acts as leader ", " replaced "), "follower": ()}
 """The first label that fits is drawn."""
 FAULT_GLYPHS: Final[dict[Family, Glyph]] = {
@@ -199,12 +200,12 @@ def find_span(operation: CounterexampleOperation, timed: bool) -> tuple[int, int
 
 
 def build_axis(counterexample: Counterexample, width: int, gap: int = GAP_MIN) -> Axis | None:
-    """Place a counterexample's moments and its end on `width` columns, at least `gap` apart; None if nothing can be drawn."""
+    """Place the steps and the end on `width` columns, at least `gap` apart; None if nothing can be drawn."""
     if not counterexample.operations:
         return None
     timed = is_timed(counterexample)
     if timed:
-        starts = [moment.time_ns for moment in counterexample.moments if moment.time_ns is not None]
+        starts = [step.time_ns for step in counterexample.moments if step.time_ns is not None]
     else:
         starts = [operation.start_event for operation in counterexample.operations]
     spans = [find_span(operation, timed) for operation in counterexample.operations]
@@ -224,13 +225,13 @@ def _choose_nodes(counterexample: Counterexample) -> list[NodeRow]:
     placed = [row for row in counterexample.nodes if row.place]
     if not any(row.roles for row in placed):
         return []
-    shown_faults = {moment.fault for moment in counterexample.moments}
+    shown_faults = {step.fault for step in counterexample.moments}
     involved = [row for row in placed if row.roles or any(fault.fault in shown_faults for fault in row.troubles)]
     return sorted(involved, key=lambda row: row.place)[:NODES_MAX]
 
 
 def _choose_clients(counterexample: Counterexample) -> list[str]:
-    """Return the clients that get a row in the counterexample's picture, in order of appearance. The decisive one is kept."""
+    """Return the clients that get a row, in order of appearance. The decisive one is kept."""
     clients = list(dict.fromkeys(operation.client for operation in counterexample.operations))
     decisive = {operation.client for operation in counterexample.operations if operation.decisive}
     kept = sorted(clients, key=lambda client: client not in decisive)[:CLIENTS_MAX]
@@ -238,7 +239,7 @@ def _choose_clients(counterexample: Counterexample) -> list[str]:
 
 
 def draw_counterexample(counterexample: Counterexample, width: int, signs: Signs = UNICODE) -> list[Text]:
-    """Draw a counterexample in lines of at most `width` cells; [] if it has too few moments."""
+    """Draw a counterexample in lines of at most `width` cells; [] if it has too few steps."""
     axis = build_axis(counterexample, width)
     if axis is None:
         return []
@@ -313,14 +314,14 @@ def _name_fault_row(fault: NodeFault) -> str:
 
 
 def _draw_ruler(counterexample: Counterexample, axis: Axis, signs: Signs, timed: bool) -> _TextRow:
-    """Draw the numbers of the moments, with the durations between them."""
+    """Draw the numbers of the steps, with the durations between them."""
     line = _TextRow("time" if timed else "", axis.width)
     line.fill(0, line.width, signs.ruler, "time")
-    numbers: dict[int, str] = {}  # by column; the first moment in a column wins
-    for moment in counterexample.moments:
-        time = moment.time_ns if timed else moment.operation
+    numbers: dict[int, str] = {}  # by column; the first step in a column wins
+    for step in counterexample.moments:
+        time = step.time_ns if timed else step.operation
         if time is not None:
-            numbers.setdefault(axis.column(time), str(moment.number))
+            numbers.setdefault(axis.column(time), str(step.number))
     for column, number in numbers.items():
         line.write(column, number, "bold")
     if not timed:
@@ -355,7 +356,7 @@ def _draw_node(row: NodeRow, axis: Axis, signs: Signs) -> _TextRow:
         left, right = columns
         if fault.condition in IN_ROW:
             line.fill(left, max(right, left + 1), signs.choose_fault(fault.family), "off")
-            line.write_label(left, right, [f" {fault.condition} "], "off")
+            line.write_label(left, right, [f" {label_condition(fault.condition)} "], "off")
         elif not row.roles:  # its row would be empty
             line.fill(left, right, signs.choose_fault(fault.family), "fault")
             line.write_label(left, right, [f" {fault.condition} "], "fault")

@@ -19,7 +19,7 @@ from splitbrain.verdicts.verdict import Anomaly
 def find_slow_recoveries(
     history: History, anomalies: Sequence[Anomaly], faults: Sequence[FaultEvidence]
 ) -> Iterator[AnomalyExample]:
-    """Yield an example for each anomaly that names a healed fault: the first answer after it, and the first success."""
+    """Yield an example for each slow recovery: the first response after healing, and the first success."""
     healed_ns = {fault.fault: fault.stop_ns for fault in faults if fault.stop_ns is not None}
     for anomaly in anomalies:
         fault = anomaly.certificate.get("fault")
@@ -34,7 +34,7 @@ def find_slow_recoveries(
 
 
 def _list_until_success(history: History, since_ns: int) -> list[ClientCall]:
-    """Return the operations that were sent from then on, in the order of their answers, up to the first success."""
+    """Return the operations that were sent from then on, in the order of their responses, up to the first success."""
     rows = np.flatnonzero(history.operations.invoke_ns >= since_ns)[:ROWS_MAX]
     completions = history.operations.completion[rows]
     calls = []

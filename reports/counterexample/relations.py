@@ -7,25 +7,25 @@ is the node that lacks the change.
 An election is related if:
 
 - it made the leader of one operation, while another operation had another leader. The exception is a read that a
-  follower answered although the winner had the change;
-- it replaced a leader that still answered, or made a second leader of the same generation;
+  follower served although the winner had the change;
+- it replaced a leader that still served requests, or made a second leader of the same generation;
 - it was the first after the change whose winner lacked the change, or for whose winner a node deleted it;
 - it replaced the victim before the change was made.
 
 A fault is related if:
 
-- it hit a node while that node answered, or hit the leader while an operation waited;
+- it hit a node while that node served an operation, or hit the leader while an operation waited;
 - it hit a service behind the application while an operation ran, or was the first to hit one after a missed change;
 - it was the first to kill such a service after the origin, or is a user's command that may have done so;
 - it ended the leadership before a related election;
 - it kept the victim away from the change, or restarted a node that had it;
 - it was active when a change that is lost was acknowledged;
-- it was the first power failure of the node that had acknowledged such a change, and no log explains the loss;
+- it was the first power loss of the node that had acknowledged such a change, and no log explains the loss;
 - nothing else explains why the victim lacks the change, and it hit the victim shortly before the change was made;
-- no other fault is, and it was the last crash of one of several nodes whose answers disagree;
+- no other fault is, and it was the last crash of one of several nodes whose responses disagree;
 - no other fault is, and it hit a node shortly before that node acknowledged a change that is lost.
 
-Where several nodes lead, only the elections of the shards that served the operations count (`shards.py`).
+In a sharded system, only the elections of the shards that served the operations count (`shards.py`).
 
 A snapshot is related if it was the first after the origin that the victim or its leader got from another node.
 
@@ -33,7 +33,7 @@ An upgrade is related if it came between the operations. If none did, the last o
 
 For a write that was applied again, only the faults that can have made it repeat are selected: those that hit it, and
 the last restart before its value came back. For a slow recovery, only its fault and the next election are.
-If experiments have repeated the failure with some of the faults, exactly those faults are selected.
+If experiments have reproduced the failure with some of the faults, exactly those faults are selected.
 """
 
 from __future__ import annotations
@@ -62,14 +62,14 @@ POSSIBLE: Final = 60
 
 @dataclass(frozen=True)
 class Relations:
-    """The events that relate to one example. Elections and faults have weights: a long counterexample drops the lightest.
+    """The events that relate to one example. If there are too many, those with the lowest weights are dropped.
 
     Attributes:
-        faults: The proven faults, or all that another tool reports, by time.
+        faults: The verified faults, or all that another tool reports, by time.
         events: The log events, by time.
         nodes: The rows of the nodes, by name.
         needed_faults: As in `CounterexampleSources`.
-        has_shards: Whether several nodes led side by side. `events` then lacks the elections of unrelated shards.
+        has_shards: Whether the system has one leader per shard. `events` then lacks the elections of unrelated shards.
     """
 
     example: AnomalyExample
@@ -87,25 +87,25 @@ class Relations:
         decisive = self.example.decisive
         if not any(call.f == "cas" and call.is_indeterminate for call in self.example.calls):
             return self.example.first_sign or decisive
-        # A change without an answer may have taken effect at any time until a read showed it.
+        # A change without a response may have taken effect at any time until a read showed it.
         others = [call for call in self.example.calls if call.status == "ok" and call is not decisive]
-        latest = max(others, key=answer_ns, default=None)
+        latest = max(others, key=response_ns, default=None)
         if latest is None or latest.f != "read":
             return decisive
         if decisive.f == "cas" and latest.result == decisive.argument[0]:
             return latest  # it saw the same value as the decisive operation
-        return max(decisive, latest, key=answer_ns)
+        return max(decisive, latest, key=response_ns)
 
     @cached_property
     def end_ns(self) -> int:
-        """When the last operation was answered. Nothing later can be a cause."""
-        return answer_ns(self.last)
+        """When the last operation completed. Nothing later can be a cause."""
+        return response_ns(self.last)
 
     @cached_property
     def origin(self) -> ClientCall | None:
         """The operation that made or showed the change which the last one contradicts."""
         earlier = [call for call in self.example.calls if call.status == "ok" and call.response < self.last.response]
-        return self.example.missed or max(earlier, key=answer_ns, default=None)
+        return self.example.missed or max(earlier, key=response_ns, default=None)
 
     @cached_property
     def calls(self) -> list[ClientCall]:
@@ -119,7 +119,7 @@ class Relations:
 
     @property
     def _is_read_of_follower(self) -> bool:
-        """Whether a follower answered the last operation, from its own state."""
+        """Whether a follower served the last operation, from its own state."""
         role = role_at(self.nodes.get(self.last.node), self.end_ns - 1)
         return self.last.is_read and role is not None and role.state == "follower"
 
@@ -158,11 +158,11 @@ class Relations:
         """The snapshot that the victim or its leader got from another node, unless the logs explain enough."""
         if self.is_explained:
             return None
-        return next((event for event in self._list_since_origin("restored") if event.node in self._answerers), None)
+        return next((event for event in self._list_since_origin("restored") if event.node in self._responders), None)
 
     @cached_property
-    def _answerers(self) -> frozenset[str]:
-        """The nodes from whose state the last operation may have been answered."""
+    def _responders(self) -> frozenset[str]:
+        """The nodes from whose state the last operation may have been served."""
         election = self.find_leader(self.last)
         return frozenset({self._victim} if election is None else {self._victim, election.node})
 
@@ -179,7 +179,7 @@ class Relations:
         """The nodes whose upgrade is related, by time."""
         upgraded = [row for row in self.nodes.values() if len(row.versions) > 1 and _upgrade_ns(row) <= self.end_ns]
         upgraded.sort(key=_upgrade_ns)
-        first_answer_ns = min(answer_ns(call) for call in self.example.calls)
+        first_answer_ns = min(response_ns(call) for call in self.example.calls)
         between_operations = [row for row in upgraded if _upgrade_ns(row) >= first_answer_ns]
         return between_operations or upgraded[-1:]
 
@@ -187,7 +187,7 @@ class Relations:
         """Return the events of a kind between the origin, or the last sight of what was lost, and the end."""
         if self.origin is None:
             return []
-        since_ns = answer_ns(self.example.last_sight or self.origin)
+        since_ns = response_ns(self.example.last_sight or self.origin)
         return [event for event in self.events if event.kind == kind and since_ns <= event.time_ns <= self.end_ns]
 
     # ── elections ────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -236,7 +236,7 @@ class Relations:
 
         That leader is the operation's own node, or the one that this node followed, or else the last one elected.
         """
-        time_ns = answer_ns(call)
+        time_ns = response_ns(call)
         leader = call.node
         role = role_at(self.nodes.get(call.node), time_ns)
         if role is None or role.state == "follower":
@@ -314,7 +314,7 @@ class Relations:
                 return {overwriter: EXPLAINS}
             if len(leaders) > 1 and not self._has_stayed_in_queue:
                 if self._had_change(leaders[-1]) and self._is_read_of_follower:
-                    return {}  # the follower lagged behind, and the new leader is not to blame
+                    return {}  # the follower lagged behind, and the new leader is not the cause
                 return {leaders[-1]: EXPLAINS}
         anomaly = self.example.anomaly
         if anomaly is not None and anomaly.other_cause and len(self.calls) == 1:
@@ -339,7 +339,7 @@ class Relations:
         """For each of these faults that hit only the leader, yield the next election of another node."""
         until_ns = self.end_ns
         if self.origin is not None and not self.example.fault:
-            until_ns = answer_ns(self.origin)
+            until_ns = response_ns(self.origin)
         for fault in faults:
             if fault.roles == ("leader",) and self._hits_leader(fault):
                 later = self._list_elections(fault.start_ns, until_ns)
@@ -355,9 +355,11 @@ class Relations:
         return ()
 
     def _find_replacements(self) -> Iterator[LogEvent]:
-        """Yield the elections that replaced a leader which answered all the same."""
+        """Yield the elections that replaced a leader that kept serving requests."""
         for call in self.calls:
-            is_answerer_unknown = call.status == "ok" and not call.node  # Kafka's driver does not say who answered
+            is_answerer_unknown = (
+                call.status == "ok" and not call.node
+            )  # Kafka's driver does not say which node responded
             possible_answerers = list(self.nodes) if is_answerer_unknown else [call.node]
             for node in possible_answerers:
                 role = role_at(self.nodes.get(node), call.start_ns or 0)
@@ -394,15 +396,15 @@ class Relations:
         """Yield a fault and a weight for each rule that applies, so a fault may come more than once."""
         for call in self.calls:
             for fault in faults:
-                if self._touches(fault, call) and not self._is_late_cut(fault):
+                if self._touches(fault, call) and not self._is_late_partition(fault):
                     yield fault, TOUCHES
 
         if self.example.is_loss and self.example.missed is not None:
-            acknowledged_ns = answer_ns(self.example.missed)
+            acknowledged_ns = response_ns(self.example.missed)
             for fault in faults:
                 if _overlaps(fault, acknowledged_ns, acknowledged_ns):
                     yield fault, TOUCHES
-            for fault in self._find_power_failure(self.example.missed, faults):
+            for fault in self._find_power_loss(self.example.missed, faults):
                 is_damaged = any(node == self.example.missed.node for node, _ in fault.file_damage)
                 yield fault, EXPLAINS if is_damaged else TOUCHES
 
@@ -424,8 +426,8 @@ class Relations:
             for fault in self._find_cause_of_lag():
                 yield fault, POSSIBLE
 
-    def _find_power_failure(self, lost: ClientCall, faults: Sequence[FaultEvidence]) -> list[FaultEvidence]:
-        """Return the first power failure that may have taken a change from the node that acknowledged it."""
+    def _find_power_loss(self, lost: ClientCall, faults: Sequence[FaultEvidence]) -> list[FaultEvidence]:
+        """Return the first power loss that may have taken a change from the node that acknowledged it."""
         if self.is_loss_logged or self._has_stayed_in_queue:
             return []
         since_ns, _ = _span_ns(self.example.last_sight or lost)
@@ -437,7 +439,7 @@ class Relations:
         missed = self.example.missed
         if missed is None:
             return []
-        since_ns = answer_ns(self.example.last_sight or missed) - NOTICE_NS
+        since_ns = response_ns(self.example.last_sight or missed) - NOTICE_NS
         behind = [fault for fault in faults if self.nodes_behind.intersection(fault.nodes)]
         return [fault for fault in behind if _overlaps(fault, since_ns, self.end_ns)][:1]
 
@@ -477,7 +479,7 @@ class Relations:
         return recent[-1:]
 
     def _find_cause_of_divergence(self, faults: Sequence[FaultEvidence]) -> list[FaultEvidence]:
-        """Return the last crash of a node that answered, if nodes disagree about changes. It may have recovered badly.
+        """Return the last crash of a node that responded, if nodes disagree about changes. It may have recovered badly.
 
         A read that misses a change needs no such cause, since its node may only lag behind.
         """
@@ -487,16 +489,16 @@ class Relations:
         return [fault for fault in faults if fault.facts.crashes and nodes.intersection(fault.nodes)][-1:]
 
     def _find_causes_of_repetition(self, write: ClientCall, faults: Sequence[FaultEvidence]) -> list[FaultEvidence]:
-        """A request is sent again if a fault delays its answer, and a log is applied again after a restart."""
-        since_ns = 0 if self.origin is None else answer_ns(self.origin)
+        """A request is sent again if a fault delays its response, and a log is applied again after a restart."""
+        since_ns = 0 if self.origin is None else response_ns(self.origin)
         restarts = [fault for fault in faults if fault.facts.crashes and _overlaps(fault, since_ns, self.end_ns)]
         return [fault for fault in faults if self._touches(fault, write)] + restarts[-1:]
 
-    def _is_late_cut(self, fault: FaultEvidence) -> bool:
-        """Whether a partition began long after the follower that answered should have had the origin's change."""
+    def _is_late_partition(self, fault: FaultEvidence) -> bool:
+        """Whether a partition began long after the follower that responded should have had the origin's change."""
         if fault.facts.effect != "cuts" or self.origin is None or not self._is_read_of_follower:
             return False
-        return fault.start_ns > answer_ns(self.origin) + NOTICE_NS
+        return fault.start_ns > response_ns(self.origin) + NOTICE_NS
 
     def _find_cause_of_election(self, election: LogEvent) -> list[FaultEvidence]:
         """Return the one fault that ended the leadership before an election; [] if no fault did."""
@@ -572,7 +574,7 @@ class Relations:
         if self.deletion is not None:
             return []
         if self._all_elections:
-            # The last restart built the state that answered. The first one may have lost what was not saved yet.
+            # The last restart built the state that served the read. The first one may have lost what was not saved yet.
             unsaved = [fault for fault in restarts[:1] if fault.facts.loses_unsynced or origin.version is None]
             return on_victim + unsaved + restarts[-1:]
         # No log shows the elections. The first fault that hit the origin's node or a leader may have caused one.
@@ -582,8 +584,8 @@ class Relations:
         return on_victim + restarts[:1] + suspects[:1]
 
 
-def answer_ns(call: ClientCall) -> int:
-    """Return when an operation was answered; without an answer, when it was sent."""
+def response_ns(call: ClientCall) -> int:
+    """Return when an operation completed; without a response, when it was sent."""
     return call.stop_ns or call.start_ns or 0
 
 
@@ -615,7 +617,7 @@ def _upgrade_ns(row: NodeRow) -> int:
 
 
 def _span_ns(call: ClientCall) -> tuple[int, int]:
-    return call.start_ns or 0, answer_ns(call)
+    return call.start_ns or 0, response_ns(call)
 
 
 def _overlaps(fault: FaultEvidence, start_ns: int, stop_ns: int) -> bool:

@@ -1,6 +1,6 @@
-"""Tells a counterexample in the names of services, and says where to look in an application.
+"""Rewrites a counterexample with service names, and suggests where to look in an application.
 
-    The network cuts n2 off from the other two.     →     The network cuts db off from the other two.
+    A partition isolates n2 from the other two.     →     A partition isolates db from the other two.
 
 Limits: splitbrain does not see what an application sends to its database, so the advice names only the usual causes.
 """
@@ -15,7 +15,7 @@ from splitbrain.reports.text import name_services
 
 
 def with_services(counterexample: Counterexample, relations: Relations) -> Counterexample:
-    """Return the counterexample with services in place of nodes, and with advice; unchanged if services have no roles."""
+    """Replace nodes by their services, and add advice; unchanged if services have no roles."""
     services = {row.node: row.service for row in counterexample.nodes if row.service}
     if not services:
         return counterexample
@@ -27,7 +27,7 @@ def with_services(counterexample: Counterexample, relations: Relations) -> Count
     return replace(
         counterexample,
         summary=rename(counterexample.summary),
-        moments=tuple(replace(moment, text=rename(moment.text)) for moment in counterexample.moments),
+        moments=tuple(replace(step, text=rename(step.text)) for step in counterexample.moments),
         conclusion=rename(counterexample.conclusion),
         explanation=rename(f"{counterexample.explanation} {advice}".strip()),
     )

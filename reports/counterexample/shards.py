@@ -1,8 +1,8 @@
-"""Tells which shard served an operation, where several nodes lead side by side.
+"""Determines which shard served an operation, in a sharded system.
 
-A history does not say which shard holds a key. But it says which node answered, and which shard that node led. This
-shows nothing if followers pass requests on, or if the client does not say who answered. Both are noticed before the
-first fault, when followers seem to answer.
+A history does not say which shard holds a key. But it says which node responded, and which shard that node led. This
+shows nothing if followers pass requests on, or if the client does not say which node responded. Both are noticed before
+the first fault, when followers appear to serve requests.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from splitbrain.history.functions import may_write
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.reports.counterexample.examples import AnomalyExample
 from splitbrain.reports.counterexample.logs import LogEvent
-from splitbrain.reports.counterexample.relations import answer_ns
+from splitbrain.reports.counterexample.relations import response_ns
 
 BEFORE_ANSWER_NS: Final = 1_000_000
 
@@ -28,18 +28,18 @@ def select_shards(events: Sequence[LogEvent], example: AnomalyExample, history: 
     if not elections or example.fault:
         return events
     shards = set()
-    if not any(map(may_write, _find_answers_of_followers(elections, history))):
+    if not any(map(may_write, _find_follower_responses(elections, history))):
         for call in example.calls:
             own = [election for election in elections if election.node == call.node and call.status == "ok"]
-            earlier = [election for election in own if election.time_ns <= answer_ns(call)]
+            earlier = [election for election in own if election.time_ns <= response_ns(call)]
             shards |= {election.shard for election in earlier[-1:] or own[:1]}
     return [event for event in events if not event.shard or event.shard in shards]
 
 
 def backdate_takeovers(events: Sequence[LogEvent], history: History) -> list[LogEvent]:
-    """Move each election of a shard to the winner's first answer, if that came before the harness noticed it."""
+    """Move each election of a shard to the winner's first response, if that came before the harness noticed it."""
     elections = _list_elections(events)
-    if not elections or any(_find_answers_of_followers(elections, history)):
+    if not elections or any(_find_follower_responses(elections, history)):
         return list(events)
     faults = fault_windows(history.fault_events)
     successes = [op for op in history.events if op.type == "ok" and op.process != NEMESIS]
@@ -65,7 +65,7 @@ def _list_elections(events: Sequence[LogEvent]) -> list[LogEvent]:
     return [event for event in events if event.shard and event.kind == "elected"]
 
 
-def _find_answers_of_followers(elections: Sequence[LogEvent], history: History) -> Iterator[Op]:
+def _find_follower_responses(elections: Sequence[LogEvent], history: History) -> Iterator[Op]:
     """Yield the successes before the first fault whose node did not lead."""
     for op in history.events:
         if op.process == NEMESIS and op.f.startswith("start-"):

@@ -42,7 +42,7 @@ class CorrectedTime(NamedTuple):
 
 
 class _Candidate(NamedTuple):
-    """An interval in which a line may have been written; a single moment unless the clock stood still."""
+    """An interval in which a line may have been written; a single instant unless the clock stood still."""
 
     earliest_ns: float
     latest_ns: float
@@ -145,7 +145,7 @@ def read_node_clocks(history: History, end_ns: float) -> NodeClocks:
             anchors_ns += [fault.start_ns, fault.healing_ns]
             continue
         for node in fault.nodes:
-            # A clock changes at some moment while a fault is injected or healed, so the periods overlap there.
+            # A clock changes at some point while a fault is injected or healed, so the periods overlap there.
             measured = readings.get((fault.id, node), [])
             injected_ns = measured[0].end_ns if measured else fault.start_ns
             periods.setdefault(node, []).append(_Period(right_since_ns.get(node, -math.inf), injected_ns))
@@ -157,7 +157,7 @@ def read_node_clocks(history: History, end_ns: float) -> NodeClocks:
 
 
 def _list_skewed_periods(fault: FaultWindow, measured: Sequence[ClockReadings], end_ns: float) -> Iterator[_Period]:
-    """Tell from the readings how a fault changed a node's clock."""
+    """Infer from the readings how a fault changed a node's clock."""
     period = _Period(fault.start_ns, end_ns if fault.stop_ns is None else fault.stop_ns)
     if not measured:
         yield replace(period, offset_ns=None)

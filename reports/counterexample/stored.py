@@ -35,13 +35,13 @@ EXPERIMENTS_FILE: Final = "tried.json"
 
 
 class ExperimentResults(msgspec.Struct, frozen=True, kw_only=True):
-    """What was learned about a finding by repeating its run. It is stored in EXPERIMENTS_FILE.
+    """What was learned about a finding by rerunning it. It is stored in EXPERIMENTS_FILE.
 
     Attributes:
         sentences: What the experiments showed.
-        faults: The ids of the faults that were enough to repeat the failure; None if it was not repeated.
+        faults: The ids of the faults that were enough to reproduce the failure; None if it was not reproduced.
         recovery: How a hunt tried to confirm that the cluster does not recover.
-        instruments: Whether it repeats without the tracer or the library that ran in its servers, in words.
+        instruments: Whether it reproduces without the tracer or the library that ran in its servers, in words.
     """
 
     sentences: tuple[str, ...] = ()
@@ -102,7 +102,7 @@ def read_run_contents(
     experiments = read_experiments(run)
     instruments = experiments.instruments
     if not instruments and not environment.is_simulated and _was_traced(result):
-        instruments = "The servers ran with strace. It was not repeated without."
+        instruments = "The servers ran under strace. The run was not reproduced without it."
     servers = None if history is None else read_servers(history.fault_events)
     sources = CounterexampleSources(
         history=history,

@@ -48,19 +48,19 @@ class LogLine(msgspec.Struct, frozen=True, omit_defaults=True):
         return f"[time ambiguous] {self.text}" if self.is_time_ambiguous else self.text
 
 
-class Moment(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """One numbered line of the counterexample.
+class Step(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """One numbered step of the counterexample.
 
     Attributes:
-        number: from 1; the picture marks the moment with the same number.
+        number: from 1; the picture marks the step with the same number.
         time_ns: when it happened, or began.
         stop_ns: when it ended, if it lasted.
-        form: what kind of event it is.
+        form: what event type it is.
         text: one or two sentences.
         nodes: the nodes involved, with the acting one first.
         operation: the operation that the line describes.
         fault: the id of the fault that the line describes, as in `FaultEvidence.fault`.
-        decisive: whether the client sees here that something is wrong. It is true for one moment at most.
+        decisive: whether the client sees here that something is wrong. It is true for at most one step.
         log: the server's own line that shows it.
     """
 
@@ -85,9 +85,9 @@ class CounterexampleOperation(msgspec.Struct, frozen=True, omit_defaults=True, k
         client: such as "p5".
         name: such as "T1", for a transaction that the counterexample names; else "".
         text: in a few words: "write 1543", "read: nothing".
-        status: "ok", "fail", "info", or "running" when no answer was recorded.
-        node: the node that answered, "" when unknown.
-        start_ns, stop_ns: from the request to the answer; stop is None when the outcome is unknown.
+        status: "ok", "fail", "info", or "running" when no response was recorded.
+        node: the node that responded, "" when unknown.
+        start_ns, stop_ns: from the invocation to the response; stop is None when the outcome is unknown.
         start_event, stop_event: the same as event indices, for histories without times.
         decisive: whether it reveals the anomaly.
         lines: the lines of its events in a file of Jepsen; empty for any other history.
@@ -143,7 +143,7 @@ class RoleSpan(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class NodeFault(msgspec.Struct, frozen=True, omit_defaults=True):
-    """An interval in which a proven fault hit a node.
+    """An interval in which a verified fault hit a node.
 
     Attributes:
         condition: "cut off", "paused", "off" (killed, or without power), or the kind of any other fault.
@@ -181,7 +181,7 @@ class VersionSpan(msgspec.Struct, frozen=True):
     Attributes:
         version: as the node reported it; if it reports none, its image, or "old" and "new".
         start_ns, stop_ns: stop is the end of the run for the last span.
-        is_proven: false if the node was started as this version, but never answered as it.
+        is_proven: false if the node was started as this version, but never reported it.
     """
 
     version: str
@@ -215,7 +215,7 @@ class NodeRow(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Why(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Whether the system declares that it keeps the broken guarantee.
+    """Whether the violation is a bug, or expected in this configuration.
 
     Attributes:
         guaranteed: whether the guarantee holds in this configuration under these faults; then the anomaly is a bug.
@@ -239,7 +239,7 @@ class GroupPart(msgspec.Struct, frozen=True, omit_defaults=True):
 
     Attributes:
         count: how many there are.
-        text: the circumstances, such as "acknowledged by n1 while it was cut off".
+        text: the circumstances, such as "acknowledged by n1 while it was partitioned".
         fault: the id of the fault, if any.
         start_ns, stop_ns: when the first and the last of them happened.
     """
@@ -252,20 +252,20 @@ class GroupPart(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class AnomalyGroup(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """Anomalies of one kind: what a reader would treat as one finding.
+    """Anomalies of one type: what a reader would treat as one finding.
 
     Attributes:
-        name: the kind of anomaly: "lost-write".
+        name: the anomaly type: "lost-write".
         guarantee: the guarantee that they break.
         checker: the checker that found them.
         count: how many there are.
         at_least: whether there may be more.
         limit: why the history may have more than the checker located, as a clause; "" if it located all.
-        headline: the headline of a run whose worst finding this is: "Acknowledged writes were lost".
+        headline: the headline of a run whose worst finding this is: "Lost writes".
         text: a summary: "856 of 2,923 acknowledged writes are gone".
         phrase: the words of the summary after the count.
         guarantees: the names under which a system may guarantee that this does not happen, the most exact first.
-        cause: what all of them have in common: "all acknowledged by a leader that was cut off"; "" for nothing.
+        cause: what all of them have in common: "all acknowledged by a leader that was partitioned"; "" for nothing.
         more: what else is known: "another 825 were deleted, but later writes cover them".
         keys: the objects concerned, as far as they are known.
         parts: the same anomalies by circumstance; their counts add up to the number that is known in detail.
@@ -312,10 +312,10 @@ class Counterexample(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=Tr
 
     Attributes:
         schema: version of this layout.
-        headline: the finding in a few words; for a run without one, "Nothing found" or what is missing.
+        headline: the finding in a few words; for a run without one, "No anomalies found" or the main coverage gap.
         summary: the next line: what one client experienced; "" when the counterexample has no example.
         moments: the numbered lines, by time, at most seven.
-        conclusion: one sentence that ends the counterexample; "" when the decisive moment says what is wrong.
+        conclusion: one sentence that ends the counterexample; "" when the decisive step says what is wrong.
         explanation: the single deviation with which the example's key is right; "" if there is none.
         operations: the example's operations, by time.
         links: for a cycle of transactions, why each comes before the next.
@@ -323,7 +323,7 @@ class Counterexample(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=Tr
         why: what the configuration does not guarantee, or that this is a bug; None when the system does not say.
         tried: what experiments showed about the cause, as sentences; empty if none were made.
         forced_kills: a sentence for each kill that was no fault of the plan, such as at the end of a slow stop.
-        groups: all anomalies by kind, the most serious first.
+        groups: all anomalies by type, the most serious first.
         guarantees: one result for each guarantee that was requested, checked or left out.
         untested: what never happened, in sentences.
     """
@@ -331,7 +331,7 @@ class Counterexample(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=Tr
     schema: int = 2
     headline: str
     summary: str = ""
-    moments: tuple[Moment, ...] = ()
+    moments: tuple[Step, ...] = ()
     conclusion: str = ""
     explanation: str = ""
     operations: tuple[CounterexampleOperation, ...] = ()

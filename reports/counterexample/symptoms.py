@@ -1,4 +1,4 @@
-"""Tells the symptoms of a violation before, or instead of, the anomalies that prove it. See `Symptom`.
+"""Presents the symptoms of a violation before, or instead of, the anomalies that prove it. See `Symptom`.
 
 Each symptom becomes a group, and each of its cases an example, with the sentences that the checker gave.
 """

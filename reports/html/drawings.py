@@ -1,4 +1,4 @@
-"""Draws the page's small pictures as inline SVG: levels of consistency, cycles of transactions, anomalies over time.
+"""Draws small diagrams as inline SVG: consistency models, dependency cycles, and anomalies over time.
 
 All coordinates are in the units of each picture's `viewBox`, which are about a pixel.
 """
@@ -22,7 +22,7 @@ from splitbrain.reports.counterexample.calls import (
 from splitbrain.reports.html.svg import element, group, join_classes
 from splitbrain.reports.levels import BOXES, Box
 from splitbrain.reports.rows import CertifiedDependency, find_rows, list_dependencies
-from splitbrain.reports.text import format_moment, format_name, sanitize
+from splitbrain.reports.text import format_name, format_time, sanitize
 from splitbrain.verdicts.guarantees import Lattice
 from splitbrain.verdicts.result import FaultEvidence
 from splitbrain.verdicts.states import IMPLIED, LevelState
@@ -99,11 +99,11 @@ STEPS_MAX: Final = 4
 STEP_HEIGHT: Final = 18
 LETTER_WIDTH: Final = 7
 _ARROW_WORDS: Final = {  # by the kind of dependency: the arrow's label, and its explanation
-    "wr": ("saw it", "T2 read what T1 wrote"),
-    "ww": ("wrote after it", "T2’s value follows T1’s"),
-    "rw": ("missed it", "T1 did not see what T2 wrote"),
-    "so": ("same client, then", "one client ran T1 before T2"),
-    "rt": ("had ended before", "order in real time"),
+    "wr": ("write-read", "T2 read what T1 wrote"),
+    "ww": ("write-write", "T2’s value follows T1’s"),
+    "rw": ("read-write", "T1 did not see what T2 wrote"),
+    "so": ("session order", "one client ran T1 before T2"),
+    "rt": ("real-time order", "T1 completed before T2 began"),
     "cm": ("another saw both", "a third transaction had to see T1, and yet read what T2 wrote"),
 }
 
@@ -229,7 +229,7 @@ def _make_box(call: ClientCall, name: str, outgoing_step: int | None, incoming_s
     if call.node:
         note += f" on {call.node}"
     if call.start_ns is not None:
-        note += f", {format_moment(call.start_ns, step_ns=1_000_000)}"
+        note += f", {format_time(call.start_ns, step_ns=1_000_000)}"
     return _TransactionBox(
         name=name,
         note=note,

@@ -1,4 +1,4 @@
-"""Renders the page of a hunt: its findings, and a grid of what was tried and what never happened."""
+"""Renders the HTML report of a hunt: what it tried, what it found, and what it did not test."""
 
 from __future__ import annotations
 
@@ -20,33 +20,33 @@ TAGS: Final = {
     "valid": ("valid", "Valid"),
     "violation": ("new", "Violation"),
     "untested": ("untested", "Untested"),
-    "harness": ("untested", "Rounds failed"),
+    "harness": ("untested", "Runs failed"),
 }
-"""The style and the word of each outcome."""
+"""The CSS class and the label of each outcome."""
 ROW_GROUPS: Final = {
     "faults": "Faults",
-    "condition": "Background faults, which last while others strike",
+    "condition": "Background faults, active during the scenarios",
     "crash point": "Crash points, rarest first",
 }
 
 
 def render_hunt(report: HuntReport, counterexamples: Mapping[str, Counterexample]) -> bytes:
-    """Render the page, to be saved at `report.page`. `counterexamples` are by the directory of a run, reduced or not."""
+    """Render the report, to be saved at `report.page`. `counterexamples` are keyed by run directory."""
     directory = Path(report.page).parent
     by_name = groupby(report.columns, key=lambda column: column.name)
     return render_page(
         "hunt.html",
         report=report,
         tag=TAGS[report.outcome],
-        rounds=[_describe_round(findings, counterexamples, directory) for findings in report.group_findings()],
-        rows=[row for row in report.rows if row.total.rounds or (row.drawn and not report.ended_at_finding)],
+        runs=[_describe_run(findings, counterexamples, directory) for findings in report.group_findings()],
+        rows=[row for row in report.rows if row.total.runs or (row.sampled and not report.ended_at_finding)],
         row_groups=ROW_GROUPS,
         column_groups=[(name, len(list(columns))) for name, columns in by_name],
         problems=[(problem, _link(problem.run, directory)) for problem in report.problems],
     )
 
 
-def _describe_round(
+def _describe_run(
     findings: list[HuntFinding], counterexamples: Mapping[str, Counterexample], directory: Path
 ) -> dict[str, Any]:
     first = findings[0]
@@ -63,7 +63,7 @@ def _describe_round(
 
 
 def _link(run: str, directory: Path) -> str:
-    """Return the address of a run's page, seen from the hunt's directory; "" for no run."""
+    """Return the URL of a run's HTML report, relative to the hunt's directory; "" for no run."""
     if not run:
         return ""
     return f"./{quote(os.path.relpath(run, directory))}/report.html"

@@ -1,8 +1,8 @@
-"""Renders `store/index.html`, the page of all runs in a store.
+"""Renders `store/index.html`, the HTML index of all runs in a store.
 
-What needs a look comes first, then trends, then a grid of configurations and faults, then a table. A row of the table
-is one configuration under one fault in one nightly run, with links to its runs. The newest rows are plain HTML, so the
-page works without its script. The others are data that the script shows on request.
+Findings that need attention come first, then trends, then a grid of configurations and faults, then a table. A row of
+the table is one configuration under one fault in one nightly run, with links to its runs. The newest rows are plain
+HTML, so the page works without its script. The others are data that the script shows on request.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from splitbrain.archive.triage import STATES, URGENT, Triage, TriagedFinding
 from splitbrain.base.words import format_count
 from splitbrain.reports.html.shell import embed_json, render_page
 from splitbrain.reports.html.svg import element, group
-from splitbrain.reports.nightly import count_failed_runs, find_longest_outage_s, format_frequency
+from splitbrain.reports.nightly import count_failed_runs, find_longest_outage_s
 from splitbrain.reports.text import SENTENCE_LIMIT, TITLE_LIMIT, sanitize
 
 NEEDS_MAX: Final = 4
@@ -47,7 +47,7 @@ def render_index(triage: Triage, *, store: str, summary: str = "") -> bytes:
     Args:
         triage: The store's runs and the states of their findings.
         store: The directory, as the commands on the page name it.
-        summary: The page of the last nightly run, relative to the store; "" without one.
+        summary: The report of the last nightly run, relative to the store; "" without one.
     """
     grid = _RunGrid(triage)
     urgent = triage.of(*URGENT)
@@ -82,13 +82,11 @@ def render_index(triage: Triage, *, store: str, summary: str = "") -> bytes:
 
 def describe_finding(finding: TriagedFinding) -> dict[str, Any]:
     """Describe a finding for a list: what, where, how often, since when, and the run that shows it."""
-    if finding.state == "flaky":
-        frequency = format_frequency(finding)
-    elif finding.anomaly:
+    if finding.anomaly:
         frequency = f"{finding.failed} of {finding.runs} runs"
     else:
         frequency = sanitize(finding.why, TITLE_LIMIT)
-    since = "since last nightly run" if finding.state == "new" else f"since {format_nightly(finding.since)}"
+    since = "since the last nightly run" if finding.state == "new" else f"since {format_nightly(finding.since)}"
     where = " · ".join(filter(None, (finding.configuration.key, finding.fault, frequency, since)))
     return {
         "id": finding.id,
@@ -102,7 +100,7 @@ def describe_finding(finding: TriagedFinding) -> dict[str, Any]:
 
 
 def link_to_run(record: Record) -> str:
-    """Return the address of a run's page, relative to the store; "" once the page was removed.
+    """Return the URL of a run's HTML report, relative to the store; "" once it was pruned.
 
     A store may come from someone else. Quoting keeps a directory named `javascript:…` from becoming a scheme.
     """
@@ -118,7 +116,7 @@ def format_nightly(nightly: str) -> str:
 
 
 def _describe_gaps(triage: Triage) -> Iterator[str]:
-    """Say which nightly runs had no runs, and whether the newest one tested less."""
+    """Report the dates without runs, and whether the newest nightly run tested less."""
     if triage.missing:
         nightlies = ", ".join(format_nightly(nightly) for nightly in triage.missing[-MISSING_NIGHTLIES_MAX:])
         if len(triage.missing) > MISSING_NIGHTLIES_MAX:
@@ -176,7 +174,7 @@ class _RunGrid:
         return finding.state
 
     def list_table_rows(self) -> list[dict[str, Any]]:
-        """Return a row for each combination and nightly run: the newest nightly run first, and within it the most urgent."""
+        """Return a row for each combination and nightly run, sorted by date (newest first), then by urgency."""
         rows = [*self._make_table_rows(self.triage.records), *self._make_table_rows(self.triage.older)]
         rows.sort(key=lambda row: (_rank(row["state"]), row["where"], row["fault"]))
         rows.sort(key=lambda row: row["nightly"], reverse=True)
@@ -235,7 +233,7 @@ class _RunGrid:
 
 
 def _measure_bar(state: str, records: Sequence[Record]) -> int:
-    """Return the height of a nightly run's bar. For a finding, it shows the share of runs that failed."""
+    """Return the height of a nightly run's bar. For a finding, it shows the fraction of runs that failed."""
     if state == "valid":
         return 2
     if state == "untested":
@@ -299,7 +297,7 @@ def _draw_outages(triage: Triage) -> Markup:
     for record in triage.records:
         if record.unavailable_s is not None:
             outages_by_nightly[record.date].append(record.unavailable_s)
-    medians = {}  # by the place of the nightly run
+    medians = {}  # by the index of the nightly run
     percentiles = {}
     for place, outages_s in enumerate(outages_by_nightly.values()):
         if outages_s:

@@ -1,9 +1,9 @@
-"""Stores the messages of a simulated run, and packs them for the page.
+"""Stores the messages of a simulated run, and packs them for the HTML report.
 
     messages = pair_messages(recording.events)      one for each send, with its arrival
     content = encode_messages(messages)             what the run keeps as messages.json.gz
 
-On the page they are arrows between the rows of the nodes, once the window is short enough to tell them apart.
+On the HTML report they are arrows between the rows of the nodes, once the window is short enough to tell them apart.
 """
 
 from __future__ import annotations
@@ -65,12 +65,12 @@ def encode_messages(messages: Iterable[NetworkMessage]) -> bytes:
 
 
 def decode_messages(content: bytes, origin_ns: int, about_ns: int) -> list[NetworkMessage]:
-    """Return the SHOWN_MAX messages nearest to a moment, with times on the history's clock, in order of sending.
+    """Return the SHOWN_MAX messages nearest to a point in time, with times on the history's clock, in order of sending.
 
     Args:
         content: The stored messages, as gzipped JSON.
         origin_ns: The simulation's clock when the history began.
-        about_ns: The moment, on the history's clock.
+        about_ns: That time, on the history's clock.
 
     Raises:
         ValueError: The content is damaged, or expands to more than BYTES_MAX.
@@ -91,7 +91,7 @@ def decode_messages(content: bytes, origin_ns: int, about_ns: int) -> list[Netwo
 
 
 def pack_messages(blobs: Blobs, messages: Sequence[NetworkMessage]) -> None:
-    """Pack the messages for the page."""
+    """Pack the messages for the HTML report."""
     names = list(dict.fromkeys(name for message in messages for name in (message.source, message.target)))
     codes = {name: code for code, name in enumerate(names)}
     took = [_encode_travel_time(message) for message in messages]

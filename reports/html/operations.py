@@ -1,10 +1,10 @@
-"""Packs the operations of a history for the page, and counts all of them in equal slices of the run.
+"""Packs the operations of a history for the HTML report, and counts all of them in equal slices of the run.
 
     blobs = Blobs()
     facts = pack_operations(blobs, history, marked=[31807])
 
 The latency, rate and overview charts use these counts, so they stay exact when operations are sampled. Above ROWS_MAX,
-the page keeps the operations in and around anomalies, the unsuccessful ones, and an even sample of the rest.
+the HTML report keeps the operations in and around anomalies, the unsuccessful ones, and an even sample of the rest.
 
 Times are whole microseconds (or 10 of them, in a long history) since the first event. A history without times is laid
 out by the index of its events.
@@ -52,7 +52,7 @@ Numbers = NDArray[np.int64]
 
 
 def pack_operations(blobs: Blobs, history: History, marked: Iterable[int]) -> dict[str, Any]:
-    """Add the client operations to `blobs`, and return what the page must know to unpack and to describe them.
+    """Add the client operations to `blobs`, and return what the HTML report must know to unpack and to describe them.
 
     Args:
         marked: The indices of invocations that must not be left out.
@@ -107,14 +107,14 @@ def select_rows(operations: Operations, marked: Iterable[int], limit: int) -> Nu
 
 
 def _describe_sampling(operations: Operations, rows: Numbers) -> str:
-    """Say which operations the page holds; "" if it holds all."""
+    """Describe which operations the HTML report holds; "" if it holds all."""
     if len(rows) == len(operations):
         return ""
     is_unsuccessful = operations.status != OK
     has_all = is_unsuccessful[rows].sum() == is_unsuccessful.sum()
     what = "all that did not succeed" if has_all else "many of those that did not succeed"
     share = f"{format_number(len(rows))} of {format_number(len(operations))}"
-    return f"The page holds {share}: {what}, and a sample of the others."
+    return f"This report holds {share}: {what}, and a sample of the others."
 
 
 def measure_times(operations: Operations, timed: bool) -> tuple[Numbers, Numbers]:

@@ -1,7 +1,7 @@
-"""Chooses the objects whose orders the page shows, and packs these orders into its columns.
+"""Chooses the objects whose orders the HTML report shows, and packs these orders into its columns.
 
 `checkers.linearizability.partial_orders` computes them. Checkers decide whether a history is linearizable, not this
-module: an order with an impossible answer is shown only where they agree.
+module: an order with an impossible response is shown only where they agree.
 
 Limits: at most CALLS_MAX operations are ordered, those on objects with anomalies first, and none of a history with more
 than ROWS_MAX. An object with too many configurations is left out. The search for partial linearizations tries TRIED_MAX
@@ -34,7 +34,7 @@ def find_orders(history: History, broken: Collection[Any], *, is_inconclusive: b
 
     Args:
         broken: The keys that the checkers found invalid.
-        is_inconclusive: Whether a checker gave no answer. If so, skip a plugin's model, which may never return.
+        is_inconclusive: Whether a checker was inconclusive. If so, skip a plugin's model, which may never return.
     """
     name = history.header.model
     if not is_model(name) or history.header.order == "session" or len(history.operations) > ROWS_MAX:

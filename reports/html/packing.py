@@ -1,4 +1,4 @@
-"""Packs columns of numbers and lists of texts for the page: small in the file, and quick to unpack in a browser.
+"""Packs columns of numbers and lists of texts for the HTML report: small in the file, and quick to unpack in a browser.
 
     blobs = Blobs()
     blobs.add("start", start_us, by_difference=True)
@@ -7,7 +7,7 @@
 
 The first line holds what the timeline needs for its first paint, the second one everything else.
 
-A column is cut into byte planes (all lowest bytes, then all second bytes), because equal bytes that lie side by side
+A column is split into byte planes (all lowest bytes, then all second bytes), because equal bytes that lie side by side
 deflate well. Columns that grow are stored as differences: 500, 503, 501 becomes 500, 3, -2, and the sign moves into the
 lowest bit (1000, 6, 3), so that small differences need one byte. The browser inflates with its own DecompressionStream.
 

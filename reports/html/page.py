@@ -1,7 +1,7 @@
-"""Renders the page of a run: this module prepares the values for `template.html`.
+"""Renders the HTML report of a run: this module prepares the values for `template.html`.
 
-Everything that comes from a system under test reaches the page in one of two ways: through the template, which escapes
-it, or through data blocks, which the script only ever writes as text.
+Everything that comes from a system under test reaches the HTML report in one of two ways: through the template, which
+escapes it, or through data blocks, which the script only ever writes as text.
 """
 
 from __future__ import annotations
@@ -20,7 +20,8 @@ from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.reports.counterexample import Counterexample
 from splitbrain.reports.counterexample.logs import TimedLogLine
 from splitbrain.reports.counterexample.nodes import describe_versions
-from splitbrain.reports.counterexample.structure import AnomalyGroup, Moment
+from splitbrain.reports.counterexample.structure import AnomalyGroup, Step
+from splitbrain.reports.coverage import list_advice, list_blind_spots, list_shown
 from splitbrain.reports.html.clocks import plot_clocks
 from splitbrain.reports.html.drawings import SIGNS, draw_cycle, draw_density, draw_levels
 from splitbrain.reports.html.messages import NetworkMessage
@@ -29,7 +30,6 @@ from splitbrain.reports.html.shell import bundle_scripts, content_policy, embed_
 from splitbrain.reports.html.timeline_data import ANOMALIES_MAX, TimelineData, build_timeline_data
 from splitbrain.reports.levels import BOXES
 from splitbrain.reports.rows import find_rows, list_dependencies
-from splitbrain.reports.strength import list_advice, list_blind_spots, list_shown
 from splitbrain.reports.summary import (
     ANSWER_GLYPHS,
     GLYPHS,
@@ -49,13 +49,13 @@ from splitbrain.reports.text import (
     TEXT_LIMIT,
     TITLE_LIMIT,
     format_duration,
-    format_moment,
     format_name,
+    format_time,
     sanitize,
 )
 from splitbrain.verdicts.anomalies import NumberedAnomaly, list_anomalies, sort_worst_first
 from splitbrain.verdicts.guarantees import OF_SESSIONS, list_implied
-from splitbrain.verdicts.result import FaultEvidence, Gap, Result
+from splitbrain.verdicts.result import CoverageGap, FaultEvidence, Result
 from splitbrain.verdicts.states import LevelState, choose_lattice, find_level_states
 from splitbrain.verdicts.verdict import Anomaly, Outcome, Verdict
 
@@ -95,12 +95,12 @@ _ICON: Final = (
 _ICON_COLOURS: Final[dict[Outcome, str]] = {"valid": "#1b7350", "violation": "#b3261e"}
 _INCONCLUSIVE_COLOUR: Final = "#8a5a00"
 _OUTCOME_WORDS: Final = {"infrastructure": "run failed", "harness": "splitbrain failed"}
-_ANSWERS: Final = {"valid": "held", "invalid": "broken", "unknown": "not decided"}
+_ANSWERS: Final = {"valid": "held", "invalid": "violated", "unknown": "inconclusive"}
 FILTERS: Final = (
     ("p:3|4  k:k17  n:n2", "client, key, node"),
     ("f:read|cas  s:fail|info", "function, outcome"),
     ("v:5  err:timeout", "value or error that contains this"),
-    ("t:4.2..9", "under way in these seconds"),
+    ("t:4.2..9", "in flight during this interval"),
     ("lat:>50ms", "slower than this"),
     ("during:partition", "while a fault was active"),
     ("anomaly:lost-write  is:anomaly", "part of these anomalies, or of any"),
@@ -112,14 +112,14 @@ FILTERS: Final = (
 
 @dataclass(frozen=True)
 class Content:
-    """The input of the page. Only result and counterexample are required.
+    """The input of the HTML report. Only result and counterexample are required.
 
     Attributes:
         history: None when it cannot be read, and `trouble` says why.
         levels: verdicts about weaker levels of consistency, which do not count for the outcome.
         logs: the servers' log lines, by time.
         messages: the messages between the nodes of a simulation, by time.
-        commands: suggested next steps, as (label, command).
+        commands: as (label, command). The first reproduces the run; the others are folded away.
         versions: the software that made the run, as (name, version).
         shrunk: the content of shrunk.json, if `splitbrain shrink` made the run.
         wall_ns: when the history began, since 1970; None where time is simulated or unknown.
@@ -139,7 +139,7 @@ class Content:
 
 
 def render_html(content: Content) -> str:
-    """Return the page as self-contained HTML."""
+    """Return the HTML report as self-contained HTML."""
     numbered_anomalies = list_anomalies(content.result)
     timeline = TimelineData(facts={}, columns="")
     if content.history is not None:
@@ -168,7 +168,7 @@ def render_html(content: Content) -> str:
 
 
 def _describe_verdict(content: Content) -> dict[str, Any]:
-    """Return the values for the top of the page."""
+    """Return the values for the top of the HTML report."""
     result = content.result
     sign = GLYPHS[result.outcome].unicode
     gaps = _find_fatal_gaps(result)
@@ -197,7 +197,7 @@ def _describe_verdict(content: Content) -> dict[str, Any]:
     }
 
 
-def _find_fatal_gaps(result: Result) -> list[Gap]:
+def _find_fatal_gaps(result: Result) -> list[CoverageGap]:
     """Return the gaps that make a run untested."""
     if result.outcome != "untested":
         return []
@@ -242,7 +242,7 @@ def _summarize_load(result: Result, shrunk: Mapping[str, Any]) -> str:
 
 
 def _describe_counterexample(content: Content, numbered_anomalies: Sequence[NumberedAnomaly]) -> dict[str, Any]:
-    """Return the values for the section "What happened"."""
+    """Return the values for the section "Counterexample"."""
     counterexample = content.counterexample
     history = content.history
     cycle = None
@@ -254,7 +254,7 @@ def _describe_counterexample(content: Content, numbered_anomalies: Sequence[Numb
         cycle = draw_cycle(numbered.anomaly, history.operations)
     return {
         "counterexample": counterexample,
-        "steps": _format_moments(counterexample.moments),
+        "steps": _format_steps(counterexample.moments),
         "why": _mark_up(counterexample.why.text, option=counterexample.why.option) if counterexample.why else "",
         "cycle": cycle,
         "components": _list_cycles(numbered_anomalies, history) if history else {},
@@ -266,30 +266,28 @@ def _describe_counterexample(content: Content, numbered_anomalies: Sequence[Numb
 
 def _find_decisive_index(counterexample: Counterexample) -> int:
     """Return the operation that "Show on the timeline" selects."""
-    for moment in counterexample.moments:
-        if moment.decisive and moment.operation is not None:
-            return moment.operation
+    for step in counterexample.moments:
+        if step.decisive and step.operation is not None:
+            return step.operation
     return counterexample.operations[0].index if counterexample.operations else 0
 
 
-def _format_moments(moments: Sequence[Moment]) -> list[dict[str, Any]]:
-    times_ns = [moment.time_ns for moment in moments if moment.time_ns is not None]
+def _format_steps(steps: Sequence[Step]) -> list[dict[str, Any]]:
+    times_ns = [step.time_ns for step in steps if step.time_ns is not None]
     # Show enough digits for a 10,000th of the counterexample's length, but no more than milliseconds.
     step_ns = max(1_000_000, (max(times_ns, default=0) - min(times_ns, default=0)) // 10_000)
-    steps = []
-    for moment in moments:
-        time = "" if moment.time_ns is None else format_moment(moment.time_ns, step_ns).removesuffix(" s")
-        bold_nodes = () if moment.decisive else moment.nodes
-        text = _mark_up(moment.text, bold_nodes)
-        steps.append(
-            {"number": moment.number, "time": time, "text": text, "decisive": moment.decisive, "log": moment.log}
-        )
-    return steps
+    rows = []
+    for step in steps:
+        time = "" if step.time_ns is None else format_time(step.time_ns, step_ns).removesuffix(" s")
+        bold_nodes = () if step.decisive else step.nodes
+        text = _mark_up(step.text, bold_nodes)
+        rows.append({"number": step.number, "time": time, "text": text, "decisive": step.decisive, "log": step.log})
+    return rows
 
 
 def _mark_up(text: str, nodes: Sequence[str] = (), option: str = "") -> Markup:
     """Escape a sentence of the counterexample, with the names of these nodes in bold and the option as code."""
-    html = str(escape(text)).replace("&#34;done&#34;", "“done”")
+    html = str(escape(text))
     for node in nodes:
         whole_word = rf"(?<![\w-]){re.escape(str(escape(node)))}(?![\w-])"
         html = re.sub(whole_word, r"<b>\g<0></b>", html)
@@ -301,7 +299,7 @@ def _mark_up(text: str, nodes: Sequence[str] = (), option: str = "") -> Markup:
 def _find_counterexample_anomaly(
     numbered_anomalies: Sequence[NumberedAnomaly], counterexample: Counterexample
 ) -> NumberedAnomaly | None:
-    """Return the checker's anomaly that the counterexample is about, if there is one. Prefer one of the counterexample's own kind."""
+    """Return the anomaly that the counterexample is about, if any. Prefer one of the same type."""
     # Beside the transactions that it names, a counterexample may show reads that only bear witness.
     named = {operation.index for operation in counterexample.operations if operation.name}
     required = named or {operation.index for operation in counterexample.operations}
@@ -312,7 +310,7 @@ def _find_counterexample_anomaly(
 
 
 def _list_cycles(numbered_anomalies: Sequence[NumberedAnomaly], history: History) -> dict[str, list[tuple[int, str]]]:
-    """List the page's dependency cycles as (finding number, description), by strongly connected component."""
+    """List the HTML report's dependency cycles as (finding number, description), by strongly connected component."""
     cycles: dict[str, list[tuple[int, str]]] = {}
     for numbered in numbered_anomalies[:ANOMALIES_MAX]:
         if not list_dependencies(numbered.anomaly):
@@ -338,7 +336,7 @@ def _summarize_cycle(anomaly: Anomaly, history: History) -> str:
     rows = find_rows(history.operations, anomaly.ops)
     start_ns = min((int(history.operations.invoke_ns[row]) for row in rows), default=-1)
     if start_ns >= 0:
-        text += f", from {format_moment(start_ns)}"
+        text += f", from {format_time(start_ns)}"
     return text
 
 
@@ -346,12 +344,14 @@ def _summarize_cycle(anomaly: Anomaly, history: History) -> str:
 
 
 def _describe_findings(content: Content, numbered_anomalies: Sequence[NumberedAnomaly]) -> dict[str, Any]:
-    """Return the values for the sections on what went wrong, and on what holds."""
+    """Return the values for the sections on anomalies and consistency models."""
     counterexample = content.counterexample
     has_gaps = bool(_find_fatal_gaps(content.result))
     undecided = []
     for verdict in content.result.verdicts:
-        is_shown_above = verdict.role == "guarantee" or (has_gaps and verdict.role == "coverage")
+        # After a violation, coverage gaps are usually its consequence. The list of checkers still has them.
+        is_explained = has_gaps or content.result.outcome == "violation"
+        is_shown_above = verdict.role == "guarantee" or (is_explained and verdict.role == "coverage")
         if verdict.answer == "unknown" and not is_shown_above:
             undecided.append((_format_title(sanitize(verdict.checker, NAME_LIMIT)), summarize_verdict(verdict)))
     return {
@@ -373,7 +373,7 @@ def _format_title(name: str) -> str:
 def _describe_group(
     group: AnomalyGroup, numbered_anomalies: Sequence[NumberedAnomaly], content: Content
 ) -> dict[str, Any]:
-    """Describe one kind of anomaly, with a few examples."""
+    """Describe one anomaly type, with a few examples."""
     anomalies = [
         numbered.anomaly
         for numbered in numbered_anomalies
@@ -417,10 +417,10 @@ def _describe_example(anomaly: Anomaly, history: History | None) -> dict[str, An
 def _format_interval(start_ns: int | None, stop_ns: int | None) -> str:
     if start_ns is None or stop_ns is None:
         return ""
-    return f"{start_ns / 1e9:.2f} to {format_moment(stop_ns)}"
+    return f"{start_ns / 1e9:.2f} to {format_time(stop_ns)}"
 
 
-def _describe_levels(verdicts: Sequence[Verdict], gaps: Sequence[Gap]) -> dict[str, Any] | None:
+def _describe_levels(verdicts: Sequence[Verdict], gaps: Sequence[CoverageGap]) -> dict[str, Any] | None:
     """Show the levels of consistency as a picture, and as rows for a small screen."""
     levels = choose_lattice(verdicts)
     if not levels:

@@ -1,4 +1,4 @@
-"""Draws a counterexample for the page: its numbered moments, the nodes, and the operations of the clients.
+"""Draws a counterexample for the HTML report: its numbered steps, the nodes, and the operations of the clients.
 
 It uses the logarithmic axis of the terminal's picture (`reports/counterexample/picture.py`), so the last row states the
 length of each interval. It works without JavaScript and in print.
@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 from markupsafe import Markup
 
 from splitbrain.base.words import format_number
+from splitbrain.reports.counterexample.nodes import label_condition
 from splitbrain.reports.counterexample.picture import (
     CLIENTS_MAX,
     IN_ROW,
@@ -29,9 +30,9 @@ from splitbrain.reports.counterexample.structure import (
     Counterexample,
     CounterexampleOperation,
     LogMark,
-    Moment,
     NodeFault,
     NodeRow,
+    Step,
 )
 from splitbrain.reports.html.svg import element, format_share, group, join_classes
 from splitbrain.reports.text import format_pause
@@ -51,9 +52,9 @@ LETTER_PX: Final = 7.3
 """How wide a letter is at most."""
 AXIS_UNITS: Final = 1000
 GAP_UNITS: Final = 90
-"""The axis is AXIS_UNITS long, and two moments are at least GAP_UNITS apart."""
+"""The axis is AXIS_UNITS long, and two steps are at least GAP_UNITS apart."""
 BAR_SHARE_MIN: Final = 0.012
-"""Even the shortest operation takes this share of the width, so that it can be seen."""
+"""Even the shortest operation takes this fraction of the width, so that it can be seen."""
 LABEL_MARGIN_SHARE: Final = 0.02
 _ROLE_LABELS: Final = {"leader": ("leader", "leads"), "replaced": ("still acts as leader", "replaced"), "follower": ()}
 
@@ -86,7 +87,7 @@ class CounterexamplePicture:
 
 
 class _Extent(NamedTuple):
-    """A horizontal interval. Both ends are shares of the picture's width."""
+    """A horizontal interval. Both ends are fractions of the picture's width."""
 
     left: float
     right: float
@@ -105,7 +106,7 @@ class _DrawnFault(NamedTuple):
 
 
 def draw_counterexample(counterexample: Counterexample) -> CounterexamplePicture | None:
-    """Draw the picture of a counterexample; None if it has too few moments."""
+    """Draw the picture of a counterexample; None if it has too few steps."""
     axis = build_axis(counterexample, AXIS_UNITS + 1, GAP_UNITS)
     if axis is None:
         return None
@@ -148,7 +149,7 @@ def _name_node(row: NodeRow) -> tuple[str, str]:
 
 
 def _position(axis: Axis, time: int) -> float:
-    """Return where a time is, as a share of the width."""
+    """Return where a time is, as a fraction of the width."""
     return axis.column(time) / AXIS_UNITS
 
 
@@ -161,7 +162,7 @@ def _draw_top_border() -> Markup:
 
 
 def _fit_label(texts: Sequence[str], room: float, css_class: str, **attributes: object) -> Iterator[Markup]:
-    """For each size of screen, draw the first text that fits into `room`, a share of the width."""
+    """For each size of screen, draw the first text that fits into `room`, a fraction of the width."""
     wide = _find_fitting_text(texts, room * WIDE_PX)
     narrow = _find_fitting_text(texts, room * NARROW_PX)
     if wide == narrow:
@@ -181,32 +182,32 @@ def _label_bar(texts: Sequence[str], extent: _Extent, css_class: str, y: int) ->
     return _fit_label(texts, extent.width - LABEL_MARGIN_SHARE, css_class, x=format_share(extent.left), dx=6, y=y)
 
 
-# ── moments ──────────────────────────────────────────────────────────────────────────────────────────────────────────
+# ── steps ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _place_moments(counterexample: Counterexample, axis: Axis, timed: bool) -> Iterator[tuple[Moment, str]]:
-    """Yield each moment with its x coordinate."""
-    for moment in counterexample.moments:
-        time = moment.time_ns if timed else moment.operation
+def _place_steps(counterexample: Counterexample, axis: Axis, timed: bool) -> Iterator[tuple[Step, str]]:
+    """Yield each step with its x coordinate."""
+    for step in counterexample.moments:
+        time = step.time_ns if timed else step.operation
         if time is not None:
-            yield moment, format_share(_position(axis, time))
+            yield step, format_share(_position(axis, time))
 
 
 def _draw_numbers(counterexample: Counterexample, axis: Axis, timed: bool) -> Iterator[Markup]:
-    for moment, x in _place_moments(counterexample, axis, timed):
+    for step, x in _place_steps(counterexample, axis, timed):
         circle = element("circle", cx=x, cy=13, r=9)
-        number = element("text", str(moment.number), x=x, y=17)
-        css_class = "n bad" if moment.decisive else "n"
-        yield group([circle, number], class_=css_class, data_n=moment.number)
+        number = element("text", str(step.number), x=x, y=17)
+        css_class = "n bad" if step.decisive else "n"
+        yield group([circle, number], class_=css_class, data_n=step.number)
 
 
 def _draw_rules(counterexample: Counterexample, axis: Axis, timed: bool, height: int) -> Iterator[Markup]:
     """Draw a vertical line below each number."""
     top = HEAD_ROW_PX - 8
     bottom = HEAD_ROW_PX + height
-    for moment, x in _place_moments(counterexample, axis, timed):
-        css_class = "rule bad" if moment.decisive else "rule"
-        yield element("line", x1=x, x2=x, y1=top, y2=bottom, class_=css_class, data_n=moment.number)
+    for step, x in _place_steps(counterexample, axis, timed):
+        css_class = "rule bad" if step.decisive else "rule"
+        yield element("line", x1=x, x2=x, y1=top, y2=bottom, class_=css_class, data_n=step.number)
 
 
 def _draw_durations(axis: Axis, timed: bool) -> Iterator[Markup]:
@@ -258,7 +259,7 @@ def _draw_node(row: NodeRow, axis: Axis) -> Iterator[Markup]:
     for fault, extent in _clip_faults(row, axis):
         if fault.condition in IN_ROW:
             yield _draw_rectangle(extent, y=middle - BAR_PX / 2, height=BAR_PX, rx=2, class_=f"node-{fault.condition}")
-            yield from _label_bar([fault.condition], extent, "note", y=middle + 4)
+            yield from _label_bar([label_condition(fault.condition)], extent, "note", y=middle + 4)
     for mark in row.marks:
         if mark.form == "deleted" and axis.times[0] <= mark.time_ns <= axis.times[-1]:
             yield _draw_deletion(mark, axis)
@@ -277,7 +278,7 @@ def _select_faults(nodes: Sequence[NodeRow], axis: Axis) -> list[_DrawnFault]:
     for row in nodes:
         for fault, extent in _clip_faults(row, axis):
             if fault.condition not in IN_ROW:
-                drawn = by_id.setdefault(fault.fault, _DrawnFault(fault.condition, extent, nodes=[]))
+                drawn = by_id.setdefault(fault.fault, _DrawnFault(label_condition(fault.condition), extent, nodes=[]))
                 drawn.nodes.append(row.service or row.node)
     return list(by_id.values())[:FAULT_ROWS_MAX]
 
@@ -306,7 +307,7 @@ class _LabelSpot(NamedTuple):
 
 
 def _measure_operation(operation: CounterexampleOperation, axis: Axis, timed: bool) -> _Extent:
-    """An operation without an answer extends to the right edge."""
+    """An operation without a response extends to the right edge."""
     start, stop = find_span(operation, timed)
     left = _position(axis, start)
     if stop is None:
@@ -358,7 +359,7 @@ def _draw_wires(
     client_tops: dict[str, int],
     node_tops: dict[str, int],
 ) -> Iterator[Markup]:
-    """Draw a line from each operation to the node that answered it."""
+    """Draw a line from each operation to the node that responded it."""
     for operation in operations:
         if operation.client not in client_tops or operation.node not in node_tops:
             continue

@@ -1,6 +1,6 @@
 """Builds escaped inline SVG.
 
-Positions are shares of the width, so a picture fits every screen while its text keeps its size.
+Positions are fractions of the width, so a picture fits every screen while its text keeps its size.
 
 >>> str(element("text", "a < b", x=format_share(0.25), class_="name"))
 '<text x="25%" class="name">a &lt; b</text>'
@@ -39,5 +39,5 @@ def join_classes(*always: str, **optional: bool) -> str:
 
 
 def format_share(part: float) -> str:
-    """Format a share of the width as a percentage."""
+    """Format a fraction of the width as a percentage."""
     return f"{round(100 * part, 2):g}%"

@@ -1,4 +1,4 @@
-"""Collects the data from which the page's script draws the timeline.
+"""Collects the data from which the HTML report's script draws the timeline.
 
 Small things, such as faults and anomalies, become JSON. Operations, log lines and messages become packed columns
 (`packing.py`). `assets/data.js` reads both.
@@ -59,7 +59,7 @@ class MarkedAnomaly(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=Tru
 
 
 class FurtherAnomalies(msgspec.Struct, frozen=True, kw_only=True):
-    """The anomalies of one kind beyond the examples. `ops` has one invocation index for each."""
+    """The anomalies of one type beyond the examples. `ops` has one invocation index for each."""
 
     name: str
     guarantee: str
@@ -104,7 +104,7 @@ def build_timeline_data(
 
 
 def list_further_anomalies(counterexample: Counterexample, examples: Sequence[MarkedAnomaly]) -> list[FurtherAnomalies]:
-    """Return the operations that the counterexample counts as anomalies, and that are not the culprit of such an example."""
+    """Return the anomalous operations that are not the culprit of one of these examples."""
     culprits = {(example.name, example.culprit) for example in examples}
     return [
         FurtherAnomalies(

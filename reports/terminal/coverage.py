@@ -69,9 +69,9 @@ def list_coverage_rows(result: Result) -> list[CoverageRow]:
 
 
 def summarize_coverage(result: Result) -> str:
-    """Say how many of the possible circumstances were hit."""
+    """Count the combinations of fault type, role and phase that were covered."""
     reached = sum(cell.count > 0 for cell in result.coverage)
-    return f"faults struck in {reached} of {len(result.coverage)} circumstances"
+    return f"faults covered {reached} of {len(result.coverage)} circumstances"
 
 
 def describe_circumstance(fault: FaultEvidence) -> str:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import shlex
 import textwrap
 from collections.abc import Iterable, Iterator
-from pathlib import Path
 from typing import Final
 
 from splitbrain.base import plugin_files
@@ -16,37 +15,46 @@ from splitbrain.reports.text import sanitize
 from splitbrain.verdicts.hunt import HuntFinding, HuntReport, name_anomalies
 
 NARROWEST: Final = 40
-LABEL_WIDTH: Final = 10
+LABEL_WIDTH: Final = 11
 TEXT_MAX: Final = 1000
-WORDS: Final = {"valid": "VALID", "violation": "VIOLATION", "untested": "UNTESTED", "harness": "FAILED"}
+VERDICTS: Final = {"valid": "VALID ✓", "violation": "VIOLATION ✗", "untested": "UNTESTED ?", "harness": "FAILED !"}
 
 
-def format_summary(report: HuntReport) -> str:
-    """Format the verdict, the findings, what was not shown, and what was learned."""
-    lines = ["", *wrap(f"{WORDS[report.outcome]}  ", report.headline)]
-    lines += wrap("", report.advise())
-    lines += wrap("", f"{report.title}   seed {report.seed}   {report.describe_effort()}")
-    lines += wrap("", report.ending)
-    lines.append("")
-    for findings in report.group_findings():
-        lines += _describe_round(findings)
+def format_summary(report: HuntReport, *, details: bool = False, command: str = "splitbrain hunt ...") -> str:
+    """Format the verdict, the findings or the coverage, and what to do next.
+
+    Args:
+        details: Whether to add every coverage gap, what was measured, and where the time went.
+        command: The command line of the hunt, without --time-limit and --runs.
+    """
+    headline = report.headline
+    if report.outcome == "valid":
+        headline += f", seed {report.seed}, {report.seconds:,.0f} s"
+    lines = ["", *wrap(f"{VERDICTS[report.outcome]}  ", headline)]
+    if details or report.outcome != "valid" or report.decided < report.runs:
+        lines += _wrap_all("hunt", [f"{report.title}, seed {report.seed}, {report.describe_effort()}"])
+    if details or not report.is_complete or report.outcome in ("untested", "harness"):
+        lines += _wrap_all("stopped", [report.ending])
+    groups = report.group_findings()
+    for findings in groups:
+        lines += _describe_run(findings, with_headline=len(groups) > 1)
     for problem in report.problems:
-        others = f" (and {format_count(problem.rounds - 1, 'more round')})" if problem.rounds > 1 else ""
-        lines += _wrap_all("no verdict", [f"Round {problem.round}{others}, {problem.outcome}: {problem.reason}"])
+        others = f" (and {format_count(problem.runs - 1, 'more run')})" if problem.runs > 1 else ""
+        lines += _wrap_all("no verdict", [f"Run {problem.run_number}{others}, {problem.outcome}: {problem.reason}"])
         if problem.run:
-            lines.append(_label("its logs", problem.run))
-    gaps = report.describe_gaps(briefly=True)
-    if gaps != report.describe_gaps():
-        gaps.append("The page has the whole list.")
-    lines += _wrap_all("not shown", gaps)
-    lines += _wrap_all("learned", report.learned)
-    lines += _wrap_all("time", report.describe_time_use())
-    lines.append(_label("page", report.page))
-    if report.findings:
-        directory = shlex.quote(str(Path(report.page).parent))
-        lines.append(_label("next", f"splitbrain show {directory}"))
-        if not report.findings[0].tried:
-            lines.append(_label("", plugin_files.add_to_command(f"splitbrain shrink {directory}")))
+            lines.append(format_row("logs", problem.run))
+    has_coverage = report.decided and not report.ended_at_finding
+    if has_coverage:
+        lines += _wrap_all("covered", [report.describe_coverage()])
+    if details:
+        lines += _wrap_all("not tested", report.describe_gaps())
+        lines += _wrap_all("observed", report.learned)
+        lines += _wrap_all("time", report.describe_time_use())
+    elif has_coverage:
+        lines += _wrap_all("not tested", filter(None, ["; ".join(report.not_tested), *report.common_gaps]))
+    if time_limit := report.suggest_time_limit():
+        lines.append(format_row("next", f"{command} --time-limit {time_limit}"))
+    lines.append(format_row("report", report.page))
     return "".join(f"{line}\n" for line in lines)
 
 
@@ -64,22 +72,22 @@ def wrap(lead: str, text: str) -> list[str]:
     )
 
 
-def _describe_round(findings: list[HuntFinding]) -> Iterator[str]:
+def format_row(label: str, text: str) -> str:
+    """Return a labeled row. It is not wrapped, so that it can be copied."""
+    return f" {label:<{LABEL_WIDTH}} {text}"
+
+
+def _describe_run(findings: list[HuntFinding], *, with_headline: bool) -> Iterator[str]:
     first = findings[0]
-    discovery = f"Found after {first.found_s:,.0f} s, in round {first.round}: {first.means}."
-    headline = first.counterexample_headline
-    yield from _wrap_all("finding", [headline, discovery, f"Anomalies: {name_anomalies(findings)}."])
-    yield from _wrap_all("", first.tried)
-    yield _label("again", plugin_files.add_to_command(f"splitbrain run {shlex.quote(first.plan)}"))
-
-
-def _label(label: str, text: str) -> str:
-    """Return one line that is not wrapped, so that it can be copied."""
-    return f"  {label:<{LABEL_WIDTH}} {text}"
+    found = f"{name_anomalies(findings)} in run {first.run_number}, after {first.found_s:,.0f} s"
+    yield from _wrap_all("found", [first.counterexample_headline, found] if with_headline else [found])
+    yield from _wrap_all("faults", [first.means])
+    yield from _wrap_all("reruns", [" ".join(first.tried)])
+    yield format_row("reproduce", plugin_files.add_to_command(f"splitbrain run {shlex.quote(first.plan)}"))
 
 
 def _wrap_all(label: str, sentences: Iterable[str]) -> Iterator[str]:
     """Start each sentence on a new line. Only the first gets the label."""
     for sentence in sentences:
-        yield from wrap(_label(label, ""), sentence)
+        yield from wrap(format_row(label, ""), sentence)
         label = ""

@@ -1,6 +1,6 @@
 """Shows the progress of a run: a live panel on a terminal, plain lines elsewhere.
 
-    with LivePanel(plan, environment.now_ns, header=[f"repeat  {command}"]) as panel:
+    with LivePanel(plan, environment.now_ns, header=[f"reproduce  {command}"]) as panel:
         panel.phase("main")
         panel.event(op)      # for every event; it only updates counters
 
@@ -63,7 +63,7 @@ _NODE_ROWS_MAX: Final = 9
 _STRIP_S: Final = 60
 """How many seconds the fault timelines cover."""
 UNDER_WAY_MAX: Final = 8
-_WIDEST: Final = 126
+_WIDEST: Final = 128
 _BORDER_CELLS: Final = 4
 """What the panel's border and padding take from its width."""
 _CLOCK_CELLS: Final = 12
@@ -417,7 +417,7 @@ class LivePanel:
     def _draw_open_operations(self) -> Text:
         oldest = ", ".join(text for _, text in self.under_way()[:UNDER_WAY_MAX])
         if not oldest:
-            return _one_line("nothing under way", "dim")
+            return _one_line("nothing in flight", "dim")
         return _one_line(f"waiting: {oldest}", "dim")
 
     def _draw_nodes(self) -> list[Text]:
@@ -475,7 +475,7 @@ class LivePanel:
 
 
 def _one_line(text: str = "", style: str = "") -> Text:
-    """Return a text that is cut off instead of wrapped, so that the panel keeps its height."""
+    """Return a text that is truncated instead of wrapped, so that the panel keeps its height."""
     return Text(text, style, no_wrap=True, overflow="ellipsis")
 
 
@@ -489,7 +489,7 @@ def _format_call(op: Op) -> str:
 
 
 def format_title(plan: Plan) -> str:
-    """Say in one line what is about to run."""
+    """Describe in one line what is about to run."""
     faults = f"faults {', '.join(plan.nemesis)}" if plan.nemesis else "no faults"
     if plan.upgrade_options:
         faults += ", and a rolling upgrade"

@@ -1,16 +1,16 @@
-"""Prints the final report on about one screen: what was found, how it happened, and what to do next.
+"""Prints the terminal report of a run: what was checked, under which faults, what failed, and what to type next.
 
-    VIOLATION ✗  Acknowledged writes were lost
-    leader-follower / register on sim   seed 11   33.1 s   6,136 operations
+    VIOLATION ✗  Lost writes
+    leader-follower / register on sim, seed 11, 33.1 s, 6,136 operations
      ✗ durability  856 of 2,923 acknowledged writes were lost.
-     faults  5 partitions
+     faults      5 partitions; 3+ failovers
 
-     1  11.83 s  The network cuts n2, the leader, off from the other four.
+     1  11.83 s  A partition isolates n2, the leader, from the other four.
      ...
 
-The guarantees, the faults, the counts of anomalies and what was not tested are never truncated, at any width. The
-report needs no colour, and a terminal without Unicode gets the picture in ASCII. `--format details` adds every
-checker's summary, fault coverage and staleness.
+The guarantees, the faults, the anomaly counts and what was not tested are never truncated, at any width. The report
+needs no colour, and falls back to ASCII on a terminal without Unicode. `--format details` adds every checker's summary,
+the run's coverage, a timeline of the whole run, and staleness.
 """
 
 from __future__ import annotations
@@ -18,27 +18,36 @@ from __future__ import annotations
 import re
 import shlex
 import textwrap
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 from rich.cells import cell_len, set_cell_size
 from rich.console import Console
 from rich.text import Text
 
-from splitbrain.archive.store import Run, default_store
+from splitbrain.archive.store import Run
 from splitbrain.base.plugin_files import add_to_command
+from splitbrain.base.words import format_count
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.failover import find_failover
 from splitbrain.interfaces.upgrades import parse_version
 from splitbrain.reports.counterexample import Counterexample
 from splitbrain.reports.counterexample.nodes import describe_versions
 from splitbrain.reports.counterexample.picture import ASCII, UNICODE, draw_counterexample, draw_run
-from splitbrain.reports.strength import list_advice, list_blind_spots, list_shown
+from splitbrain.reports.coverage import (
+    list_advice,
+    list_blind_spots,
+    list_coverage_notes,
+    list_shown,
+    summarize_untested,
+)
 from splitbrain.reports.summary import (
     ANSWER_GLYPHS,
     GLYPHS,
+    NO_ANOMALIES,
     ROW_GLYPHS,
+    describe_failovers,
     describe_missing_recheck,
     describe_outcomes,
     format_fault_counts,
@@ -55,8 +64,8 @@ from splitbrain.reports.text import (
     PARAGRAPH_LIMIT,
     SENTENCE_LIMIT,
     TITLE_LIMIT,
-    format_moment,
     format_name,
+    format_time,
     sanitize,
     to_ascii,
 )
@@ -68,13 +77,11 @@ from splitbrain.verdicts.verdict import Verdict, flatten_verdicts
 WIDEST: Final = 100
 """Wider lines are hard to read."""
 LINES_MAX: Final = 30
-"""Beyond this, optional parts such as blank lines are left out."""
+"""Blank lines are omitted where they would make the report longer than this."""
 DURATIONS_MAX: Final = 8
 NARROWEST: Final = 40
-TITLE_MIN: Final = 24
-"""A title is not shortened below this many cells."""
-LABEL_WIDTH: Final = 7
-"""The width of labels such as "found" and "why", in cells."""
+LABEL_WIDTH: Final = 11
+"""The width of labels such as "faults" and "not tested", in cells."""
 INDENT: Final = LABEL_WIDTH + 2
 """Where the text after a label begins."""
 _DATE: Final = re.compile(r"^\[?\d{4}[-/]\d\d[-/]\d\d[T ][\d:.,+Z-]+\]? +")
@@ -105,7 +112,7 @@ def print_verdict(
     Args:
         run: None for a history file.
         console: None for standard output.
-        details: Whether to print first what every checker says.
+        details: Whether to print every checker's summary and the run's coverage first.
         with_commands: Whether to end with the commands to try next.
     """
     console = console or make_console()
@@ -114,7 +121,7 @@ def print_verdict(
     lines = list(writer.format_details()) if details else []
     lines += writer.lay_out(with_commands=with_commands)
     for line in lines:
-        # The terminal wraps these itself. So a command stays intact for copying; see `_start_command_line`.
+        # The terminal wraps these itself. So a command stays intact for copying; see `_format_command`.
         if line.no_wrap is False or console.width < NARROWEST:
             console.print(line, soft_wrap=True, no_wrap=True, overflow="ignore", crop=False)
         else:
@@ -133,9 +140,9 @@ def format_run_path(path: Path) -> str:
 
 
 def format_counterexample(counterexample: Counterexample, width: int = 80) -> str:
-    """Format the counterexample with its picture and its reason as plain text, for JUnit and Markdown."""
+    """Format the counterexample with its timeline and its cause as plain text, for JUnit and Markdown."""
     wrapper = _LineWrapper(width, unicode=True)
-    lines = _format_moments(counterexample, wrapper)
+    lines = _format_steps(counterexample, wrapper)
     lines.append(Text())
     if counterexample.moments:
         lines += draw_counterexample(counterexample, wrapper.width)
@@ -154,7 +161,7 @@ class _LineWrapper:
         self.unicode = unicode
 
     def wrap(self, lead: str, text: str, style: str = "", *, max_lines: int | None = 6) -> list[Text]:
-        """Wrap text after `lead`, and indent the other lines as far. With `max_lines=None`, it is never cut."""
+        """Wrap text after `lead`, and indent the other lines as far. With `max_lines=None`, it is never truncated."""
         lines = textwrap.wrap(
             self.make_encodable(text),
             self.width,
@@ -184,7 +191,7 @@ class _LineWrapper:
         return text if self.unicode else to_ascii(text)
 
     def truncate(self, text: str, width: int) -> str:
-        """Make text encodable, and cut it to `width` cells."""
+        """Make text encodable, and truncate it to `width` cells."""
         text = self.make_encodable(text)
         if cell_len(text) <= width:
             return text
@@ -198,24 +205,22 @@ def _pad_label(label: str) -> str:
 # ── the parts that need only the counterexample ───────────────────────────────────────────────────────────────────────
 
 
-def _format_moments(counterexample: Counterexample, wrapper: _LineWrapper) -> list[Text]:
+def _format_steps(counterexample: Counterexample, wrapper: _LineWrapper) -> list[Text]:
     """Format the numbered lines and the conclusion. Times appear only if the history has them."""
     if not counterexample.moments:
         return []
-    times_ns = [moment.time_ns for moment in counterexample.moments if moment.time_ns is not None]
+    times_ns = [step.time_ns for step in counterexample.moments if step.time_ns is not None]
     # Show enough digits for a 200th of the counterexample's length, but no more than milliseconds.
     step_ns = max(1_000_000, (max(times_ns, default=0) - min(times_ns, default=0)) // 200)
-    times = [
-        "" if moment.time_ns is None else format_moment(moment.time_ns, step_ns) for moment in counterexample.moments
-    ]
+    times = ["" if step.time_ns is None else format_time(step.time_ns, step_ns) for step in counterexample.moments]
     time_width = max(map(len, times))
     lines: list[Text] = []
-    for moment, time in zip(counterexample.moments, times, strict=True):
-        lead = f" {moment.number}  "
+    for step, time in zip(counterexample.moments, times, strict=True):
+        lead = f" {step.number}  "
         if time_width:
             lead += f"{time.rjust(time_width)}  "
-        style = _FINDING if moment.decisive else ""
-        wrapped = wrapper.wrap(lead, moment.text, style, max_lines=3)
+        style = _FINDING if step.decisive else ""
+        wrapped = wrapper.wrap(lead, step.text, style, max_lines=3)
         wrapped[0].stylize("dim not bold", 0, len(lead))
         lines += wrapped
     if counterexample.conclusion:
@@ -226,29 +231,29 @@ def _format_moments(counterexample: Counterexample, wrapper: _LineWrapper) -> li
 
 
 def _format_log_line(counterexample: Counterexample, wrapper: _LineWrapper) -> list[Text]:
-    """Quote the line of a server's log that shows the cause: a deletion, or else the last one that the counterexample uses."""
-    lines = [moment.log for moment in counterexample.moments if moment.log]
-    deletions = [moment.log for moment in counterexample.moments if moment.log and moment.form == "deletion"]
+    """Quote the server log line that shows the cause: a deletion, or else the last one in the counterexample."""
+    lines = [step.log for step in counterexample.moments if step.log]
+    deletions = [step.log for step in counterexample.moments if step.log and step.form == "deletion"]
     if not lines:
         return []
     line = (deletions or lines)[-1]
     text = f"{line.file}:{line.line}: {line.text}"
     if INDENT + len(text) > wrapper.width:
         text = f"{line.node} line {line.line}: {_DATE.sub('', line.text)}"
-    return wrapper.label("log", text, max_lines=1)
+    return wrapper.label("log", text, max_lines=2)
 
 
 def _format_cause(counterexample: Counterexample, wrapper: _LineWrapper) -> list[Text]:
-    """Say what we had to kill, whether the configuration guarantees the broken guarantee, and what experiments showed."""
+    """Report forced kills, whether the violation is a bug or expected, and what experiments showed."""
     lines = wrapper.label_list("killed", counterexample.forced_kills, max_lines=2)
     if counterexample.why is not None:
-        lines += wrapper.label("why", counterexample.why.text, max_lines=2)
+        lines += wrapper.label("why", counterexample.why.text, max_lines=4)
     lines += wrapper.label_list("tried", counterexample.tried, max_lines=2)
     return lines
 
 
 def _format_services(counterexample: Counterexample, wrapper: _LineWrapper) -> list[Text]:
-    """Say which service each node belongs to, if services have roles."""
+    """List which service each node belongs to, if services have roles."""
     clauses = [f"{row.node} is {row.service}" for row in counterexample.nodes if row.service]
     if not clauses:
         return []
@@ -256,7 +261,7 @@ def _format_services(counterexample: Counterexample, wrapper: _LineWrapper) -> l
 
 
 def _format_versions(counterexample: Counterexample, wrapper: _LineWrapper) -> list[Text]:
-    """Say which versions each node ran, if the run has a rolling upgrade."""
+    """List which versions each node ran, if the run has a rolling upgrade."""
     sentences = [f"{row.node}: {describe_versions(row)}." for row in counterexample.nodes if row.versions]
     if not sentences:
         return []
@@ -264,7 +269,7 @@ def _format_versions(counterexample: Counterexample, wrapper: _LineWrapper) -> l
 
 
 def _format_file_lines(counterexample: Counterexample, wrapper: _LineWrapper) -> list[Text]:
-    """Say where the operations of the counterexample are in the file of another tool."""
+    """Locate the counterexample's operations in an imported history file."""
     clauses = []
     for operation in sorted(counterexample.operations, key=lambda operation: operation.moment):
         if operation.moment and operation.lines:
@@ -279,13 +284,6 @@ def _format_file_lines(counterexample: Counterexample, wrapper: _LineWrapper) ->
 # ── the whole report ─────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-class _Suggestion(NamedTuple):
-    """A command to try next, and what it is good for."""
-
-    command: str
-    purpose: str = ""
-
-
 class _ReportWriter:
     """Builds the lines of the report. Each is one `Text` that fits the width."""
 
@@ -294,77 +292,67 @@ class _ReportWriter:
         self._counterexample = counterexample
         self._run = run
         self._wrapper = wrapper
+        self._signs = UNICODE if wrapper.unicode else ASCII
 
     def lay_out(self, *, with_commands: bool) -> list[Text]:
-        """Return the head, the moments, the picture and the labelled lines, in LINES_MAX lines if possible."""
+        """Return the verdict, the counterexample with its timeline, and the labelled lines."""
         counterexample = self._counterexample
         wrapper = self._wrapper
 
-        # These lines always appear.
-        head = [*self._format_head(), *self._format_guarantees()]
-        if self._result.plan or self._result.faults:
-            head += wrapper.label("faults", format_fault_counts(self._result.faults), max_lines=None)
-        moments = _format_moments(counterexample, wrapper)
-        tail = self._format_findings() if counterexample.groups else list(self._format_what_was_tested())
+        head = [*self._format_head(), *self._format_guarantees(), *self._format_faults()]
+        if self._result.counts.operations and not counterexample.groups:
+            head += wrapper.label("operations", describe_outcomes(self._result), max_lines=None)
+        tail = self._format_findings() if counterexample.groups else list(self._format_what_was_not_tested())
+        tail += self._format_weakest()
+        tail += _format_log_line(counterexample, wrapper)
         tail += _format_cause(counterexample, wrapper)
         tail += _format_services(counterexample, wrapper)
         tail += _format_versions(counterexample, wrapper)
         tail += _format_file_lines(counterexample, wrapper)
         tail += self._format_notes()
-        picture = self._draw_picture()
-        spare = LINES_MAX - len(head) - len(moments) - len(picture) - len(tail)
+        if self._lacks_evidence():
+            advice = sanitize(" ".join(list_advice(self._result)), SENTENCE_LIMIT)
+            tail += wrapper.label("next", advice, "bold", max_lines=None) if advice else []
         if with_commands:
-            commands = self._format_commands(with_recheck=True)
-            if len(commands) > spare:
-                commands = self._format_commands(with_recheck=False)
-            tail += commands
-            spare -= len(commands)
+            tail += self._format_commands()
 
-        # The others share the spare lines, in the order of their importance.
-        summary = self._format_summary()
-        if not moments:  # nothing else describes the anomaly
-            head += summary
-            spare -= len(summary)
-            summary = []
-        for extra in (
-            self._format_weakest(),
-            _format_log_line(counterexample, wrapper),
-            self._format_possible_states(),
-        ):
-            if spare >= len(extra):
-                tail = extra + tail
-                spare -= len(extra)
-        blocks = [block for block in (moments, picture, tail) if block]
-        if spare >= len(summary) + len(blocks):  # with a blank line before each block
-            head += summary
-            spare -= len(summary)
-
+        if counterexample.moments:
+            timeline = draw_counterexample(counterexample, wrapper.width, self._signs)
+            body = [_format_steps(counterexample, wrapper), timeline]
+        elif counterexample.groups and counterexample.summary:
+            body = [wrapper.wrap(" ", counterexample.summary)]
+        else:
+            return head + tail
+        blocks = [block for block in (*body, tail) if block]
+        spare = LINES_MAX - len(head) - sum(map(len, blocks))
         lines = head
-        for block in blocks:
-            if spare > 0:
-                lines.append(Text())
-                spare -= 1
-            lines += block
+        for position, block in enumerate(blocks):
+            lines += [Text(), *block] if position < spare else block
         return lines
 
     def _format_head(self) -> list[Text]:
-        """Format the verdict with the finding, and a line that says which run it was."""
+        """Format the verdict with its headline, and the subject of the run. A plain pass needs no headline."""
         result = self._result
         wrapper = self._wrapper
-        glyph = GLYPHS[result.outcome].choose(unicode=wrapper.unicode)
-        verdict = Text.assemble((f"{format_outcome(result)} {glyph}", _STYLES.get(result.outcome, _INCONCLUSIVE)))
-        headline = wrapper.truncate(self._counterexample.headline, wrapper.width - verdict.cell_len - 2)
-        verdict.append(f"  {headline}", "bold")
+        verdict = f"{format_outcome(result)} {GLYPHS[result.outcome].choose(unicode=wrapper.unicode)}"
+        subject = ", ".join([sanitize(result.title, limit=120), *list_facts(result)])
+        if self._counterexample.groups:  # the other reports have a line for the operations
+            subject += f", {format_count(result.counts.operations, 'operation')}"
+        headline = self._counterexample.headline
+        if headline == NO_ANOMALIES:
+            lines = wrapper.wrap(f"{verdict}  ", subject, "bold", max_lines=None)
+        else:
+            lines = wrapper.wrap(f"{verdict}  ", headline, "bold", max_lines=None)
+            lines += wrapper.wrap("", subject, "dim", max_lines=None)
+        lines[0].stylize(_STYLES.get(result.outcome, _INCONCLUSIVE), 0, len(verdict))
+        return lines
 
-        # Until the second line fits, first shorten the title step by step, and then drop facts from the end.
-        title = wrapper.make_encodable(sanitize(result.title, limit=120))
-        facts = [wrapper.make_encodable(fact) for fact in list_facts(result)]
-        while facts and cell_len("   ".join([title, *facts])) > wrapper.width:
-            if cell_len(title) > TITLE_MIN:
-                title = wrapper.truncate(title, max(TITLE_MIN, cell_len(title) - 8))
-            else:
-                facts.pop()
-        return [verdict, Text(wrapper.truncate("   ".join([title, *facts]), wrapper.width), "dim")]
+    def _format_faults(self) -> list[Text]:
+        result = self._result
+        if not result.plan and not result.faults:
+            return []
+        text = "; ".join(filter(None, (format_fault_counts(result.faults), describe_failovers(result))))
+        return self._wrapper.label("faults", text, max_lines=None)
 
     def _format_guarantees(self) -> Iterator[Text]:
         """Yield one row for each guarantee. On a narrow terminal, the detail wraps below the name."""
@@ -381,19 +369,8 @@ class _ReportWriter:
             lines[0].stylize(_ROW_STYLES[row.outcome], 0, len(sign) + len(row.guarantee))
             yield from lines
 
-    def _format_summary(self) -> list[Text]:
-        """Say what one client experienced, or what held in a history file, unless another line says the same."""
-        counterexample = self._counterexample
-        if not counterexample.groups and (self._result.plan or self._result.outcome == "untested"):
-            return []
-        if not counterexample.summary or (
-            counterexample.moments and counterexample.summary == counterexample.conclusion
-        ):
-            return []
-        return self._wrapper.wrap("", counterexample.summary)
-
     def _format_weakest(self) -> list[Text]:
-        """Name the weakest violated levels, unless the rows of the guarantees name them."""
+        """Name the weakest violated levels, unless the guarantee rows already do."""
         levels = find_weakest_broken(self._result.verdicts)
         if {row.guarantee for row in self._counterexample.guarantees}.issuperset(levels):
             return []
@@ -401,68 +378,55 @@ class _ReportWriter:
 
     def _format_possible_states(self) -> list[Text]:
         """Name the object's possible states when the counterexample begins, if a checker has computed them."""
-        moment_numbers = {operation.index: operation.moment for operation in self._counterexample.operations}
+        step_numbers = {operation.index: operation.moment for operation in self._counterexample.operations}
         for numbered in list_anomalies(self._result):
             anomaly = numbered.anomaly
-            if anomaly.before and anomaly.ops and (number := moment_numbers.get(min(anomaly.ops))):
+            if anomaly.before and anomaly.ops and (number := step_numbers.get(min(anomaly.ops))):
                 name = "the state" if anomaly.key is None else format_name(anomaly.key, 24)
-                text = f"When line {number} begins, {name} can only be {sanitize(anomaly.before)}."
+                text = f"When step {number} begins, {name} can only be {sanitize(anomaly.before)}."
                 return self._wrapper.label("state", text, max_lines=2)
         return []
 
-    def _draw_picture(self) -> list[Text]:
-        """Draw the counterexample or, for a run without findings, the nodes' roles over the whole run."""
-        signs = UNICODE if self._wrapper.unicode else ASCII
-        if self._counterexample.moments:
-            return draw_counterexample(self._counterexample, self._wrapper.width, signs)
-        if self._counterexample.groups:
-            return []
-        return draw_run(self._counterexample, self._result.duration_ns, self._wrapper.width, signs)
-
     def _format_findings(self) -> list[Text]:
         groups = self._counterexample.groups
-        text = ", ".join(group.text for group in groups)
+        text = "; ".join(group.text for group in groups)
         if len(groups) == 1 and groups[0].cause:
             text += f", {groups[0].cause}"
-        advice = " ".join(list_advice(self._result)) if self._lacks_evidence() else ""
-        change = self._wrapper.label("change", sanitize(advice, SENTENCE_LIMIT), "bold", max_lines=3) if advice else []
-        return [*self._wrapper.label("found", text, max_lines=None), *change]
+        return self._wrapper.label("found", text, max_lines=None)
 
-    def _format_what_was_tested(self) -> Iterator[Text]:
-        """For a run without findings, say what it has shown, and what it has not."""
+    def _format_what_was_not_tested(self) -> Iterator[Text]:
+        """For a run without findings, report the coverage gaps."""
         result = self._result
-        counterexample = self._counterexample
         label = self._wrapper.label
         if self._lacks_evidence():
-            yield from self._format_gaps()
-        if shown := list_shown(result):
-            yield from label("shown", " ".join(shown), max_lines=None)
-        if counterexample.untested and not self._lacks_evidence():
-            yield from label("limits", " ".join(counterexample.untested), "yellow", max_lines=None)
-        if result.outcome == "valid" and result.blind_spots:
-            yield from label("blind", " ".join(list_blind_spots(result)), "yellow", max_lines=None)
+            details = " ".join(gap.detail for gap in result.gaps if not gap.is_tolerated)
+            yield from self._format_reason(details)
+            errors = [sanitize(str(error), TITLE_LIMIT) for error in result.errors]
+            yield from self._wrapper.label_list("errors", errors, max_lines=2)
+            return
+        if untested := summarize_untested(result):
+            yield from label("not tested", untested, "yellow", max_lines=None)
+        if notes := list_coverage_notes(result):
+            yield from label("coverage", " ".join(notes), "yellow", max_lines=None)
 
     def _lacks_evidence(self) -> bool:
-        """Whether the run is untested because of gaps in its claims, which say more than its reason."""
+        """Whether the run is untested because of coverage gaps, which are more specific than `Result.reason`."""
         return self._result.outcome == "untested" and any(not gap.is_tolerated for gap in self._result.gaps)
 
-    def _format_gaps(self) -> Iterator[Text]:
-        """Say what an untested run lacks, what its commonest errors were, and what to change."""
-        gaps = [gap for gap in self._result.gaps if not gap.is_tolerated]
-        details = " ".join(gap.detail for gap in gaps)
-        errors = [sanitize(str(error), TITLE_LIMIT) for error in self._result.errors]
-        advice = " ".join(list_advice(self._result))
-        yield from self._wrapper.label("why", sanitize(details, limit=800), "yellow", max_lines=4)
-        yield from self._wrapper.label_list("errors", errors, max_lines=1)
-        yield from self._wrapper.label("change", sanitize(advice, SENTENCE_LIMIT), "bold", max_lines=3)
+    def _format_reason(self, reason: str) -> list[Text]:
+        """Format the reason for the outcome, without the sentence that is already the headline."""
+        rest = sanitize(reason, PARAGRAPH_LIMIT).removeprefix(f"{self._counterexample.headline}.").strip()
+        if rest in ("", self._counterexample.headline):
+            return []
+        return self._wrapper.label("why", rest, "yellow", max_lines=8)
 
     def _format_notes(self) -> Iterator[Text]:
-        """List the caveats of the verdict, and the definition that each violation was checked by."""
+        """List the caveats of the verdict, and the definition that each violation was checked against."""
         result = self._result
         label = self._wrapper.label
         for verdict in flatten_verdicts(result.verdicts):
             if verdict.answer == "invalid" and verdict.definition:
-                yield from label("checked", f"by {sanitize(verdict.definition, SENTENCE_LIMIT)}", max_lines=2)
+                yield from label("definition", sanitize(verdict.definition, SENTENCE_LIMIT), max_lines=2)
             if verdict.not_rechecked:
                 note = f"{sanitize(verdict.checker, LABEL_LIMIT)}: {describe_missing_recheck(verdict)}"
                 yield from label("note", note, max_lines=2)
@@ -470,17 +434,17 @@ class _ReportWriter:
             if product := self._run.product():
                 yield from self._format_product(product)
             if failures := self._run.client_failures():
-                yield from label("clients", sanitize(failures, SENTENCE_LIMIT), "yellow", max_lines=7)
+                yield from label("clients", sanitize(failures, SENTENCE_LIMIT), "yellow", max_lines=8)
         is_explained = result.outcome == "untested" and self._counterexample.why is not None
-        if result.reason and not self._lacks_evidence() and not is_explained:
-            yield from label("why", sanitize(result.reason, SENTENCE_LIMIT), "yellow", max_lines=4)
+        if not self._lacks_evidence() and not is_explained:
+            yield from self._format_reason(result.reason)
         for note in result.notes:
-            yield from label("note", sanitize(note, SENTENCE_LIMIT), max_lines=3)
+            yield from label("note", sanitize(note, SENTENCE_LIMIT), max_lines=4)
         if result.truncated:
-            yield from label("note", sanitize(result.truncated), "yellow", max_lines=2)
+            yield from label("note", sanitize(result.truncated), "yellow", max_lines=4)
 
     def _format_product(self, product: Mapping[str, str]) -> Iterator[Text]:
-        """Name the versions and images that were tested, and say if one is not the official image."""
+        """Name the versions and images that were tested, and flag any unofficial image."""
         label = self._wrapper.label
         tested = " ".join(filter(None, (product.get("product"), product.get("version"))))
         if "image" in product:
@@ -494,39 +458,36 @@ class _ReportWriter:
             yield from label("", sanitize(f"then {upgrade}"), max_lines=2)
         for field, subject in (("fall_back", "This"), ("upgrade_fall_back", "The second")):
             if field in product:
-                note = f"{subject} is our custom build, because {sanitize(product[field])}."
+                note = f"{subject} is an unofficial build, because {sanitize(product[field])}."
                 yield from label("image", note, "yellow", max_lines=3)
 
     # ── what to do next ──────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _format_commands(self, *, with_recheck: bool) -> list[Text]:
-        """Suggest the next commands for a stored run."""
+    def _format_commands(self) -> Iterator[Text]:
+        """Yield the command that reproduces a stored run, the next command to try, and the path of the HTML report."""
         if self._run is None:
-            return []
+            return
         result = self._result
-        path = shlex.quote(sanitize(format_run_path(self._run.path), PARAGRAPH_LIMIT))
-        is_latest = (default_store() / "latest").resolve() == self._run.path.resolve()
-        argument = "" if is_latest else f" {path}"  # `show` and `shrink` take the latest run by default
-
-        next_steps = [_Suggestion(f"splitbrain show{argument} --web", "the page")]
+        directory = sanitize(format_run_path(self._run.path), PARAGRAPH_LIMIT)
+        path = shlex.quote(directory)
+        if result.outcome != "valid":
+            yield self._format_reproduce_command(self._run)
         if result.outcome == "violation" and not self._counterexample.tried:
-            next_steps.append(_Suggestion(add_to_command(f"splitbrain shrink{argument}"), "smaller"))
+            yield _format_command("next", add_to_command(f"splitbrain shrink {path}"))
         if failover := self._find_untried_failover():
             system = shlex.quote(sanitize(str(result.plan["system"]), limit=100))
-            next_steps.append(
-                _Suggestion(add_to_command(f"splitbrain run {system} --nemesis {failover}"), "change the leader")
-            )
+            yield _format_command("next", add_to_command(f"splitbrain run {system} --nemesis {failover}"))
+        has_report = (self._run.path / "report.html").exists()
+        yield _format_command("report", f"{directory}/report.html" if has_report else f"splitbrain show {path} --web")
 
-        if environment_traits(result.plan.get("on")).is_simulated:
-            repetitions = [_Suggestion(add_to_command(f"splitbrain replay {path}"))]
-        else:
-            repetitions = [_Suggestion(add_to_command(f"splitbrain run {path}/plan.json"))]
-        if with_recheck and self._run.history_path.exists():
-            repetitions.append(_Suggestion(add_to_command(f"splitbrain check {path}")))
-        return self._pack_commands("next", next_steps) + self._pack_commands("again", repetitions)
+    def _format_reproduce_command(self, run: Run) -> Text:
+        path = shlex.quote(sanitize(format_run_path(run.path), PARAGRAPH_LIMIT))
+        is_simulated = environment_traits(self._result.plan.get("on")).is_simulated
+        command = f"splitbrain replay {path}" if is_simulated else f"splitbrain run {path}/plan.json"
+        return _format_command("reproduce", add_to_command(command))
 
     def _find_untried_failover(self) -> str:
-        """Return the fault without which the system's leader never changes, if a valid run did not have it; else ""."""
+        """Return the fault type that forces a failover in this system, if a valid run omitted it; else ""."""
         plan = self._result.plan
         if self._result.outcome != "valid" or environment_traits(plan.get("on")).attaches:
             return ""
@@ -534,30 +495,18 @@ class _ReportWriter:
         was_tried = any(fault.facts.effect == "fails over" for fault in self._result.faults)
         return "" if was_tried else failover
 
-    def _pack_commands(self, label: str, suggestions: Sequence[_Suggestion]) -> list[Text]:
-        """Put as many commands on each line as fit."""
-        lines = [_start_command_line(label)]
-        for position, (command, purpose) in enumerate(suggestions):
-            if position > 0:
-                if lines[-1].cell_len + len(f"    {command}  {purpose}") > self._wrapper.width:
-                    lines.append(_start_command_line(""))
-                else:
-                    lines[-1].append("    ")
-            lines[-1].append(command, "cyan")
-            if purpose:
-                lines[-1].append(f"  {purpose}", "dim")
-        return lines
-
     # ── --format details ──────────────────────────────────────────────────────────────────────────────────────────────
 
     def format_details(self) -> Iterator[Text]:
-        """Yield what every checker says, how the operations ended, and the circumstances of the faults."""
+        """Yield every checker's summary, the operation counts, and the run's coverage."""
         result = self._result
         wrap = self._wrapper.wrap
         yield from wrap(" ", sanitize(result.headline, SENTENCE_LIMIT))
         for verdict in sort_worst_first(result.verdicts):
-            yield from self._format_verdict(verdict)
+            if not (verdict.role == "coverage" and verdict.answer == "valid" and result.claims):  # see "observed"
+                yield from self._format_verdict(verdict)
         yield from wrap(" run  ", f"{describe_outcomes(result)}; {summarize_faults(result)}")
+        yield from self._format_run_details()
         if result.coverage:
             yield from wrap(" coverage  ", summarize_coverage(result))
             for line in list_coverage_lines(result):
@@ -566,7 +515,23 @@ class _ReportWriter:
         if self._run is not None and (durations := self._run.durations()):
             phases = [f"{sanitize(name, limit=30)} {seconds:.1f} s" for name, seconds in durations[:DURATIONS_MAX]]
             yield from wrap(" took  ", ", ".join(phases))
+        if self._run is not None and result.outcome == "valid":  # any other report ends with it
+            yield self._format_reproduce_command(self._run)
+        if not self._counterexample.groups:
+            yield from draw_run(self._counterexample, result.duration_ns, self._wrapper.width, self._signs)
         yield Text()
+
+    def _format_run_details(self) -> Iterator[Text]:
+        """Yield the full sentences that the short report abbreviates or omits."""
+        result = self._result
+        counterexample = self._counterexample
+        if counterexample.moments and counterexample.summary != counterexample.conclusion:
+            yield from self._wrapper.wrap(" example  ", counterexample.summary)
+        yield from self._format_possible_states()
+        if shown := list_shown(result):
+            yield from self._wrapper.wrap(" observed  ", " ".join(shown), max_lines=None)
+        if untested := [*counterexample.untested, *list_blind_spots(result)]:
+            yield from self._wrapper.wrap(" not tested  ", " ".join(untested), max_lines=None)
 
     def _format_verdict(self, verdict: Verdict) -> Iterator[Text]:
         wrapper = self._wrapper
@@ -589,7 +554,7 @@ def _describe_image(image: str, digest: str) -> str:
     return f"image {image} ({digest[-64:][:12]})"
 
 
-def _start_command_line(label: str) -> Text:
-    line = Text(_pad_label(label), "dim")
+def _format_command(label: str, command: str) -> Text:
+    line = Text.assemble((_pad_label(label), "dim"), (command, "cyan"))
     line.no_wrap = False  # tells `print_verdict` not to crop it
     return line

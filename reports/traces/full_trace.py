@@ -44,7 +44,7 @@ THREADS: Final = {
     "net": REPORTED,
     "client": REPORTED,
 }
-"""The id of the thread on which each kind of event is drawn."""
+"""The id of the thread on which each event type is drawn."""
 _BEFORE_PEER: Final = {"send": " to ", "drop": " to ", "deliver": " from "}
 SLICE_US: Final = 1.0
 

@@ -3,7 +3,7 @@
 | file | holds |
 |---|---|
 | `loaded.py` | one run in memory |
-| `filters.py` | the filter grammars of the run's page and of the index |
+| `filters.py` | the filter grammars of the run's HTML report and of the index |
 | `tabs.py` | what each tab lists, and the details of each line |
 | `timeline.py` | the window in time, with a row for each node and client |
 | `frame.py` | the layout that all screens share, and a list that draws only its visible lines |

@@ -1,4 +1,4 @@
-"""Defines the screens of the viewer: all runs of a store, and one run. They use the same keys as the two pages."""
+"""Defines the screens of the viewer: all runs of a store, and one run. They use the same keys as the HTML reports."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class Commands:
     """What the viewer asks of the command line. Each takes run directories, and may raise SplitbrainError.
 
     Attributes:
-        open_page: Shows the run's page in a browser if there is one, and returns its path.
+        open_page: Shows the run's HTML report in a browser if there is one, and returns its path.
     """
 
     load: Callable[[Path], LoadedRun]
@@ -90,7 +90,7 @@ class RunsScreen(TabScreen):
             return None
         record = self._records[self.tab.number]
         if not record.page:
-            self.say("This run's files were removed. Only its findings are remembered.")
+            self.say("This run's files were removed. Only its findings were retained.")
         elif record.kind != "run":
             self.say(f"This is a batch. Read {self._store / record.run / record.page}")
         else:
@@ -113,7 +113,7 @@ class RunScreen(TabScreen):
         bind("tab", "turn(1)", "next tab, or the one with this number", key_display="tab 1…7"),
         bind("shift+tab", "turn(-1)"),
         bind("enter", "follow", "go to the line's log line or operation"),
-        bind("l", "logs", "the logs at this moment"),
+        bind("l", "logs", "the logs at this time"),
         bind("n", "anomaly(1)", "next, previous anomaly", key_display="n N"),
         bind("N", "anomaly(-1)"),
         bind("e", "failure(1)", "next, previous operation that did not succeed", key_display="e E"),
@@ -128,7 +128,7 @@ class RunScreen(TabScreen):
         bind("d,right", "pan(0.25)"),
         bind("f", "fit", "fit the operation"),
         bind("0", "whole", "whole run"),
-        bind("o", "open_page", "open the page in the browser"),
+        bind("o", "open_page", "open the HTML report in the browser"),
     ]
     FILTERS = (*FILTERS, ("n:n2  t:4.2..9  dropped", "in the logs: node, seconds, any word"))
 
@@ -174,7 +174,7 @@ class RunScreen(TabScreen):
     def _format_title(self) -> Text:
         result = self._run.result
         verdict = f"{format_outcome(result)} {GLYPHS[result.outcome].unicode}  {self._run.counterexample.headline}"
-        facts = list_facts(result)
+        facts = [*list_facts(result), format_count(result.counts.operations, "operation")]
         parts = [verdict, *facts, result.title] if self._is_wide else [verdict, *facts[:2]]
         return Text(sanitize(" " + "   ".join(parts), PARAGRAPH_LIMIT))
 
@@ -234,7 +234,7 @@ class RunScreen(TabScreen):
         self.action_show(tab_name)
 
     def _show_time(self, time_ns: int, direction: int = 1) -> None:
-        """Select the nearest operation after (1) or before (-1) a moment, among those that the filter keeps."""
+        """Select the nearest operation after (1) or before (-1) a time, among those that the filter keeps."""
         kept = self._operations.kept
         if not len(kept):
             return

@@ -1,4 +1,4 @@
-"""Implements the filters of the pages for the terminal.
+"""Implements the filters of the HTML reports for the terminal.
 
 All words of a filter must match. `|` means or, `!` means not, and quotes keep spaces.
 `assets/filter.js` and `assets/index.js` do the same in the browser; test_timeline.py compares the results.
@@ -144,7 +144,7 @@ def _search(codes: NDArray[Any], texts: Iterable[str], word: str) -> Mask:
 
 
 def _look_up(codes: NDArray[Any], matches: Iterable[bool]) -> Mask:
-    """Spread one answer for each distinct text over all rows, so that a million rows cost one pass of NumPy."""
+    """Spread one result for each distinct text over all rows, so that a million rows cost one pass of NumPy."""
     mask: Mask = np.fromiter(matches, dtype=bool)[codes]
     return mask
 
@@ -183,7 +183,7 @@ def _select_by_latency(run: LoadedRun, text: str) -> Mask:
     bound_ns = float(number) * _UNITS_NS[unit or "ms"]
     if comparison == ">":
         return run.took_ns >= bound_ns
-    return (run.took_ns >= 0) & (run.took_ns <= bound_ns)  # a negative duration means that there was no answer
+    return (run.took_ns >= 0) & (run.took_ns <= bound_ns)  # a negative duration means that there was no response
 
 
 def _select_by_anomaly(run: LoadedRun, choice: str) -> Mask:

@@ -20,7 +20,7 @@ from splitbrain.verdicts.result import Result
 
 
 class LoadedAnomaly(NamedTuple):
-    """An anomaly. `rows` are its operations, and `culprit` is the row that gives it away; None if it has none."""
+    """An anomaly. `rows` are its operations, and `culprit` is the row that reveals it; None if it has none."""
 
     name: str
     guarantee: str
@@ -34,11 +34,11 @@ class LoadedRun:
 
     Attributes:
         trouble: Why the history cannot be read; "" if it can.
-        start_ns, stop_ns, took_ns: int64, one for each operation, rounded to microseconds as on the page. One without
-            an answer lasts to the end of the run, and its `took_ns` is negative.
+        start_ns, stop_ns, took_ns: int64, one for each operation, rounded to microseconds as on the HTML report. One
+            without a response lasts to the end of the run, and its `took_ns` is negative.
         error, errors: A code for each operation, and the texts that the codes stand for.
         example_of: The first example that each row is part of.
-        further: For each kind of anomaly, the rows of those that are not among the examples.
+        further: For each anomaly type, the rows of those that are not among the examples.
         anomaly_rows: The rows of all anomalies.
     """
 

@@ -19,9 +19,9 @@ from splitbrain.base.words import format_count, format_number
 from splitbrain.reports.counterexample.calls import ClientCall, describe_call, label_call, read_call
 from splitbrain.reports.counterexample.logs import LINES_MAX
 from splitbrain.reports.counterexample.structure import LogLine
+from splitbrain.reports.coverage import list_blind_spots, list_shown
 from splitbrain.reports.html.index_page import format_nightly
 from splitbrain.reports.html.page import list_settings
-from splitbrain.reports.strength import list_blind_spots, list_shown
 from splitbrain.reports.summary import ROW_GLYPHS, format_fault_name, summarize_verdict
 from splitbrain.reports.text import format_duration, format_json, format_name, sanitize
 from splitbrain.reports.viewer.filters import OUTCOMES, match_line, parse_filter, select_operations
@@ -43,7 +43,7 @@ class Item:
 
     Attributes:
         details: Paragraphs that are shown while the line is selected; the first is their title.
-        time_ns, row, log: Where the line leads: a moment, an operation, a line of a server's log.
+        time_ns, row, log: Where the line leads: a time, an operation, a line of a server's log.
         fields: What a filter can ask for by name.
     """
 
@@ -138,7 +138,7 @@ def _format_time(time_ns: int | None) -> str:
 
 
 def list_runs(triage: Triage) -> tuple[Tab, list[Record]]:
-    """List a store's runs, the newest nightly run first and its most urgent runs on top. Also return each item's record."""
+    """List a store's runs with their records: the newest nightly run first, and its most urgent runs on top."""
     findings = {(finding.configuration.key, finding.fault, finding.anomaly): finding for finding in triage.findings}
     by_urgency = (*STATES, "valid")
 
@@ -185,7 +185,7 @@ def _make_run_item(record: Record, state: str) -> Item:
 
 
 def list_counterexample(run: LoadedRun) -> Tab:
-    """List the numbered moments, or what was checked if there are none. The cursor begins at the last log line."""
+    """List the numbered steps, or what was checked if there are none. The cursor begins at the last log line."""
     counterexample = run.counterexample
     ending = []
     if conclusion := counterexample.conclusion or counterexample.summary:
@@ -216,25 +216,25 @@ def list_counterexample(run: LoadedRun) -> Tab:
 
 
 def _list_notes(run: LoadedRun) -> list[tuple[str, str]]:
-    """Return the lines below the counterexample's moments, as (label, text)."""
+    """Return the lines below the counterexample's steps, as (label, text)."""
     counterexample = run.counterexample
     notes = [("why", text) for text in (run.result.reason, run.result.truncated) if text]
     notes += [("found", group.text) for group in counterexample.groups]
     notes += [(ROW_GLYPHS[row.outcome].unicode, f"{row.guarantee}: {row.detail}") for row in counterexample.guarantees]
     if not counterexample.moments:
-        notes += [("shown", text) for text in list_shown(run.result)]
+        notes += [("coverage", text) for text in list_shown(run.result)]
         notes += [("untested", text) for text in (*counterexample.untested, *list_blind_spots(run.result))]
     return notes
 
 
 def list_findings(run: LoadedRun) -> Tab:
-    """List each kind of anomaly, then the stored examples by kind, then what each checker says."""
+    """List each anomaly type, then the stored examples by type, then each checker's summary."""
     examples_by_kind: dict[str, list[Item]] = {}
     for number, example in enumerate(run.examples, 1):
         time_ns = None if example.culprit is None else int(run.start_ns[example.culprit])
         item = Item(
             text=f"{_format_time(time_ns)}  {example.name}: {example.sentence}",
-            details=[f"Anomaly {number}: {example.name}, breaks {example.guarantee}", example.sentence],
+            details=[f"Anomaly {number}: {example.name}, violates {example.guarantee}", example.sentence],
             time_ns=time_ns,
             row=example.culprit,
         )
@@ -254,7 +254,7 @@ def list_findings(run: LoadedRun) -> Tab:
         title = f"{verdict.checker}: {verdict.answer}"
         summary = summarize_verdict(verdict)
         items.append(Item(f"{title}. {summary}", style="dim", details=[title, summary]))
-    return _make_tab(items, empty="No checker checked this run.")
+    return _make_tab(items, empty="No checker ran.")
 
 
 def list_operations(run: LoadedRun) -> Tab:
@@ -263,7 +263,7 @@ def list_operations(run: LoadedRun) -> Tab:
         total=len(run.operations),
         make_item=lambda row: _make_operation_item(run, row),
         select=lambda text: np.flatnonzero(select_operations(run, text)),
-        heading=f"{'second':>7}  {'who':<4} {'key':<6} {'what':<26} {'outcome':<9} {'by':<3} {'took':>8}",
+        heading=f"{'time':>7}  {'who':<4} {'key':<6} {'operation':<26} {'outcome':<9} {'by':<3} {'latency':>8}",
         empty=run.trouble or "The history has no operations.",
     )
 
@@ -291,7 +291,7 @@ def _describe_operation(run: LoadedRun, call: ClientCall) -> Iterator[str]:
         yield f"{example.name}: {example.sentence}"
     if error := run.errors[run.error[call.row]]:
         yield f"Error: {error}"
-    answer = f", answered {format_json(call.result)}" if call.status == "ok" else ""
+    answer = f", returned {format_json(call.result)}" if call.status == "ok" else ""
     yield f"Event {call.index}: {call.f} {format_json(call.argument)}{answer}"
     earlier_count = bisect_right(run.logs, int(run.stop_ns[call.row]), key=lambda line: line.time_ns)
     if earlier_count:
@@ -302,7 +302,7 @@ def _describe_operation(run: LoadedRun, call: ClientCall) -> Iterator[str]:
 
 
 def list_logs(run: LoadedRun) -> Tab:
-    """List the logs of all servers on the clock of the history. A line of the counterexample has its number in front."""
+    """List all server logs on the history's clock. A line that a step cites has the step's number in front."""
     moments = {moment.log: moment for moment in run.counterexample.moments}
     items = []
     for line in run.logs:
@@ -317,7 +317,7 @@ def list_logs(run: LoadedRun) -> Tab:
         text = f"{number} {_format_time(line.time_ns)}  {log.node:<4} {log.marked_text}"
         fields = {"n": log.node, "t": line.time_ns}
         items.append(Item(text, style=style, details=details, time_ns=line.time_ns, fields=fields))
-    heading = f"{'second':>9}  node line"
+    heading = f"{'time':>9}  node line"
     if len(items) >= LINES_MAX:
         heading += f" (only {format_number(LINES_MAX)} lines; nodes/ has all)"
     empty = "No log line has a time that fits the history. The run's directory nodes/ has the files, if there are any."
@@ -333,13 +333,13 @@ def list_faults(run: LoadedRun) -> Tab:
         text = f"{_format_time(fault.start_ns)}  {duration:>8}  {name}"
         style = ""
         if not fault.proven:
-            text += ", unproven"
+            text += ", unverified"
             style = "yellow"
         items.append(Item(text, style=style, details=[name, *fault.evidence], time_ns=fault.start_ns))
-    return _make_tab(items, f"{'second':>7}  {'lasted':>8}  fault", "This run had no faults.")
+    return _make_tab(items, f"{'time':>7}  {'duration':>8}  fault", "This run had no faults.")
 
 
 def list_plan(run: LoadedRun) -> Tab:
-    """List the command that repeats the run, and every setting."""
-    settings = [("run it again", plugin_files.add_to_command(run.result.repeat)), *list_settings(run.result)]
+    """List the command that reproduces the run, and every setting."""
+    settings = [("reproduce", plugin_files.add_to_command(run.result.repeat)), *list_settings(run.result)]
     return _make_tab([Item(f"{name:<24} {value}", details=[name, value]) for name, value in settings if value])

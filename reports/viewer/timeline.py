@@ -1,4 +1,4 @@
-"""Draws a window of a run to scale: nodes, faults, clients, and a ruler that marks the selected moment."""
+"""Draws a window of a run to scale: nodes, faults, clients, and a ruler that marks the selected time."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from splitbrain.base.words import format_count
 from splitbrain.history.op import process_name
 from splitbrain.history.operations import FAIL, INFO, OK
 from splitbrain.reports.counterexample.picture import NAME_PADDING, Axis, draw_window
-from splitbrain.reports.text import format_moment, sanitize
+from splitbrain.reports.text import format_time, sanitize
 from splitbrain.reports.viewer.loaded import LoadedRun
 
 NAME_WIDTH: Final = 5
@@ -39,12 +39,12 @@ class Viewport:
         self.end_ns = end_ns
 
     def center(self, time_ns: int, length_ns: float) -> None:
-        """Show this much time around a moment, but nothing outside the run."""
+        """Show this much time around a point, but nothing outside the run."""
         self.length_ns = min(self.end_ns, max(SHORTEST_NS, int(length_ns)))
         self.start_ns = max(0, min(time_ns - self.length_ns // 2, self.end_ns - self.length_ns))
 
     def follow(self, time_ns: int) -> None:
-        """Move to a moment if it is out of sight."""
+        """Move to a time if it is out of sight."""
         if not 0 <= time_ns - self.start_ns <= self.length_ns:
             self.center(time_ns, self.length_ns)
 
@@ -66,11 +66,11 @@ def draw_nodes(run: LoadedRun, axis: Axis, limit: int) -> list[Text]:
 
 
 def draw_ruler(axis: Axis, cursor_ns: int) -> Text:
-    """Draw times along the axis, and ▲ under the selected moment."""
+    """Draw times along the axis, and ▲ under the selected time."""
     start_ns, stop_ns = axis.times
     last_column = axis.columns[-1]
     cell_ns = (stop_ns - start_ns) // last_column
-    time = format_moment(cursor_ns, cell_ns)
+    time = format_time(cursor_ns, cell_ns)
     marker = f"▲ {time}"
     marker_column = axis.column(cursor_ns)
     if marker_column + len(marker) > last_column:
@@ -79,7 +79,7 @@ def draw_ruler(axis: Axis, cursor_ns: int) -> Text:
 
     labels = {marker_column: (marker, "bold")}
     for column in range(0, last_column, TICK_CELLS):
-        label = format_moment(start_ns + column * cell_ns, cell_ns)
+        label = format_time(start_ns + column * cell_ns, cell_ns)
         fits_before_marker = column + len(label) < marker_column
         fits_after_marker = marker_column + len(marker) < column <= last_column - len(label)
         if fits_before_marker or fits_after_marker:

@@ -1,9 +1,9 @@
-"""The evidence that the claim "this nightly run is clean" needs, compared with what was recorded.
+"""Checks that a nightly run is complete: every planned job, shard and run has left an intact result.
 
-    gaps = find_gaps(NightlyEvidence(jobs))
+    problems = find_problems(NightlyEvidence(jobs))
 
-`NEEDS` lists the evidence. Each need yields a `NightlyGap` for what is missing, and a nightly run with a gap is not
-clean. What the runs found, and whether they prove anything, is for `triage.py`.
+`NEEDS` lists the requirements. Each yields a `NightlyProblem` for what is missing, and a nightly run with a problem
+cannot pass. `triage.py` evaluates what the runs found.
 """
 
 from __future__ import annotations
@@ -25,19 +25,23 @@ from splitbrain.history.files import is_packed, open_history
 from splitbrain.verdicts.verdict import FAILED
 
 NAMED_MAX: Final = 10
-MEANINGS: Final = {1: "found a violation or a surprise", 2: "left something undecided", 255: "had runs that failed"}
-"""What the exit code of a shard says."""
+MEANINGS: Final = {
+    1: "found a violation or an unexpected result",
+    2: "had runs without a verdict",
+    255: "had runs that failed",
+}
+"""What the exit code of a shard means."""
 _CHUNK: Final = 1 << 20
 
 
 @dataclass(frozen=True)
-class NightlyGap:
-    """Evidence that a nightly run lacks.
+class NightlyProblem:
+    """A job, shard or run that is missing from a nightly run, or did not pass.
 
     Attributes:
         state: What is wrong with the subject.
         subject: The job, shard or run, by name: "job jobs/kill".
-        detail: A sentence about what is not shown, or what to do.
+        detail: A sentence about what is missing, or what to do.
         job: The name of the job that it belongs to; "" if that is not there.
         exit_code: The summary's exit code is at least as urgent as this.
     """
@@ -50,7 +54,7 @@ class NightlyGap:
 
     @property
     def clause(self) -> str:
-        """The gap in a few words, such as "job jobs/kill is missing"."""
+        """The problem in a few words, such as "job jobs/kill is missing"."""
         verb = "has" if self.state == "failed" else "is"
         return f"{self.subject} {verb} {self.state}"
 
@@ -62,9 +66,9 @@ class NightlyEvidence:
     Attributes:
         jobs: The jobs that count for it.
         stale: Why each of the other jobs does not, by name.
-        absent: The jobs of the nightly run before that are gone.
+        absent: The jobs of the previous nightly run that are missing.
         expected_jobs: How many jobs the user has announced; 0 if they have not.
-        is_one_shard: Whether the claim is about a single shard, and not about its whole campaign.
+        is_one_shard: Whether to check a single shard instead of its whole campaign.
         excuses_findings: Whether the user lets some findings pass, so that a shard's exit code 1 decides nothing.
     """
 
@@ -112,31 +116,31 @@ def _replaces(later: Sequence[_ShardAttempt], earlier: Sequence[_ShardAttempt]) 
     old = earlier[0].manifest
     if sum(shard.manifest.is_complete for shard in later) < new.count:
         return False
-    # Other seeds in another store are another job, and no repetition.
+    # Other seeds in another store are another job, not a retry.
     has_same_stores = {shard.job.name for shard in earlier} <= {shard.job.name for shard in later}
     return new.campaign == old.campaign or (new.series == old.series and has_same_stores)
 
 
-def _need_every_job(evidence: NightlyEvidence) -> Iterator[NightlyGap]:
+def _need_every_job(evidence: NightlyEvidence) -> Iterator[NightlyProblem]:
     for absent in evidence.absent:
         tested = name_some(sorted(absent.combinations), NAMED_MAX)
         advice = "If you removed it, give the number of jobs with --expect-jobs."
-        yield NightlyGap("missing", f"job {absent.name}", f"Earlier nightly runs had it test {tested}. {advice}")
+        yield NightlyProblem("missing", f"job {absent.name}", f"In earlier nightly runs, it tested {tested}. {advice}")
     for job in evidence.jobs:
         if not job.directories:
-            yield NightlyGap("missing", f"job {job.name}", "Its store holds no run.", job=job.name)
+            yield NightlyProblem("missing", f"job {job.name}", "Its store holds no run.", job=job.name)
     names = [*(job.name for job in evidence.jobs), *evidence.stale]
     if len(names) < evidence.expected_jobs:
         detail = f"Only {len(names)} of {evidence.expected_jobs} jobs left a store: {name_some(names, NAMED_MAX)}."
-        yield NightlyGap("missing", "a job", detail)
+        yield NightlyProblem("missing", "a job", detail)
 
 
-def _need_fresh_jobs(evidence: NightlyEvidence) -> Iterator[NightlyGap]:
+def _need_fresh_jobs(evidence: NightlyEvidence) -> Iterator[NightlyProblem]:
     for name, reason in evidence.stale.items():
-        yield NightlyGap("stale", f"job {name}", reason, job=name)
+        yield NightlyProblem("stale", f"job {name}", reason, job=name)
 
 
-def _need_every_shard(evidence: NightlyEvidence) -> Iterator[NightlyGap]:
+def _need_every_shard(evidence: NightlyEvidence) -> Iterator[NightlyProblem]:
     if evidence.is_one_shard:
         return
     for shards in _find_campaigns(evidence):
@@ -145,29 +149,29 @@ def _need_every_shard(evidence: NightlyEvidence) -> Iterator[NightlyGap]:
         missing = (number for number in range(1, count + 1) if number not in numbers)
         for number in islice(missing, NAMED_MAX):
             detail = f"It did not run, or with other plans or seeds. {len(numbers)} of {count} shards are here."
-            yield NightlyGap("missing", f"shard {number}/{count}", detail)
+            yield NightlyProblem("missing", f"shard {number}/{count}", detail)
 
 
-def _need_every_plan(evidence: NightlyEvidence) -> Iterator[NightlyGap]:
+def _need_every_plan(evidence: NightlyEvidence) -> Iterator[NightlyProblem]:
     for job in evidence.jobs:
         planned = {manifest.nightly for manifest in job.manifests.values()}
         if any(record.nightly and record.nightly not in planned for record in job.records):
-            detail = "Without its manifest, nothing says that all its runs are here."
-            yield NightlyGap("missing", f"the plan of job {job.name}", detail, job=job.name)
+            detail = "Without its manifest, missing runs cannot be detected."
+            yield NightlyProblem("missing", f"the plan of job {job.name}", detail, job=job.name)
 
 
-def _need_every_shard_to_pass(evidence: NightlyEvidence) -> Iterator[NightlyGap]:
+def _need_every_shard_to_pass(evidence: NightlyEvidence) -> Iterator[NightlyProblem]:
     for shards in _find_campaigns(evidence):
         for shard in shards:
             job, manifest = shard
             if not manifest.is_complete:
                 detail = "It was interrupted or killed, it failed, or it is still running."
-                yield NightlyGap("unfinished", shard.name, detail + _describe_unmade(job, manifest), job=job.name)
+                yield NightlyProblem("unfinished", shard.name, detail + _describe_unmade(job, manifest), job=job.name)
             code = _count_code(manifest, excuses_findings=evidence.excuses_findings)
-            # What an unfinished shard left undecided needs no second gap.
+            # What an unfinished shard left undecided needs no second problem.
             if code != 0 and (manifest.is_complete or code != 2):
                 detail = f"It {MEANINGS[code]}, and exited with {manifest.exit_code}."
-                yield NightlyGap("failed", shard.name, detail, job=job.name, exit_code=code)
+                yield NightlyProblem("failed", shard.name, detail, job=job.name, exit_code=code)
 
 
 def _count_code(manifest: Manifest, *, excuses_findings: bool) -> Literal[0, 1, 2, 255]:
@@ -187,7 +191,7 @@ def _count_code(manifest: Manifest, *, excuses_findings: bool) -> Literal[0, 1, 
     return 0
 
 
-def _need_every_run_that_was_made(evidence: NightlyEvidence) -> Iterator[NightlyGap]:
+def _need_every_run_that_was_made(evidence: NightlyEvidence) -> Iterator[NightlyProblem]:
     for job in evidence.jobs:
         directories = job.directories
         for manifest in job.manifests.values():
@@ -195,12 +199,12 @@ def _need_every_run_that_was_made(evidence: NightlyEvidence) -> Iterator[Nightly
                 continue
             for run in manifest.made:
                 if run not in directories:
-                    detail = f"The job made it, but it is gone.{_describe_unmade(job, manifest)}"
-                    yield NightlyGap("missing", f"run {job.store / run}", detail, job=job.name)
+                    detail = f"The job executed it, but its directory is missing.{_describe_unmade(job, manifest)}"
+                    yield NightlyProblem("missing", f"run {job.store / run}", detail, job=job.name)
 
 
 def _describe_unmade(job: Job, manifest: Manifest) -> str:
-    """Name the planned runs that have no result, in a sentence that begins with a blank; "" if there are none."""
+    """List the planned runs without a result, in a sentence with a leading space; "" if there are none."""
     records = [record for record in job.records if record.nightly == manifest.nightly]
     made = Counter((", ".join(record.combination), record.seed) for record in records)
     unmade = Counter[tuple[str, int | None]](manifest.planned) - made
@@ -210,22 +214,22 @@ def _describe_unmade(job: Job, manifest: Manifest) -> str:
     return f" No result for {unmade.total()} of {len(manifest.planned)} planned runs: {names}."
 
 
-def _need_a_record_of_every_run(evidence: NightlyEvidence) -> Iterator[NightlyGap]:
+def _need_a_record_of_every_run(evidence: NightlyEvidence) -> Iterator[NightlyProblem]:
     for job in evidence.jobs:
         for directory in job.unreadable:
             run = Run(job.store / directory)
             if is_manifest_directory(directory):
                 detail = f"{run.path} holds no readable manifest."
-                yield NightlyGap("damaged", f"the plan of job {job.name}", detail, job=job.name)
+                yield NightlyProblem("damaged", f"the plan of job {job.name}", detail, job=job.name)
             elif _needs_no_record(job, directory):
                 continue
             elif (run.path / RECORD).exists() or run.read_optional("verdict.json"):
-                yield NightlyGap(
+                yield NightlyProblem(
                     "damaged", f"run {run.path}", f"Its {RECORD} is missing or cannot be read.", job=job.name
                 )
             else:
                 detail = "It has no verdict: it was killed, or it is still running."
-                yield NightlyGap("unfinished", f"run {run.path}", detail, job=job.name)
+                yield NightlyProblem("unfinished", f"run {run.path}", detail, job=job.name)
 
 
 def _needs_no_record(job: Job, directory: str) -> bool:
@@ -233,11 +237,11 @@ def _needs_no_record(job: Job, directory: str) -> bool:
     if run.read_optional("shrunk.json"):  # it repeats a run that has a record
         return True
     for manifest in job.manifests.values():
-        if manifest.directory == directory and manifest.is_complete and not manifest.made:  # a shard without cases
+        if manifest.directory == directory and manifest.is_complete and not manifest.made:  # a shard without runs
             return True
     if run.read_optional("verdict.json"):
         return False
-    # The run of a worker that died is made again.
+    # The run of a worker that died is retried.
     plan = run.read_optional("plan.json")
     if not plan:
         return False
@@ -250,7 +254,7 @@ def _strip_random_id(directory: str) -> str:
     return directory[: -len("-f91103")]
 
 
-def _need_intact_runs(evidence: NightlyEvidence) -> Iterator[NightlyGap]:
+def _need_intact_runs(evidence: NightlyEvidence) -> Iterator[NightlyProblem]:
     for job in evidence.jobs:
         by_run: dict[str, list[Record]] = {}
         for record in job.records:
@@ -260,14 +264,16 @@ def _need_intact_runs(evidence: NightlyEvidence) -> Iterator[NightlyGap]:
             try:
                 unfinished = _explain_unfinished(run, records)
             except UsageError as error:
-                yield NightlyGap("damaged", f"run {run.path}", str(error).removeprefix(f"{run.path}/"), job=job.name)
+                yield NightlyProblem(
+                    "damaged", f"run {run.path}", str(error).removeprefix(f"{run.path}/"), job=job.name
+                )
                 continue
             if unfinished:
-                yield NightlyGap("unfinished", f"run {run.path}", unfinished, job=job.name)
+                yield NightlyProblem("unfinished", f"run {run.path}", unfinished, job=job.name)
 
 
 def _explain_unfinished(run: Run, records: Sequence[Record]) -> str:
-    """Check the files of a run, and say why it did not finish; "" if it did.
+    """Check the files of a run, and return why it did not finish; "" if it did.
 
     Raises:
         UsageError: Its files do not support its records.
@@ -292,7 +298,7 @@ def _explain_unfinished(run: Run, records: Sequence[Record]) -> str:
         raise UsageError(f"Its verdict says {result.outcome}, but its record says {record.outcome}.")
     if record.operations:
         _read_history(run)
-    return "It was told to end early." if result.interrupted else ""
+    return "It was interrupted." if result.interrupted else ""
 
 
 def _read_history(run: Run) -> None:
@@ -309,7 +315,7 @@ def _read_history(run: Run) -> None:
         raise UsageError("Its history is missing or cannot be read.")
 
 
-NEEDS: Final[tuple[Callable[[NightlyEvidence], Iterator[NightlyGap]], ...]] = (
+NEEDS: Final[tuple[Callable[[NightlyEvidence], Iterator[NightlyProblem]], ...]] = (
     _need_every_job,
     _need_fresh_jobs,
     _need_every_shard,
@@ -321,6 +327,6 @@ NEEDS: Final[tuple[Callable[[NightlyEvidence], Iterator[NightlyGap]], ...]] = (
 )
 
 
-def find_gaps(evidence: NightlyEvidence) -> list[NightlyGap]:
-    """Find everything that a clean nightly run needs and this one lacks; jobs come before runs."""
-    return [gap for need in NEEDS for gap in need(evidence)]
+def find_problems(evidence: NightlyEvidence) -> list[NightlyProblem]:
+    """Find all problems of a nightly run; jobs come before runs."""
+    return [problem for need in NEEDS for problem in need(evidence)]

@@ -40,7 +40,7 @@ _DECODER: Final = msgspec.json.Decoder(Record)
 
 
 def add(store: Path, records: Sequence[Record]) -> None:
-    """Remember runs: in their own directories, and in the index.
+    """Record runs in their own directories, and in the index.
 
     Raises:
         StoreError: A file cannot be written.
@@ -56,19 +56,19 @@ def add(store: Path, records: Sequence[Record]) -> None:
     with _locked(store) as index:
         size = index.seek(0, os.SEEK_END)
         if size and os.pread(index.fileno(), 1, size - 1) != b"\n":
-            index.write(b"\n")  # a line that was cut off must not swallow the next one
+            index.write(b"\n")  # a line that was truncated must not swallow the next one
         index.write(b"".join(map(_encode, by_run.values())))
 
 
 def read(store: Path, *, verify: bool = False) -> list[Record]:
-    """Read all runs, the oldest first. A damaged index is rebuilt, and standard error says so.
+    """Read all runs, the oldest first. A damaged index is rebuilt, with a warning on standard error.
 
     Args:
         store: The directory of run directories.
         verify: Whether to compare the index with every run directory. Only that notices lines that are gone or changed.
 
     Raises:
-        StoreError: The index cannot be read or made.
+        StoreError: The index cannot be read or created.
     """
     if not (store / INDEX).exists():
         rebuild(store)
@@ -121,7 +121,7 @@ def read_run(directory: Path) -> list[Record]:
 
 
 def rebuild(store: Path) -> int:
-    """Make the index from the run directories; returns how many have a record.
+    """Build the index from the run directories; returns how many have a record.
 
     Raises:
         StoreError: It cannot be written.
@@ -136,7 +136,7 @@ def rebuild(store: Path) -> int:
 
 
 def forget_pages(store: Path, runs: Collection[str]) -> None:
-    """Remember that runs have no page any more, in their own directories and in the index.
+    """Record that runs no longer have an HTML report, in their own directories and in the index.
 
     Raises:
         StoreError: A file cannot be written.

@@ -1,4 +1,4 @@
-"""What the store of one CI job holds, and which jobs earlier summaries counted (`nightlies/summaries.jsonl`)."""
+"""What the store of one CI job holds, and which jobs earlier summaries counted (`nights/summaries.jsonl`)."""
 
 from __future__ import annotations
 
@@ -54,11 +54,11 @@ class Job:
 
     @property
     def shards(self) -> set[str]:
-        """The shares of divided campaigns that it ran, such as "3/20"."""
+        """The shards of campaigns that it ran, such as "3/20"."""
         return {f"{manifest.number}/{manifest.count}" for manifest in self.manifests.values() if manifest.count > 1}
 
     def find_times(self) -> list[datetime]:
-        """List the moments at which it is known to have been at work, in order."""
+        """List the times at which it is known to have been running, in order."""
         times = []
         for record in self.records:
             began = datetime.fromisoformat(record.at)
@@ -102,12 +102,12 @@ def read_job(store: Path, directories: Iterable[str]) -> Job:
 
 
 class CountedJob(msgspec.Struct, frozen=True, kw_only=True):
-    """A job as a summary remembers it.
+    """A job as a summary records it.
 
     Attributes:
         name, combinations, shards: As in `Job`.
         unindexed: Its directories that the index does not know.
-        is_whole: Whether it lacked no evidence.
+        is_whole: Whether its results were complete.
     """
 
     name: str

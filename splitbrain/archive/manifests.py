@@ -1,7 +1,7 @@
-"""What a campaign plans, written before it starts, and what it made and exited with, added when it ends.
+"""What a campaign plans, written before it starts, and its runs and exit code, added when it ends.
 
-Each campaign, and each shard of one, leaves `manifests/<utc time>-<id>/manifest.json` in its store. The manifest lies
-where a run would, since CI templates upload only run directories. `evidence.py` compares it with what is there.
+Each campaign, and each shard of one, leaves `manifests/<utc time>-<id>/manifest.json` in its store. The manifest is
+stored like a run, since CI templates upload only run directories. `evidence.py` compares it with what is there.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ MANIFEST: Final = "manifest.json"
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
-    """The plan and the progress of one shard. A campaign that is not divided is shard 1 of 1.
+    """The plan and the progress of one shard. A campaign that is not sharded is shard 1 of 1.
 
     Attributes:
         campaign: Equal for the shards of one campaign, and only for these.
@@ -28,7 +28,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
         nightly: The nightly run of its runs; "" unless it is one.
         planned: For a nightly run: the combination and the seed of each run.
         directory: The campaign's own directory in the store; "" without one.
-        provisional_codes: The exit codes that the summary decides anew, from the runs of all shards.
+        provisional_codes: The exit codes that the summary recomputes, from the runs of all shards.
         made: The directories to which it gave a record.
         failed_runs: How many of its runs could not be completed.
         is_complete: Whether it ran to its end.
@@ -51,7 +51,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def whole(self) -> tuple[str, int]:
-        """Equal for the shards that together make one campaign."""
+        """Equal for the shards that together form one campaign."""
         return self.campaign, self.count
 
 

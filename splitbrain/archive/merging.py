@@ -1,6 +1,6 @@
 """Copies the runs of several stores into one, so that the jobs of a CI pipeline get one summary.
 
-A job's store may be used nightly run after nightly run, and a summary may be repeated. So this module decides which
+A job's store may be reused every night, and a summary may be repeated. So this module decides which
 directories of each job belong to the nightly run, and which jobs are stale or absent. `evidence.py` checks the result.
 """
 
@@ -15,7 +15,7 @@ from pathlib import Path
 import msgspec
 
 from splitbrain.archive import index
-from splitbrain.archive.evidence import NightlyEvidence, NightlyGap, find_gaps
+from splitbrain.archive.evidence import NightlyEvidence, NightlyProblem, find_problems
 from splitbrain.archive.jobs import (
     CountedJob,
     Job,
@@ -25,8 +25,8 @@ from splitbrain.archive.jobs import (
     read_summaries,
     write_summaries,
 )
+from splitbrain.archive.known_findings import KnownFinding
 from splitbrain.archive.manifests import is_manifest_directory
-from splitbrain.archive.marks import KnownFinding
 from splitbrain.archive.record import BETWEEN_NIGHTLIES, Record, day_of, name_nightly
 from splitbrain.archive.store import Run
 from splitbrain.base import clock
@@ -35,11 +35,11 @@ from splitbrain.base.errors import StoreError, UsageError
 
 @dataclass(frozen=True)
 class MergedNightly:
-    """A nightly run in a store: its name, the records of the runs that were copied, and the evidence that it lacks."""
+    """A nightly run in a store: its name, the records of the runs that were copied, and its problems."""
 
     nightly: str
     records: list[Record]
-    gaps: list[NightlyGap]
+    problems: list[NightlyProblem]
 
 
 def merge_nightly(
@@ -48,18 +48,18 @@ def merge_nightly(
     *,
     pipeline: str = "",
     expected_jobs: int = 0,
-    marks: Sequence[KnownFinding] = (),
+    known_findings: Sequence[KnownFinding] = (),
     only_new_fails: bool = False,
 ) -> MergedNightly:
     """Copy the checked runs of the sources into a store as one nightly run.
 
     Args:
         store: Has the earlier nightly runs.
-        sources: The store of each job. Where one is used nightly run after nightly run, only its newest nightly run
+        sources: The store of each job. If one is reused, only its newest nightly run
             counts.
-        pipeline: Equal for all attempts at one nightly run, if the CI service says so.
-        expected_jobs: How many jobs there should be; 0 for as many as in the nightly run before.
-        marks: The findings that are known.
+        pipeline: Equal for all attempts at one nightly run, if the CI service provides it.
+        expected_jobs: How many jobs there should be; 0 for as many as in the previous nightly run.
+        known_findings: The findings that are known.
         only_new_fails: Whether findings of earlier nightly runs pass.
 
     Raises:
@@ -72,7 +72,7 @@ def merge_nightly(
     all_jobs = [_read_newest(source, store, counted) for source in dict.fromkeys(sources)]
     if not any(job.directories for job in all_jobs):
         raise UsageError(
-            f"There is no checked run in {', '.join(map(str, sources))}. Name the stores that the jobs wrote."
+            f"There is no checked run in {', '.join(map(str, sources))}. Specify the stores that the jobs wrote."
         )
 
     # A job is fresh if it has something that no summary has counted, and stale if it belongs to an earlier nightly run.
@@ -97,15 +97,15 @@ def merge_nightly(
         stale=stale,
         absent=absent,
         expected_jobs=expected_jobs,
-        excuses_findings=only_new_fails or any(mark.finding in findings for mark in marks),
+        excuses_findings=only_new_fails or any(entry.finding in findings for entry in known_findings),
     )
-    gaps = find_gaps(evidence)
+    problems = find_problems(evidence)
     if jobs:
-        remembered = [_make_counted_job(job, gaps, is_stale=job.name in stale) for job in all_jobs]
+        remembered = [_make_counted_job(job, problems, is_stale=job.name in stale) for job in all_jobs]
         remembered += [CountedJob(name=job.name, combinations=job.combinations, shards=job.shards) for job in absent]
         summary = Summary(nightly=nightly, at=clock.utc_now(), pipeline=pipeline, jobs=tuple(remembered))
         write_summaries(store, [*summaries, summary])
-    return MergedNightly(nightly=nightly, records=records, gaps=gaps)
+    return MergedNightly(nightly=nightly, records=records, problems=problems)
 
 
 def _collect_counted_directories(records: Sequence[Record], summaries: Sequence[Summary]) -> dict[str, str]:
@@ -122,7 +122,7 @@ def _collect_counted_directories(records: Sequence[Record], summaries: Sequence[
 def _read_newest(source: Path, store: Path, counted: Mapping[str, str]) -> Job:
     """Read what no summary has counted of a job yet. If there is nothing, read what the last summary counted."""
     if source.resolve() == store.resolve():
-        raise UsageError(f"{source} is the store to copy into. Name another one with --store.")
+        raise UsageError(f"{source} is the store to copy into. Specify another one with --store.")
     directories = list_directories(source)
     new_directories = [directory for directory in directories if directory not in counted]
     old_directories = [directory for directory in directories if directory in counted]
@@ -178,7 +178,7 @@ def _find_stale(
         nightly = nightlies.get(job.name)
         nightly_summaries = [summary for summary in summaries if summary.nightly == nightly]
         if pipeline and any(summary.pipeline == pipeline for summary in nightly_summaries):
-            continue  # only some jobs of this pipeline were run again
+            continue  # only some jobs of this pipeline were rerun
         times = job.find_times()
         if nightly is not None and (
             nightly < max(nightlies.values()) or not _is_current(nightly_summaries, fresh, pipeline)
@@ -193,12 +193,12 @@ def _find_stale(
 
 
 def _is_current(summaries: Sequence[Summary], fresh: Sequence[Job], pipeline: str) -> bool:
-    """Whether the nightly run of these summaries is still the current one: it is recent, and no job of it has run again."""
+    """Whether the nightly run of these summaries is still the current one: it is recent, and no job of it was rerun."""
     if not summaries or pipeline or clock.utc_now() - summaries[0].at > BETWEEN_NIGHTLIES:
         return False
     for before in summaries[-1].jobs:
         for job in fresh:
-            if job.shards:  # all shards of a campaign test the same combinations, so those say nothing
+            if job.shards:  # all shards of a campaign test the same combinations, so those do not distinguish them
                 overlap = job.shards & before.shards
             else:
                 overlap = job.combinations & before.combinations
@@ -208,8 +208,8 @@ def _is_current(summaries: Sequence[Summary], fresh: Sequence[Job], pipeline: st
 
 
 def _find_beginning(jobs: Sequence[Job]) -> datetime:
-    """Find when the newest nightly run began: after the last long pause in which no job was at work."""
-    spans = []  # (last, first) moment of each job
+    """Find when the newest nightly run began: after the last long pause in which no job was running."""
+    spans = []  # (last, first) time of each job
     for job in jobs:
         times = job.find_times()
         if times:
@@ -223,14 +223,14 @@ def _find_beginning(jobs: Sequence[Job]) -> datetime:
 
 
 def _name_nightly(fresh: Sequence[Job], earlier: Sequence[Record], attempts: Sequence[str]) -> str:
-    """Name the nightly run of jobs that no summary has counted. `attempts` are the earlier nightly runs of their pipeline."""
+    """Name the nightly run of jobs that no summary has counted. `attempts` are their pipeline's earlier ones."""
     records = [record for job in fresh for record in job.records]
-    if not records:  # it must not share a nightly run with runs that others made
+    if not records:  # it must not share a nightly run with unrelated runs
         return f"{clock.utc_now():%Y-%m-%dT%H%M%S}"
     began = min(datetime.fromisoformat(record.at) for record in records)
     nightly = name_nightly(began, {record.combination for record in records}, earlier)
     if attempts and day_of(attempts[-1]) != day_of(nightly):
-        # A pipeline that is run again days later repeats its nightly run, so that what was new stays new.
+        # A pipeline that is rerun days later repeats its nightly run, so that what was new stays new.
         same_day = [record.date for record in earlier if day_of(record.date) == day_of(attempts[-1])]
         last = max([attempts[-1], *same_day])
         return f"{datetime.fromisoformat(last) + timedelta(seconds=1):%Y-%m-%dT%H%M%S}"
@@ -238,9 +238,9 @@ def _name_nightly(fresh: Sequence[Job], earlier: Sequence[Record], attempts: Seq
 
 
 def _find_absent(jobs: Sequence[Job], summaries: Sequence[Summary]) -> list[CountedJob]:
-    """Find the jobs that the last summary of similar jobs expected, and this one lacks.
+    """Find the jobs that the last summary of similar jobs expected, and that are now missing.
 
-    A service may name its jobs anew each nightly run, and a user may change what they test. So jobs are absent only if
+    A service may rename its jobs every night, and a user may change what they test. So jobs are absent only if
     there are fewer of them.
     """
     names = {job.name for job in jobs}
@@ -260,15 +260,15 @@ def _find_absent(jobs: Sequence[Job], summaries: Sequence[Summary]) -> list[Coun
     return unsharded[: len(before) - len(jobs)]
 
 
-def _make_counted_job(job: Job, gaps: Sequence[NightlyGap], *, is_stale: bool) -> CountedJob:
+def _make_counted_job(job: Job, problems: Sequence[NightlyProblem], *, is_stale: bool) -> CountedJob:
     unindexed = () if is_stale else (*job.manifests, *job.unreadable)
-    own_gaps = [gap for gap in gaps if gap.job == job.name]
+    own_problems = [problem for problem in problems if problem.job == job.name]
     return CountedJob(
         name=job.name,
         combinations=frozenset(job.combinations),
         shards=frozenset(job.shards),
         unindexed=unindexed,
-        is_whole=all(gap.exit_code == 1 for gap in own_gaps),  # a violation is no lack of evidence
+        is_whole=all(problem.exit_code == 1 for problem in own_problems),  # a violation does not make a job incomplete
     )
 
 

@@ -1,14 +1,14 @@
 """Bounds the size of a store: `--keep 30d`, `--keep 500` or `--keep 20GB`.
 
-    for sentence in prune(store, parse_limit("500"), marks, spared={"etcd-register/20261221T180554-f91103"}):
+    for sentence in prune(store, parse_limit("500"), known, spared={"etcd-register/20261221T180554-f91103"}):
         print(sentence)
 
 The oldest runs go first. Of each, `record.jsonl` stays, so that the index still knows what it found, and an old failure
-does not count as new. These stay whole:
+does not count as new. These are never pruned:
 
-- what has no record: runs that are still going, and everything that is not a run directory of this store,
-- the newest run that shows a finding which somebody marked as known,
-- the runs that the caller has just made, and asks to spare.
+- what has no record: runs that are still in progress, and everything that is not a run directory of this store,
+- the newest run that shows a finding that is marked as known,
+- the runs that the caller has just executed, and lists in `spared`.
 
 They count towards the limit. So a store can be larger than the limit, but only by them.
 """
@@ -27,7 +27,7 @@ from pathlib import Path
 from typing import Final, Literal
 
 from splitbrain.archive import index
-from splitbrain.archive.marks import KnownFinding
+from splitbrain.archive.known_findings import KnownFinding
 from splitbrain.archive.record import Record
 from splitbrain.base import clock
 from splitbrain.base.errors import StoreError
@@ -43,12 +43,12 @@ _UNITS: Final[dict[str, tuple[Unit, int]]] = {
 _DAYS_MAX: Final = 36_500
 """A longer time counts as a hundred years, so that subtracting it from today cannot overflow."""
 _RUN: Final = re.compile(r"[^/.][^/]*/\d{8}T\d{6}-[0-9a-f]{6}", re.ASCII)
-"""`<family>/<utc time>-<id>`: what `create_directory` makes."""
+"""`<family>/<utc time>-<id>`: what `create_directory` creates."""
 
 
 @dataclass(frozen=True)
 class Retention:
-    """How much of a store is kept: so many of the newest runs, so many days, or so many bytes."""
+    """How much of a store to retain: a number of runs, of days, or of bytes."""
 
     number: int
     unit: Unit
@@ -67,13 +67,15 @@ def parse_limit(text: str) -> Retention:
     return Retention(number=int(match[1]) * factor, unit=unit)
 
 
-def prune(store: Path, limit: Retention, marks: Sequence[KnownFinding], spared: Collection[str] = ()) -> Iterator[str]:
+def prune(
+    store: Path, limit: Retention, known_findings: Sequence[KnownFinding], spared: Collection[str] = ()
+) -> Iterator[str]:
     """Remove the oldest runs beyond a limit; yields a sentence for each.
 
     Args:
         store: The directory of run directories.
         limit: The age, number or size of the runs to keep.
-        marks: Findings that are known, whose evidence stays.
+        known_findings: Findings that are known, whose example runs are retained.
         spared: Runs that stay in any case, relative to the store.
 
     Raises:
@@ -82,7 +84,7 @@ def prune(store: Path, limit: Retention, marks: Sequence[KnownFinding], spared: 
     records = index.read(store)
     newest = {record.run: record for record in records}  # a batch has several records
     runs = sorted(newest.values(), key=lambda record: (record.at, record.run), reverse=True)
-    kept = {*spared, *_find_marked_runs(records[::-1], store, marks)}
+    kept = {*spared, *_find_marked_runs(records[::-1], store, known_findings)}
     removed: list[str] = []
     try:
         for run, size in _find_excess(runs, store, limit):
@@ -123,13 +125,13 @@ def _find_excess(runs: Sequence[Record], store: Path, limit: Retention) -> list[
     return excess[::-1]
 
 
-def _find_marked_runs(runs: Sequence[Record], store: Path, marks: Sequence[KnownFinding]) -> Iterator[str]:
-    """For each mark, yield the first of `runs` that shows its finding and still has its files."""
-    for mark in marks:
+def _find_marked_runs(runs: Sequence[Record], store: Path, known_findings: Sequence[KnownFinding]) -> Iterator[str]:
+    """For each known finding, yield the first of `runs` that shows its finding and still has its files."""
+    for entry in known_findings:
         for record in runs:
-            if record.combination != (mark.configuration, mark.fault):
+            if record.combination != (entry.configuration, entry.fault):
                 continue
-            shows_anomaly = any(found.anomaly == mark.anomaly for found in record.findings)
+            shows_anomaly = any(found.anomaly == entry.anomaly for found in record.findings)
             if shows_anomaly and _measure_size(store / record.run):
                 yield record.run
                 break

@@ -1,6 +1,6 @@
-"""One run as the index of a store remembers it.
+"""One run as the index of a store records it.
 
-A finding is a configuration, a fault type and a kind of anomaly, never a seed. A nightly run is a date in UTC; the runs
+A finding is a configuration, a fault type and an anomaly type, never a seed. A nightly run is a date in UTC; the runs
 of a batch belong to the date on which it began. A batch that is repeated on that date is another nightly run
 (`name_nightly`).
 """
@@ -25,20 +25,20 @@ BETWEEN_NIGHTLIES: Final = timedelta(hours=12)
 Expect = Literal["holds", "shows", "may break"]
 """What a nightly run expects of a configuration.
 
-- "holds": no run shows a violation, not even of a guarantee that the system does not guarantee.
+- "holds": no run shows a violation, not even of a property that the system does not guarantee.
 - "shows": some run shows one of certain anomalies.
 - "may break": a run may show what the system does not guarantee.
 """
 
 
 class RecordedAnomaly(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One kind of anomaly in a run.
+    """One anomaly type in a run.
 
     Attributes:
         anomaly: Its name, "lost-write", with its signature if it has one: "server-exit: panic: the log is empty".
-        headline: Such as "Acknowledged writes were lost".
+        headline: Such as "Lost writes".
         text: Such as "856 of 2,923 acknowledged writes are gone".
-        guaranteed: Whether the configuration guarantees that this does not happen; None if the system does not say.
+        guaranteed: Whether the configuration guarantees that this does not happen; None if the system declares nothing.
         failed: How many runs show it, where the record stands for several.
     """
 
@@ -88,7 +88,7 @@ class RunConfiguration(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """One run, or all rounds of a hunt.
+    """One run, or all runs of a hunt.
 
     Attributes:
         run: The run directory, relative to the store.
@@ -98,13 +98,13 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         faults: The fault types, sorted; empty for none.
         variant: What may differ between the plans of one configuration, such as the version and the load.
         headline: The result in one sentence.
-        reason: Why the run proves nothing, if so.
-        caveat: What a hunt without a finding left out: "tried 4 of 33 scenarios"; else "".
+        reason: Why the run has no verdict, if so.
+        caveat: The partial coverage of a hunt without a finding: "covered 4/33 fault scenarios"; else "".
         untested: The guarantees that the plan names and that the run did not test, although it tested others.
-        findings: The kinds of anomaly, the most serious first.
-        symptoms: The names of further kinds of anomaly, which follow from the findings.
+        findings: The anomaly types, the most serious first.
+        symptoms: The names of further anomaly types, which follow from the findings.
         runs: How many runs this stands for.
-        decided: How many of them prove something.
+        decided: How many of them reached a verdict.
         failed_runs: How many runs of a batch crashed or hung. `reason` then says why.
         kind: What it stands for.
         expect: What its nightly run expects of it.
@@ -113,7 +113,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         page: The file in `run` to show; "" once it was removed to save space.
         versions: Of splitbrain, Python and the system, with commits and image digests.
         operations: The number of client operations.
-        ok_share: The share of them that succeeded.
+        ok_share: The fraction of them that succeeded.
         unavailable_s: The longest time without service.
         p50_ms, p99_ms: The median latency, and the 99th percentile.
     """
@@ -159,7 +159,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
 
     @property
     def combination(self) -> tuple[str, str]:
-        """The configuration and the faults: what is compared from nightly run to nightly run."""
+        """The configuration and the faults: what is compared between nightly runs."""
         return self.configuration.key, self.fault
 
     @property
@@ -169,7 +169,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         return not shown.isdisjoint(self.finds)
 
     def explain_allowed(self, found: RecordedAnomaly) -> str:
-        """Say why one of its findings does not count; "" if it counts."""
+        """Return why one of its findings does not count; "" if it counts."""
         if found.kind in self.finds:
             return "the nightly run expects it"
         if found.guaranteed is False and self.expect != "holds":

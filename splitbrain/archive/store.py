@@ -1,7 +1,8 @@
 """The store: one directory per run, written phase by phase, each file atomically.
 
     store/<system>-<workload>/<utc time>-<id>/
-        format  plan.json  history.jsonl  verdict.json  counterexample.json  report.html  junit.xml  log.jsonl  nodes/<node>/…
+        format  plan.json  history.jsonl  verdict.json  counterexample.json  report.html  junit.xml
+        log.jsonl  nodes/<node>/…
         faults.json (what each fault type does)
         certificates/  product.json (version and image of a product)  clients.log (what client libraries logged)
     store/<system>-<workload>/latest and store/latest link to the newest.
@@ -56,7 +57,7 @@ NO_ACCESS_TO_LOGS: Final = "no-access-to-logs"
 MISSING_LOG: Final = "missing.txt"
 """Takes the place of a node's log that could not be collected, and holds the reason."""
 BLIND_SPOTS_FILE: Final = "blind_spots.txt"
-"""In a run that had blind spots: one sentence a line. Another machine may check the run again."""
+"""Lists what the run could not test, one sentence per line. Another machine may check the run again."""
 
 
 @dataclass(frozen=True)
@@ -65,7 +66,7 @@ class Run:
 
     Attributes:
         path: Where it is.
-        destination: Where it will be kept, if a worker makes it elsewhere. Its reports name that path in commands.
+        destination: Where it will be stored, if a worker executes it elsewhere. Its reports use that path in commands.
     """
 
     path: Path
@@ -92,7 +93,7 @@ class Run:
 
     @property
     def report_path(self) -> Path:
-        """Where the HTML page goes."""
+        """The path of the HTML report."""
         return self.path / "report.html"
 
     def file(self, name: str) -> Path:
@@ -291,7 +292,7 @@ def _has_huge_integer(value: object) -> bool:
 
 
 def create_run(store: Path, plan: Plan, run_id: str = "") -> Run:
-    """Make a fresh run directory for a plan, with its plan.json, and point the `latest` links at it.
+    """Create a new run directory for a plan, with its plan.json, and point the `latest` links at it.
 
     Args:
         run_id: Its name, if a worker has chosen one already.
@@ -306,7 +307,7 @@ def create_run(store: Path, plan: Plan, run_id: str = "") -> Run:
 
 
 def create_directory(store: Path, family: str, run_id: str = "") -> Run:
-    """Make a fresh directory `store/<family>/<utc time>-<id>`, and point its family's `latest` at it.
+    """Create a new directory `store/<family>/<utc time>-<id>`, and point its family's `latest` at it.
 
     Raises:
         StoreError: It names the directory and the reason.
@@ -365,7 +366,7 @@ def latest_run(store: Path) -> Path:
         return store / "latest"
     directories = find_runs(store)  # the link may be gone, or the file system may have no links
     if not directories:
-        raise UsageError(f"There is no run in {store} yet. Make one with `splitbrain run`, or name a directory.")
+        raise UsageError(f"There is no run in {store} yet. Start one with `splitbrain run`, or name a directory.")
     return directories[-1]
 
 

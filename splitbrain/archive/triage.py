@@ -1,24 +1,23 @@
-"""Decides which findings of a store are new. The decision depends only on the records and the marks.
+"""Decides which findings of a store are new. The decision depends only on the records and `known.toml`.
 
 | state | rule |
 |---|---|
-| new | fails in the newest nightly run, and not in the 29 nightly runs before; or it was resolved (a *regression*) |
-| open | failed before, and is neither marked nor resolved |
+| new | fails in the newest nightly run, and not in the previous 29; or it was resolved (a *regression*) |
+| open | failed before, and is neither known nor resolved |
 | flaky | open, and since it began some runs of the same plan passed |
-| known | the configuration does not guarantee it, the nightly run expects it, or somebody marked it |
+| known | listed in `known.toml`; or *expected*: not guaranteed, or required by the nightly file |
 | resolved | failed before, but not in the last 10 nightly runs that tested it |
-| untested | most runs of one of its plans prove nothing in the newest nightly run, or none shows what it should |
+| untested | in the newest nightly run, most runs of a plan have no verdict, or none finds the expected anomaly |
 
-Only nightly runs with runs count. A nightly run without runs is not evidence, so a weekend makes nothing new.
+Dates without runs are ignored, so a weekend does not make a finding new.
 
-A finding that fails is new until there is evidence for a milder state: a mark or a missing guarantee for "known", a
-failure on an earlier day for "open", ten nightly runs of decided runs for "resolved". Repeating a nightly run is no
-earlier day.
+A finding that fails is new until there is evidence for a milder state: a triage entry or a missing guarantee for
+"known", a failure on an earlier day for "open", ten nightly runs with verdicts for "resolved". A repeated nightly run
+counts as the same day.
 """
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import date, datetime, timedelta
@@ -26,7 +25,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from splitbrain.archive.marks import KnownFinding
+from splitbrain.archive.known_findings import KnownFinding
 from splitbrain.archive.record import (
     BETWEEN_NIGHTLIES,
     Record,
@@ -39,14 +38,12 @@ from splitbrain.verdicts.verdict import are_enough_decided
 
 State = Literal["new", "open", "flaky", "untested", "resolved", "known"]
 STATES: Final[tuple[State, ...]] = ("new", "open", "flaky", "untested", "resolved", "known")
-"""In the order in which a reader needs them."""
+"""The most urgent first."""
 URGENT: Final = ("new", "open", "flaky", "untested")
 WINDOW: Final = 30
-"""Nightly runs that are looked at."""
+"""How many nightly runs are considered."""
 RESOLVED_AFTER: Final = 10
-"""Nightly runs without a failure that resolve a finding."""
-_Z: Final = 1.959964
-"""Standard deviations on either side that hold 95 % of a normal distribution."""
+"""How many nightly runs without a failure resolve a finding."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -58,13 +55,14 @@ class TriagedFinding:
         configuration, fault: Where it was found.
         anomaly: What was found; "" for an untested combination.
         headline: The finding in a few words.
-        since, last: The first and the last nightly run in which it failed, or proved nothing.
+        since, last: The first and the last nightly run in which it failed, or was untested.
         failed, runs: It failed in `failed` of the `runs` decided runs since it began, at most 30 nightly runs back.
         tonight: Whether it failed in the newest nightly run.
         example: The newest run that shows it.
         good: The newest run that passed before it began.
         why: Why it is known or untested.
         link: Where to read more.
+        is_expected: Whether it is known only because the configuration allows it, or the nightly file expects it.
         has_returned: Whether it was resolved before it began this time.
     """
 
@@ -82,11 +80,14 @@ class TriagedFinding:
     good: Record | None = None
     why: str = ""
     link: str = ""
+    is_expected: bool = False
     has_returned: bool = False
 
     @property
     def word(self) -> str:
         """Its state as it is shown."""
+        if self.state == "known" and self.is_expected:
+            return "expected"
         return "regression" if self.state == "new" and self.has_returned else self.state
 
     @property
@@ -97,15 +98,15 @@ class TriagedFinding:
 
 @dataclass(frozen=True)
 class Triage:
-    """What there is to know about a store on its newest nightly run.
+    """The state of a store as of its newest nightly run.
 
     Attributes:
-        nightlies: The nightly runs with runs, oldest first, at most 30.
+        nightlies: The dates that have runs, oldest first, at most 30.
         findings: By state, then by configuration.
         records: The runs of these nightly runs.
         older: The runs of earlier nightly runs.
         missing: Dates between them without any run.
-        dropped: Combinations of configuration and fault that the nightly run before tested, and the newest did not.
+        dropped: Combinations of configuration and fault that the previous nightly run tested, and the newest did not.
     """
 
     nightlies: tuple[str, ...] = ()
@@ -122,7 +123,7 @@ class Triage:
 
 @dataclass
 class _Failures:
-    """One kind of anomaly of a combination: how many runs failed in which nightly run, and the newest of them."""
+    """One anomaly type of a combination: how many runs failed in which nightly run, and the newest of them."""
 
     headline: str
     nightlies: dict[int, int] = field(default_factory=dict)
@@ -142,7 +143,7 @@ class _RunSeries:
         return bool(self.find_untested(nightly))
 
     def find_untested(self, nightly: int) -> list[Record]:
-        """Find the records of each variant whose runs mostly proved nothing. One variant is no evidence for another."""
+        """Find the records of each variant whose runs mostly had no verdict. One variant is no evidence for another."""
         by_variant: dict[tuple[object, ...], list[Record]] = {}
         for record in self.runs.get(nightly, ()):
             variant = (frozenset(record.variant.items()), record.finds)
@@ -157,7 +158,7 @@ class _RunSeries:
         return sum(record.decided for record in self.runs.get(nightly, ()))
 
     def is_resolved(self, failed: int, until: int) -> bool:
-        """Whether enough nightly runs after the nightly run `failed`, and before the nightly run `until`, tested it."""
+        """Whether enough nightly runs between `failed` and `until` tested it."""
         tested = [
             nightly
             for nightly in range(failed + 1, until)
@@ -192,12 +193,12 @@ def _prove_enough(records: Sequence[Record]) -> bool:
     return are_enough_decided(decided, runs)
 
 
-def triage(records: Iterable[Record], marks: Iterable[KnownFinding] = (), until: str = "9999") -> Triage:
+def triage(records: Iterable[Record], known_findings: Iterable[KnownFinding] = (), until: str = "9999") -> Triage:
     """Sort the findings of a store by what a reader has to do about them.
 
     Args:
         records: All runs, the oldest first.
-        marks: Findings that are known.
+        known_findings: Findings that are known.
         until: The nightly run to look at; later ones are left out.
     """
     past = [record for record in _assign_nightlies(records) if record.date <= until]
@@ -209,7 +210,7 @@ def triage(records: Iterable[Record], marks: Iterable[KnownFinding] = (), until:
     for record in past:
         all_series.setdefault(record.combination, _RunSeries()).add(nightly_numbers[record.date], record)
 
-    known = {mark.finding: mark for mark in marks}
+    known = {entry.finding: entry for entry in known_findings}
     newest = len(nightlies) - 1
     findings: list[TriagedFinding] = []
     dropped = []
@@ -249,12 +250,12 @@ def _triage_anomalies(
     nightlies: Sequence[str],
     known: Mapping[tuple[str, str, str], KnownFinding],
 ) -> Iterable[TriagedFinding]:
-    """Yield one finding for each kind of anomaly that a combination showed within the window."""
+    """Yield one finding for each anomaly type that a combination showed within the window."""
     for anomaly, by_allowed in series.failures.items():
-        mark = known.get((*combination, anomaly))
+        entry = known.get((*combination, anomaly))
         candidates = []
         for failures in by_allowed.values():
-            finding = _triage_failures(anomaly, failures, series, nightlies, mark)
+            finding = _triage_failures(anomaly, failures, series, nightlies, entry)
             if finding is not None:
                 candidates.append(finding)
         if candidates:
@@ -271,11 +272,11 @@ def _triage_untested(series: _RunSeries, nightlies: Sequence[str]) -> TriagedFin
         first -= 1
     # Choose by seed, because runs of one second have no order, and shards must give the same summary as the whole.
     example = max(reversed(untested), key=lambda record: (not record.decided, record.seed or 0))
-    headline = "Too little was tested to find more" if example.findings else example.headline
+    headline = "Too little coverage to rule out other anomalies" if example.findings else example.headline
     variants = _name_variants(untested, series.runs[newest])
     reason = example.reason
     if example.finds:
-        headline = "The expected anomaly did not show"
+        headline = "The expected anomaly was not found"
         reason = f"No run showed {' or '.join(example.finds)}. {reason}".rstrip()
     why = f"With {variants}: {reason}" if variants else reason
     return TriagedFinding(
@@ -295,7 +296,7 @@ def _triage_untested(series: _RunSeries, nightlies: Sequence[str]) -> TriagedFin
 
 
 def _name_variants(some: Sequence[Record], records: Sequence[Record]) -> str:
-    """Say what sets some of the records apart from the others: "rate 1"; "" if all are of one variant."""
+    """Return what distinguishes some of the records from the others: "rate 1"; "" if all are of one variant."""
     names = {name for record in records for name in record.variant}
     differing = []
     for name in sorted(names):
@@ -309,7 +310,7 @@ def _name_variants(some: Sequence[Record], records: Sequence[Record]) -> str:
 
 
 def _triage_failures(
-    anomaly: str, failures: _Failures, series: _RunSeries, nightlies: Sequence[str], mark: KnownFinding | None
+    anomaly: str, failures: _Failures, series: _RunSeries, nightlies: Sequence[str], entry: KnownFinding | None
 ) -> TriagedFinding | None:
     """Decide the state of one finding. Returns None if it last failed before the window."""
     failing = sorted(failures.nightlies)
@@ -336,16 +337,16 @@ def _triage_failures(
     state: State = "new"
     if series.is_resolved(last, until=newest + 1):
         state = "resolved"
-    elif mark is not None or failures.why_allowed:
+    elif entry is not None or failures.why_allowed:
         state = "known"
     elif last < newest or not series.repeats(begun, last):
         state = "flaky" if failed < runs else "open"
 
     why = failures.why_allowed
     link = ""
-    if mark is not None:
-        why = mark.reason
-        link = mark.link
+    if entry is not None:
+        why = entry.reason
+        link = entry.link
     return TriagedFinding(
         state=state,
         configuration=failures.example.configuration,
@@ -361,6 +362,7 @@ def _triage_failures(
         good=_find_last_good(series, begun),
         why=why,
         link=link,
+        is_expected=entry is None and bool(failures.why_allowed),
         has_returned=has_returned,
     )
 
@@ -383,18 +385,3 @@ def _find_missing_days(nightlies: Sequence[str]) -> Iterable[str]:
         if day.isoformat() not in nightlies:
             yield day.isoformat()
         day += timedelta(days=1)
-
-
-def estimate_share(failed: int, runs: int) -> tuple[float, float]:
-    """Return the Wilson score interval, which holds the true share of failing runs with 95 % confidence.
-
-    >>> tuple(round(bound, 2) for bound in estimate_share(6, 24))
-    (0.12, 0.45)
-    """
-    if runs == 0:
-        return 0.0, 1.0
-    share = failed / runs
-    middle = share + _Z**2 / (2 * runs)
-    reach = _Z * math.sqrt(share * (1 - share) / runs + _Z**2 / (4 * runs**2))
-    scale = 1 + _Z**2 / runs
-    return max(0.0, (middle - reach) / scale), min(1.0, (middle + reach) / scale)

@@ -1,4 +1,4 @@
-"""Remembers which plans the user has run, and where, so that a stranger's run starts nothing else.
+"""Remembers which plans the user has run, and where, so that an untrusted run cannot start other commands.
 
 `$XDG_STATE_HOME/splitbrain.trusted/` has an empty file for each, named by a digest of the working directory and of the
 stored plan without its seed. The directory decides what `./server` or `compose.yaml` means, and the whole plan decides
@@ -21,7 +21,7 @@ def remember(stored: Plan) -> None:
     """Record that the user runs this plan, as read from its run directory, in the working directory."""
     if _is_harmless(stored):
         return
-    with suppress(OSError):  # the run works without it; `shrink` says what to do
+    with suppress(OSError):  # the run works without it; `shrink` explains what to do
         path = _find_path(stored)
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         path.touch()

@@ -1,1 +1,1 @@
-"""What every other part builds on: errors, the clock, output, processes and the registry of plugins."""
+"""Shared utilities: errors, the clock, output, processes and the registry of plugins."""

@@ -33,7 +33,7 @@ resolve_name(entry)(Connection(int(descriptor)), argument)
 
 
 class ChildProcess:
-    """A process that ends with the thread that started it.
+    """A process that exits with the thread that started it.
 
     Args:
         entry: The function that it runs, as "module:name". It gets its end of the connection, and `argument`.
@@ -60,7 +60,7 @@ class ChildProcess:
                     stderr=log,
                     pass_fds=[other_end.fileno()],
                     env=environment,
-                    start_new_session=True,  # Ctrl-C reaches only the parent, which decides what ends
+                    start_new_session=True,  # Ctrl-C reaches only the parent, which decides what to stop
                 )
             except BaseException:
                 self.connection.close()
@@ -71,8 +71,8 @@ class ChildProcess:
         return not self.connection.poll()
 
     def kill(self) -> None:
-        """Kill the child and its process group, and close the connection. It may be called again."""
-        if self.process.returncode is None:  # after `wait`, the id may belong to somebody else
+        """Kill the child and its process group, and close the connection. Idempotent."""
+        if self.process.returncode is None:  # after `wait`, the id may belong to another process
             with suppress(ProcessLookupError, PermissionError):
                 os.killpg(self.process.pid, signal.SIGKILL)
             self.process.wait()

@@ -17,7 +17,7 @@ TIMEOUT_S: Final = 10.0
 OUTPUT_MAX: Final = 400
 """How many characters of a failed command's output the error message quotes."""
 SEARCH_PATH: Final = "/usr/sbin:/usr/bin:/sbin:/bin"
-"""Users' search paths often lack the directories of system programs."""
+"""The directories of system programs, which are often missing from a user's PATH."""
 
 
 def find_program(program: str) -> str | None:
@@ -40,11 +40,11 @@ def run(
         directory: Its working directory; None inherits it from this process.
 
     Raises:
-        InfrastructureError: There is no such program, or it did not end in time.
+        InfrastructureError: There is no such program, or it timed out.
     """
     program = find_program(arguments[0])
     if program is None:
-        raise InfrastructureError(f"the program {arguments[0]} is not on this machine; install it.")
+        raise InfrastructureError(f"the program {arguments[0]} is not installed on this machine; install it.")
     try:
         return subprocess.run(  # noqa: S603 - a list of arguments, not shell text
             [program, *arguments[1:]],
@@ -56,7 +56,7 @@ def run(
             check=False,
         )
     except subprocess.TimeoutExpired as error:
-        raise InfrastructureError(f"`{' '.join(arguments)}` did not end within {timeout_s:g} s.") from error
+        raise InfrastructureError(f"`{' '.join(arguments)}` timed out after {timeout_s:g} s.") from error
     except OSError as error:
         raise InfrastructureError(f"the program {arguments[0]} cannot be started: {error.strerror}.") from error
 
@@ -77,7 +77,7 @@ def check(
     result = run(arguments, stdin=stdin, timeout_s=timeout_s, environment=environment, directory=directory)
     if result.returncode == 0:
         return result.stdout.decode(errors="replace")
-    message = f"`{' '.join(arguments)}` gave exit status {result.returncode}"
+    message = f"`{' '.join(arguments)}` exited with status {result.returncode}"
     output = (result.stderr or result.stdout).decode(errors="replace")
     output_in_one_line = " ".join(output.split())
     if output_in_one_line:
@@ -97,5 +97,5 @@ def start_watchdog(script: str, *arguments: str) -> subprocess.Popen[bytes]:
 
 
 def cancel_watchdog(watchdog: subprocess.Popen[bytes]) -> None:
-    """End a watchdog without running its script."""
+    """Stop a watchdog without running its script."""
     watchdog.communicate(b"\n")

@@ -1,4 +1,4 @@
-"""Ends a long computation at a deadline, at places that the computation chooses.
+"""Cooperative cancellation: stops a long computation at the first checkpoint after a deadline.
 
     try:
         with deadline_after(3.0):
@@ -24,7 +24,7 @@ from typing import Final, TypeVar
 from splitbrain.base import clock
 
 now_ns: Callable[[], int] = clock.monotonic_ns
-"""The clock of deadlines and of the checkers' budgets. Tests replace it with CPU time."""
+"""The clock of deadlines and of the checkers' time limits. Tests replace it with CPU time."""
 ITEMS_PER_CHECKPOINT: Final = 1024
 OVERTIME_S: Final = 1.0
 
@@ -33,7 +33,7 @@ _deadline_ns: ContextVar[float | None] = ContextVar("deadline_ns", default=None)
 
 
 class TimeIsUp(BaseException):
-    """The deadline passed. It is a BaseException, so that `except Exception` does not take it for a failure."""
+    """The deadline passed. It is a BaseException, so that `except Exception` does not catch it."""
 
 
 @contextmanager
@@ -56,7 +56,7 @@ def deadline_after(seconds: float | None) -> Iterator[None]:
 
 @contextmanager
 def overtime() -> Iterator[None]:
-    """Give the block at least OVERTIME_S, even after the deadline, so that it can write down a proof it has found."""
+    """Give the block at least OVERTIME_S, even after the deadline, so that it can finish a proof it has found."""
     deadline_ns = _deadline_ns.get()
     if deadline_ns is not None:
         deadline_ns = max(deadline_ns, now_ns() + OVERTIME_S * 1e9)

@@ -1,7 +1,7 @@
 """The errors that can occur outside an operation.
 
     SplitbrainError                exit code  what it means
-    ├── UsageError                     254    what the user typed or wrote is wrong
+    ├── UsageError                     254    invalid arguments or input
     │   ├── PlanError                         a plan names something unknown or has a wrong type
     │   │   └── PluginImportError             a plugin or its driver cannot be imported
     │   └── HistoryError                      a history file is missing or has a broken line
@@ -12,7 +12,7 @@
     │   └── RemoteError                       a command on a node failed or timed out
     └── StoreError                     255    a run directory could not be written or read
 
-A message is one sentence that says what failed, which value was involved, and what to do. The error of a single
+A message is one sentence that states what failed, which value was involved, and what to do. The error of a single
 operation is not an exception: the worker records it as the operation's outcome.
 """
 
@@ -25,13 +25,13 @@ from collections.abc import Iterable
 
 
 class SplitbrainError(Exception):
-    """Base of all errors shown to a user as one sentence."""
+    """The base class of all user-facing errors. The message is one sentence, and `exit_code` is the CLI's status."""
 
     exit_code = 255
 
 
 class UsageError(SplitbrainError):
-    """What the user typed or wrote is wrong."""
+    """Invalid command-line arguments or input files."""
 
     exit_code = 254
 
@@ -80,9 +80,9 @@ class RemoteError(InfrastructureError):
         self.command = command
         self.status = status
         self.output = output
-        outcome = "no answer before the deadline" if status is None else f"exit status {status}"
+        outcome = "gave no response before the deadline" if status is None else f"exited with status {status}"
         command_in_one_line = " ".join(command.split())
-        message = f"{node}: `{command_in_one_line}` gave {outcome}"
+        message = f"{node}: `{command_in_one_line}` {outcome}"
         last_lines = output.strip().splitlines()[-3:]
         if last_lines:
             message += ": " + " / ".join(last_lines)
@@ -130,7 +130,7 @@ def find_meant(name: str, known: Iterable[str]) -> str | None:
 
 
 def describe_installation(package: str) -> str:
-    """Say how to install a package beside splitbrain, as the end of a sentence.
+    """Describe how to install a package beside splitbrain, as the end of a sentence.
 
     The command names this interpreter, because Debian rejects a bare `pip install`. It names no extra of ours, because
     the name `splitbrain` is not ours on PyPI.

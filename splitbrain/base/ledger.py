@@ -1,4 +1,4 @@
-"""The undo log: every change to this machine or to the user's system is recorded here before it is made.
+"""The undo log: every change to this machine or to the user's system is recorded here before it is applied.
 
     with Ledger(run_id) as ledger:
         change = ledger.add(LedgerEntry("namespace", f"splitbrain-{run_id}-n1"))
@@ -122,9 +122,9 @@ class Change:
                     raise InfrastructureError("that needs credentials, which are not stored.")
                 for name, fingerprint in self.entry.variables.items():
                     if _fingerprint(name) != fingerprint:
-                        raise InfrastructureError(f"the variable ${name} is not as it was during the run.")
+                        raise InfrastructureError(f"the variable ${name} has changed since the run.")
                 was_in_effect: bool = resolve_name(UNDO_FUNCTIONS[self.entry.kind])(self.entry)
-            except Exception as error:  # a damaged entry must not keep the others from being undone
+            except Exception as error:  # a damaged entry must not prevent the others from being undone
                 self.mark_failed(str(error) if isinstance(error, SplitbrainError | OSError) else repr(error))
                 raise UndoError(self.failure) from error
             self.mark_undone()
@@ -148,7 +148,7 @@ class Change:
         return f"Left in place: {self}. To undo that, {self.entry.remedy}."
 
     def report_at_exit(self) -> None:
-        """Have this process name the change, and how to undo it, if it exits before that is done."""
+        """Make this process report the change, and how to undo it, if it exits before that is done."""
         is_manual = self.entry.kind == MANUAL
         if not self.entry.remedy or (is_manual and not self.failure):
             return
@@ -162,7 +162,7 @@ class Change:
 
 
 class Ledger:
-    """The undo log of one run, or of one temporary directory. Use as a context manager. The first entry creates the file.
+    """The undo log of a run or a temporary directory. Use as a context manager. The first entry creates the file.
 
     Args:
         targets: Names of the user's systems that the run changes, from `Environment.list_targets`.
@@ -196,10 +196,10 @@ class Ledger:
             error.add_note(str(failure))
 
     def add(self, entry: LedgerEntry) -> Change:
-        """Record a change before making it. Any thread may call it.
+        """Record a change before applying it. Any thread may call it.
 
         Raises:
-            InfrastructureError: It cannot be recorded, and so must not be made.
+            InfrastructureError: It cannot be recorded, and so must not be applied.
         """
         entry = replace(entry, targets=self.targets)
         line = msgspec.json.encode(_without_credentials(entry)) + b"\n"
@@ -228,7 +228,7 @@ class Ledger:
         list(_undo_all([change for change in self.list_changes(kinds) if not change.failure]))
 
     def make_directory(self, where: Path | None = None) -> Path:
-        """Make an empty directory that only this user can open.
+        """Create an empty directory that only this user can open.
 
         Args:
             where: The parent directory; by default the system's temporary directory.
@@ -241,10 +241,10 @@ class Ledger:
             is_world_writable = mode & stat.S_IWOTH
             is_sticky = mode & stat.S_ISVTX
             if is_world_writable and not is_sticky:
-                raise InfrastructureError(f"{parent}: everybody can replace what is in this directory; name another.")
+                raise InfrastructureError(f"{parent}: the directory is world-writable; choose another.")
             directory.mkdir(mode=0o700)
         except OSError as error:
-            raise InfrastructureError(f"The directory {directory} cannot be made: {error.strerror}.") from error
+            raise InfrastructureError(f"The directory {directory} cannot be created: {error.strerror}.") from error
         return directory
 
     def _create_file(self) -> IO[bytes]:
@@ -275,7 +275,7 @@ def fingerprint_variables(text: str, implicit: Iterable[str]) -> dict[str, str]:
 def _fingerprint(name: str) -> str:
     """A 16-bit hash detects nearly every change. A credential may be renewed, so it need only be set."""
     value = os.environ.get(name, "")
-    # A name such as LEADER_KEY may also say which object a command changes.
+    # A name such as LEADER_KEY may also identify which object a command changes.
     if (
         value
         and passwords.is_credential_name(name)
@@ -307,14 +307,14 @@ def _undo_all(changes: list[Change]) -> Iterator[Change]:
 def _raise_failures(changes: Iterable[Change]) -> None:
     failures = dict.fromkeys(change.failure for change in changes if change.failure)
     if failures:
-        raise UndoError(" ".join([*failures, "`splitbrain cleanup` tries again, or says how to undo it by hand."]))
+        raise UndoError(" ".join([*failures, "`splitbrain cleanup` retries, or explains how to undo it manually."]))
 
 
 # ── the leftovers of other processes ─────────────────────────────────────────────────────────────────────────────────
 
 
 def list_leftovers() -> list[Change]:
-    """List the changes that ended runs have not undone. They can only be inspected."""
+    """List the changes that terminated runs have not undone. They can only be inspected."""
     leftovers = []
     for path in _list_ledgers():
         with _open_leftovers(path, includes_live=False) as changes:
@@ -339,13 +339,13 @@ def undo_leftovers(
     amend: Callable[[LedgerEntry], LedgerEntry] = lambda entry: entry,
     report_manual: Callable[[str], None] | None = None,
 ) -> Iterator[Change]:
-    """Undo what ended runs have left behind, and yield each change that was still in effect.
+    """Undo what terminated runs have left behind, and yield each change that was still in effect.
 
     Args:
         is_wanted: Selects the changes.
         includes_live: Whether to undo those of live runs too.
         amend: Returns the entry to use in place of a stored one, for a caller that has its credentials.
-        report_manual: Tells the user of a change that has no undo. Without it, such entries stay.
+        report_manual: Reports a change that has no undo. Without it, such entries stay.
 
     Raises:
         UndoError: At the end, if an undo failed. All others have been tried.
@@ -355,7 +355,7 @@ def undo_leftovers(
         with _open_leftovers(path, includes_live=includes_live) as changes:
             if not any(map(is_wanted, changes)):
                 continue
-        # Another cleanup may be at work on this ledger. So wait for it, and read again.
+        # Another cleanup may be working on this ledger. So wait for it, and read again.
         with excluding_other_cleanups(), _open_leftovers(path, includes_live=includes_live) as changes:
             wanted = list(filter(is_wanted, changes))
             for change in wanted:
@@ -370,7 +370,7 @@ def undo_leftovers(
 
 
 def _list_ledgers() -> list[Path]:
-    """Newest run first: its faults may keep the data of an older run from being removed."""
+    """Newest run first: its faults may prevent the data of an older run from being removed."""
     ledgers = []
     for directory in _list_candidate_directories():
         with contextlib.suppress(OSError):
@@ -446,7 +446,7 @@ def excluding_other_cleanups() -> Iterator[None]:
         yield
 
 
-# ── where ledgers are kept ───────────────────────────────────────────────────────────────────────────────────────────
+# ── where ledgers are stored ──────────────────────────────────────────────────────────────────────────────────────────
 
 
 def choose_state_directory() -> Path:

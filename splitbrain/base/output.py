@@ -96,7 +96,7 @@ class Output:
         return cast("TextIO", Output(self._stream, is_escaped=True, vital=self._vital))
 
     def write(self, text: str) -> int:
-        """Write the text, escaping characters that the stream's encoding lacks.
+        """Write the text, escaping characters that the stream cannot encode.
 
         Raises:
             StoreError: The stream is vital, and cannot be written.
@@ -143,7 +143,7 @@ def open_missing_streams() -> None:
 
     Call it before opening any file. Otherwise that file gets the free descriptor, and child processes print into it.
     """
-    # `open` returns the lowest free descriptor. So keep opening until that is no standard stream.
+    # `open` returns the lowest free descriptor. So keep opening until that is not a standard stream.
     descriptor = os.open(os.devnull, os.O_RDWR)
     while descriptor <= STDERR_DESCRIPTOR:
         os.set_inheritable(descriptor, True)

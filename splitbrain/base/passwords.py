@@ -1,4 +1,4 @@
-"""Recognises the credentials in a user's commands, URLs and requests by their place. `redaction.py` uses their values.
+"""Recognises credentials in commands, URLs and requests by their position. `redaction.py` uses their values.
 
 The password that we generate for a cluster (`make_password`) has a fixed format, by which it is always found.
 """
@@ -90,16 +90,16 @@ _PLACES: Final = (
     # A text that is one URL. No shell reads it, so X may have spaces and quotes.
     rf"\A[\w+.-]+://(?:[^\s:/@]*|[^\s:/]*(?=:[^?]*@)):(?!{_MORE_HOSTS})(?!(?:\d+|\$?\{{\w+\}}|\$\w+)/)(?P<bare>.+)@[^\s@]*\Z",
 )
-"""Where a password X can stand. The patterns stay text: most commands never need them, and compiling is slow."""
+"""Where a password X can appear. The patterns stay text: most commands never need them, and compiling is slow."""
 _NO_PASSWORD: Final = re.compile(
     r"\$\w+|\$[{(].*|`.*|\{\w+\}"
     r"|true|false|yes|no|on|off|none|trust|simple|strict|weak|required|optional|enabled|disabled",
     re.IGNORECASE,
 )
-"""Values that are no password: a variable, a command substitution, one of our placeholders, a switch, or a mode."""
+"""Values that are not passwords: a variable, a command substitution, one of our placeholders, a switch, or a mode."""
 _FILE_STARTS: Final = ("./", "../")
 _LOWER_CASE_VARIABLE: Final = re.compile(r"\$[a-z]\w*")
-"""In single quotes this is a password. '$NAME' is taken for a variable, which an outer shell may fill in."""
+"""In single quotes this is a password. '$NAME' is treated as a variable, which an outer shell may fill in."""
 _MIXED_CASE_VARIABLE: Final = re.compile(r"\$(?=.*[a-z])(?=.*[A-Z])(?=.*\d)[A-Za-z\d]+")
 """This is more likely a password that begins with $."""
 _CHOICE: Final = re.compile(r"(?<!\$)\{choose:([^{}]*)\}")
@@ -261,7 +261,7 @@ def find_passwords(text: str) -> list[str]:
 
 
 def find_variable_passwords(text: str) -> list[str]:
-    """Return the values of the variables in a text that stand in a password's place, or are named like one."""
+    """Return the values of the variables in a text that appear in a password's position, or are named like one."""
     values = {name: os.environ[name] for name in _VARIABLE.findall(text) if os.environ.get(name)}
     if not values:
         return []

@@ -80,7 +80,7 @@ def read_group(file: Path, group: str) -> dict[str, Any]:
     """Return what a file adds to a group such as "faults", by name. The file is executed only once.
 
     Raises:
-        PlanError: The file cannot be read, raises an exception, or has something else than a dict for this group.
+        PlanError: The file cannot be read, raises an exception, or has something other than a dict for this group.
     """
     plugins = getattr(_load(file), group.upper(), {})
     if not isinstance(plugins, dict) or not all(isinstance(name, str) for name in plugins):

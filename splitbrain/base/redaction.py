@@ -9,9 +9,9 @@ Compose services. `Run.write`, `Run.log`, the recorder, the clients' log and the
 How widely a value is replaced depends on what else it could be:
 
     value                            in external text (`redact`)    in our reports (`redact_report`)
-    distinctive: hunter22            everywhere, also if cut off    everywhere
+    distinctive: hunter22            everywhere, even truncated     everywhere
     a word, a number or an address   as a whole word                nowhere
-    short or common: 1, postgres     where a credential stands      nowhere
+    short or common: 1, postgres     where a credential appears     nowhere
 
 External text is what servers, clients and commands wrote. It is redacted before a report quotes it. So a password such
 as "violation" is removed, and changes no verdict. Words that checkers look for in logs count as common (`mark_public`).
@@ -57,7 +57,7 @@ _NEAR_CREDENTIALS: Final = r"(?i)auth|key|token|secret|pass|cookie|session|jwt|h
 """A variable with one of these may hold a credential in a syntax that we do not know."""
 _COLOUR: Final = re.compile(r"\x1b\[[\d;]*m")
 _SEPARATORS: Final = " \t:=>[\\\"'"
-"""What may stand between a label and its value, as in `password=`, `"X-Token": "` or `--password `."""
+"""What may appear between a label and its value, as in `password=`, `"X-Token": "` or `--password `."""
 _NAME_CHARACTERS: Final = f"{string.ascii_letters}{string.digits}_.-"
 
 
@@ -227,7 +227,7 @@ def add_environment(variables: Mapping[str, str]) -> None:
 def _is_credential_variable(name: str, value: str) -> bool:
     if passwords.is_credential_name(name):
         return name.upper().endswith("PASSWORD") or not re.match(r"/(?:run|etc|var|tmp|home|root)/", value)
-    # DB_PASSWORD_SOURCE may say where the password is, or be that of the source. So its value decides.
+    # DB_PASSWORD_SOURCE may hold the password's location, or be that of the source. So its value decides.
     return passwords.mentions_credential(name) and _is_distinctive(value) and not re.fullmatch(_LOCATION, value)
 
 

@@ -37,7 +37,7 @@ _declared: dict[tuple[str, str], Any] = {}
 
 
 def declare(group: str, name: str, plugin: object) -> None:
-    """Let `load` find something that a plan declares. `names` leaves it out, since other plans do not have it."""
+    """Let `load` find something that a plan declares. `names` omits it, since other plans do not have it."""
     _declared[group, name] = plugin
 
 
@@ -100,12 +100,12 @@ def _find_raising_driver(error: BaseException) -> str:
 
 
 def advise_on_name(group: str, name: str) -> str:
-    """Return advice to append to an error about a name that a group lacks."""
-    return f"{suggest_name(name, names(group))} For one of your own, add --plugin FILE."
+    """Return advice to append to an error about a name that is not in a group."""
+    return f"{suggest_name(name, names(group))} For a custom one, add --plugin FILE."
 
 
 def check_files() -> None:
-    """Load the user's plugin files, so that a mistake in one is reported before anything starts.
+    """Load the user's plugin files, so that an error in one is reported before anything starts.
 
     Raises:
         PlanError: A file cannot be loaded, adds nothing, or uses a name that is taken.
@@ -141,7 +141,7 @@ def _read_files(group: str) -> dict[str, Any]:
     return plugins
 
 
-@cache  # reading the metadata of everything installed takes milliseconds, and a run asks several times
+@cache  # reading the metadata of everything installed takes milliseconds, and a run needs it several times
 def _entries(group: str) -> dict[str, EntryPoint]:
     from importlib.metadata import entry_points
 

@@ -3,7 +3,7 @@
     with ShellCommand("kubectl apply -f chaos.yaml") as command:
         status = command.wait(30.0)
 
-The command has a session of its own, so Ctrl-C does not reach it. Its output goes to a file without a name, because a
+The command has its own session, so Ctrl-C does not reach it. Its output goes to a file without a name, because a
 pipe would stay open as long as any program that it has started.
 """
 
@@ -82,9 +82,9 @@ class ShellCommand:
         return None
 
     def describe(self) -> str:
-        """Say how it ended, as in "gave exit status 1: no such pod". Passwords are masked."""
+        """Describe how it ended, as in "exited with status 1: no such pod". Passwords are masked."""
         status = self.process.poll()
-        ending = "did not end in time" if status is None else f"gave exit status {status}"
+        ending = "did not end in time" if status is None else f"exited with status {status}"
         if not self._quotes_output:
             return ending
         size = os.fstat(self._output.fileno()).st_size

@@ -1,4 +1,4 @@
-"""Ends the program within ten seconds of SIGTERM, whatever it is doing.
+"""Terminates the process within ten seconds of SIGTERM, whatever it is doing.
 
 Signal handlers start the graceful shutdown: they raise KeyboardInterrupt or cancel the run, which is then torn down,
 checked and reported. But handlers run only between two instructions of the main thread, and the shutdown can hang in a
@@ -31,7 +31,7 @@ exit_code = 130
 leftovers: dict[object, str] = {}
 """A message for each change to the user's system that this process has yet to undo. The ledger maintains it."""
 manual_undos: dict[str, str] = {}
-"""For each change that splitbrain has no way to undo, how the user can. Unlike `leftovers`, these are no failure."""
+"""For each change that splitbrain has no way to undo, how the user can. Unlike `leftovers`, these are not a failure."""
 _ends_ns: int | None = None
 
 
@@ -98,7 +98,7 @@ def _exit_after_signal(signal_pipe: int) -> None:
             break
     _ends_ns = clock.monotonic_ns() + int(ENDS_S * 1e9)
     clock.sleep_s(ENDS_S)
-    message = f"splitbrain: Forced to exit: still running {ENDS_S:g} s after it was asked to end.\n"
+    message = f"splitbrain: Forced to exit: still running {ENDS_S:g} s after the termination signal.\n"
     with suppress(OSError):  # the terminal may be gone
         os.write(2, output.escape_multiline(message + describe_leftovers()).encode())
     os._exit(exit_code)

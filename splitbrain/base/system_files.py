@@ -1,7 +1,7 @@
 """Loads a system from a Python file, for `splitbrain run ./my_store.py`.
 
 The plan of such a run has the file's absolute path as its `system`. A run directory may come from someone else, and
-loading a file executes it. So a file is loaded only after the user has asked to run it, by a command or in a Python
+loading a file executes it. So a file is loaded only after the user has explicitly run it, by a command or in a Python
 test, which `allow` records:
 
 - in the variable SPLITBRAIN_SYSTEM_FILES, for this process and its workers;
@@ -29,7 +29,7 @@ from splitbrain.base.output import escape_line
 
 VARIABLE: Final = "SPLITBRAIN_SYSTEM_FILES"
 """The allowed files, one absolute path on each line."""
-MISTAKES: Final = (NameError, AttributeError, TypeError, ImportError, SystemExit)
+PROGRAMMING_ERRORS: Final = (NameError, AttributeError, TypeError, ImportError, SystemExit)
 """Errors that no fault of a cluster explains."""
 
 _loaded: dict[str, Any] = {}
@@ -60,7 +60,7 @@ def allow(file: Path) -> str:
     """Record that the user asked to run this file. Returns the `system` of its plans."""
     path = _absolute_name(file)
     if len(path.splitlines()) != 1:
-        raise PlanError(f"The name of a system's file cannot have a line break: {path!r}.")
+        raise PlanError(f"The name of a system file cannot contain a line break: {path!r}.")
     if path not in _allowed_for_process():
         os.environ[VARIABLE] = "\n".join([*_allowed_for_process(), path])
     _newly_allowed.add(path)
@@ -70,7 +70,7 @@ def allow(file: Path) -> str:
 def _remember(path: str) -> None:
     """Allow a file for later commands."""
     if path not in _allowed_for_user():
-        with contextlib.suppress(OSError):  # the run works without the list; later commands say what to do
+        with contextlib.suppress(OSError):  # the run works without the list; later commands explain what to do
             _list_path().parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             with _list_path().open("ab") as list_file:
                 list_file.write(os.fsencode(path) + b"\n")
@@ -83,7 +83,7 @@ def _absolute_name(file: Path) -> str:
 
 
 def find_rejection(system: str) -> str:
-    """Say why a plan's `system` must not be loaded; "" if it may be."""
+    """Explain why a plan's `system` must not be loaded; "" if it may be."""
     if not is_file(system) or system in _allowed_for_process() or system in _allowed_for_user():
         return ""
     return (
@@ -114,7 +114,7 @@ def load(system: str) -> Any:
 def _load_file(file: Path) -> Any:
     try:
         if not stat.S_ISREG(file.stat().st_mode):  # reading a pipe would block
-            raise PlanError(f"{file}: the system's file cannot be read: it is no regular file.")
+            raise PlanError(f"{file}: the system's file cannot be read: it is not a regular file.")
         source = file.read_bytes()
     except OSError as error:
         raise PlanError(f"{file}: the system's file cannot be read: {error.strerror}.") from error
@@ -129,12 +129,12 @@ def _load_file(file: Path) -> Any:
 
 
 def warn_unless_loaded(system: str) -> None:
-    """If the system of a stored run is a file that cannot be loaded, tell the user what is left out, and why."""
+    """If the system of a stored run is a file that cannot be loaded, tell the user what is ignored, and why."""
     try:
         if is_file(system):
             load(system)
     except PlanError as error:
-        sys.stderr.write(escape_line(f"note: The system's guarantees and log patterns are left out. {error}") + "\n")
+        sys.stderr.write(escape_line(f"note: The system's guarantees and log patterns are ignored. {error}") + "\n")
 
 
 def describe_failure(error: BaseException) -> str:
@@ -146,9 +146,9 @@ def describe_failure(error: BaseException) -> str:
     return ""
 
 
-def report_mistake(error: BaseException) -> None:
-    """Log an error that the run survives, if it looks like a mistake in a loaded file and not like a fault."""
-    if not isinstance(error, MISTAKES):
+def report_bug_in_file(error: BaseException) -> None:
+    """Log an error that the run survives, if it looks like a bug in a loaded file and not like a fault."""
+    if not isinstance(error, PROGRAMMING_ERRORS):
         return
     sentence = describe_failure(error)
     if sentence:
@@ -160,7 +160,7 @@ def report_mistake(error: BaseException) -> None:
 class SiblingFinder:
     """Finds the modules beside a user's file, but only when that file or one of them imports them.
 
-    With the directory in `sys.path`, a library's optional import, such as `msvcrt`, would execute a stranger's file in
+    With the directory in `sys.path`, a library's optional import, such as `msvcrt`, would execute an untrusted file in
     it.
     """
 
@@ -188,7 +188,7 @@ def _find_importer() -> str:
 
 
 def _execute(file: Path, source: bytes) -> ModuleType:
-    """Run the file in a package of its own, so that both `import client` and `from . import client` work."""
+    """Run the file in its own package, so that both `import client` and `from . import client` work."""
     path_hash = hashlib.sha256(os.fsencode(file)).hexdigest()[:12]
     package = ModuleType(f"system_file_{path_hash}")
     package.__path__ = [str(file.parent)]

@@ -1,4 +1,4 @@
-"""Puts numbers and lists of names into sentences."""
+"""Formats numbers and lists of names for messages."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def format_number(number: int) -> str:
 def format_count(number: int, noun: str, plural: str = "") -> str:
     """Format a `number` with its `noun`: "1 fault", "2 faults". Pass `plural` if it is irregular."""
     if number != 1:
-        noun = plural or f"{noun}s"
+        noun = plural or (f"{noun}es" if noun.endswith("ss") else f"{noun}s")
     return f"{format_number(number)} {noun}"
 
 

@@ -118,7 +118,7 @@ def end_with_parent(parent: int) -> None:
     So start such processes only from a thread that lives as long as the harness.
 
     Args:
-        parent: The parent's process id. If the parent is gone already, this process exits at once.
+        parent: The parent's process id. If the parent is gone already, this process exits immediately.
     """
     if sys.platform == "linux":
         _LIBC.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import msgspec
 
-from splitbrain.generator.lift import Next, Wrapper, ask, tell
+from splitbrain.generator.lift import Next, Wrapper, apply_event, next_op
 from splitbrain.generator.protocol import Context, Generator, Pending
 from splitbrain.history.op import Op
 
@@ -37,7 +37,7 @@ class Limit(Wrapper, frozen=True):
     def op(self, ctx: Context) -> Next:
         if self.remaining <= 0:
             return None
-        step = ask(self.generator, ctx)
+        step = next_op(self.generator, ctx)
         if step is None:
             return None
         op, rest = step
@@ -54,7 +54,7 @@ class Repeat(Wrapper, frozen=True):
     def op(self, ctx: Context) -> Next:
         if self.remaining is not None and self.remaining <= 0:
             return None
-        step = ask(self.generator, ctx)
+        step = next_op(self.generator, ctx)
         if step is None:
             return None
         op, rest = step
@@ -75,14 +75,14 @@ class UntilOk(msgspec.Struct, frozen=True):
     def op(self, ctx: Context) -> Next:
         if self.done:
             return None
-        step = ask(self.generator, ctx)
+        step = next_op(self.generator, ctx)
         if step is None:
             return None
         op, rest = step
         return op, UntilOk(rest, _add_if_invoked(self.active, op))
 
     def update(self, ctx: Context, event: Op) -> Generator:
-        updated = tell(self.generator, ctx, event)
+        updated = apply_event(self.generator, ctx, event)
         if event.type != "invoke" and event.process in self.active:
             done = self.done or event.type == "ok"
             return UntilOk(updated, self.active - {event.process}, done)

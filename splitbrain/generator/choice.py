@@ -1,7 +1,7 @@
 """Generators that choose between others: the earliest, or one at random.
 
 Ties between equally early operations are broken at random. A pending alternative keeps its new state, such
-as a timer that it has started. An alternative whose operation was not chosen keeps its old state and is asked again.
+as a timer that it has started. An alternative whose operation was not chosen keeps its old state and is polled again.
 
     >>> from splitbrain.generator.simulate import quick
     >>> both = any_(Op(f="later", time=50), Op(f="now"))
@@ -16,7 +16,7 @@ from typing import Final
 
 import msgspec
 
-from splitbrain.generator.lift import Next, ask, tell
+from splitbrain.generator.lift import Next, apply_event, next_op
 from splitbrain.generator.protocol import BUSY, PENDING, Context, Generator, Pending
 from splitbrain.history.op import Op
 
@@ -35,7 +35,7 @@ def mix(*generators: Generator) -> Generator:
 
 
 class Offers:
-    """Collects the answers of several generators, and picks the earliest operation.
+    """Collects the results of `op` from several generators, and picks the earliest operation.
 
     Attributes:
         alternatives: The next state of each generator; None if it is exhausted.
@@ -49,15 +49,15 @@ class Offers:
         self._earliest: list[tuple[int, Op, Generator]] = []
         self._earliest_ns = 0
         self._is_any_pending = False
-        self._until_ns: int = BUSY.until_ns or 0  # when the first pending generator wants to be asked again
+        self._until_ns: int = BUSY.until_ns or 0  # when the first pending generator must be polled again
 
     def add(self, index: int, before: Generator, step: Next) -> None:
-        """Add one generator's answer.
+        """Add the result of one generator's `op`.
 
         Args:
             index: Its position in `alternatives`.
-            before: Its state before it was asked, which is kept if its operation is not picked.
-            step: Its answer.
+            before: Its state before the call, which is kept if its operation is not picked.
+            step: The result.
         """
         if step is None:
             return
@@ -108,7 +108,7 @@ class _Choice(msgspec.Struct, frozen=True):
     generators: tuple[Generator, ...]
 
     def update(self, ctx: Context, event: Op) -> Generator:
-        updated = tuple(tell(generator, ctx, event) for generator in self.generators)
+        updated = tuple(apply_event(generator, ctx, event) for generator in self.generators)
         if all(map(is_, updated, self.generators)):
             return self
         return msgspec.structs.replace(self, generators=updated)
@@ -123,7 +123,7 @@ class AnyOf(_Choice, frozen=True):
     def op(self, ctx: Context) -> Next:
         offers = Offers(len(self.generators))
         for index, generator in enumerate(self.generators):
-            offers.add(index, generator, ask(generator, ctx))
+            offers.add(index, generator, next_op(generator, ctx))
         op = offers.pick(ctx)
         if op is None:
             return None
@@ -132,7 +132,7 @@ class AnyOf(_Choice, frozen=True):
 
 
 class Mix(_Choice, frozen=True):
-    """See `mix`; `chosen` is the index of a generator that was drawn but is still pending."""
+    """See `mix`; `chosen` is the index of a generator that was chosen but is still pending."""
 
     chosen: int | None = None
 
@@ -142,12 +142,12 @@ class Mix(_Choice, frozen=True):
         while generators:
             if index is None:
                 index = ctx.random.randrange(len(generators))
-            step = ask(generators[index], ctx)
+            step = next_op(generators[index], ctx)
             if step is not None:
                 op, rest = step
                 chosen = index if isinstance(op, Pending) else None
                 return op, Mix(_replace_at(generators, index, rest), chosen)
-            # That one is exhausted: drop it and draw again.
+            # That one is exhausted: drop it and choose another.
             generators = generators[:index] + generators[index + 1 :]
             index = None
         return None

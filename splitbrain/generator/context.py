@@ -54,7 +54,7 @@ class ThreadTable:
 
 
 class ThreadContext(msgspec.Struct, eq=False, gc=False):  # a Struct because several are made for every operation
-    """One moment, as a generator sees it. Build the first with `start`.
+    """An immutable `Context`. Build the first with `start`.
 
     Attributes:
         time_ns: Nanoseconds since the start of the run.

@@ -1,7 +1,7 @@
 """Lets plain data, such as `[Op(f="write", value=1), Op(f="read")]`, serve as a generator.
 
-`lift` turns every form of `protocol.Generator` into a `Step`. Combinators call their children through `ask` and `tell`,
-which accept all forms.
+`lift` turns every form of `protocol.Generator` into a `Step`. Combinators call their children through `next_op` and
+`apply_event`, which accept all forms.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from splitbrain.generator.protocol import BUSY, Context, Generator, Pending, Ste
 from splitbrain.history.op import Op
 
 Next: TypeAlias = tuple[Op | Pending, Generator] | None
-"""What `Step.op` answers."""
+"""What `Step.op` returns."""
 
 ANY_PROCESS: Final = -1
 """The default of `Op.process`. In a template, it lets any free thread take the operation."""
@@ -38,12 +38,12 @@ def lift(generator: Generator) -> Step | None:
     if isinstance(generator, Sequence) and not isinstance(generator, str | bytes):
         return Concat(generator) if generator else None
     raise SplitbrainError(
-        f"A generator was wanted (an Op, a function of the context, a sequence, or None), but {_short_repr(generator)} "
+        f"Expected a generator (an Op, a function of the context, a sequence, or None), but {_short_repr(generator)} "
         "was found."
     )
 
 
-def ask(generator: Generator, ctx: Context) -> Next:
+def next_op(generator: Generator, ctx: Context) -> Next:
     """Call `op` on any form of generator. This is the hottest path of a run, so the common forms bypass `lift`."""
     if type(generator) is Op:
         return emit(generator, ctx)
@@ -56,7 +56,7 @@ def ask(generator: Generator, ctx: Context) -> Next:
     return lifted.op(ctx)
 
 
-def tell(generator: Generator, ctx: Context, event: Op) -> Generator:
+def apply_event(generator: Generator, ctx: Context, event: Op) -> Generator:
     """Call `update` on any form of generator, with the context after the event.
 
     Returns:
@@ -112,7 +112,7 @@ class Wrapper(msgspec.Struct, frozen=True):
         raise NotImplementedError
 
     def update(self, ctx: Context, event: Op) -> Generator:
-        after = tell(self.generator, ctx, event)
+        after = apply_event(self.generator, ctx, event)
         if after is self.generator:
             return self
         return msgspec.structs.replace(self, generator=after)
@@ -137,9 +137,9 @@ class FunctionCalls(msgspec.Struct, frozen=True):
     current: Step | None = None
 
     def op(self, ctx: Context) -> Next:
-        step = ask(self.current, ctx)
+        step = next_op(self.current, ctx)
         if step is None:
-            step = ask(self.function(ctx), ctx)
+            step = next_op(self.function(ctx), ctx)
         if step is None:
             return None  # an empty generator counts as None, or this would loop forever
         op, rest = step
@@ -167,12 +167,12 @@ class Concat(msgspec.Struct, frozen=True):
 
     def op(self, ctx: Context) -> Next:
         position = self.position
-        step = ask(self._get_current(), ctx)
+        step = next_op(self._get_current(), ctx)
         while step is None:
             position += 1
             if position >= len(self.generators):
                 return None
-            step = ask(self.generators[position], ctx)
+            step = next_op(self.generators[position], ctx)
 
         op, rest = step
         if rest is not None:
@@ -183,7 +183,7 @@ class Concat(msgspec.Struct, frozen=True):
 
     def update(self, ctx: Context, event: Op) -> Generator:
         current = self._get_current()
-        updated = tell(current, ctx, event)
+        updated = apply_event(current, ctx, event)
         if updated is current:
             return self
         return Concat(self.generators, self.position, updated, has_begun=True)

@@ -1,4 +1,4 @@
-"""What a generator is: a pure value that says what to do next.
+"""The generator protocol. A generator is a pure value that yields the next operation, as in `jepsen.generator`.
 
 A generator has two methods. `op` receives a context with the time and the free threads, and returns the next operation
 and the generator that follows; it never blocks, sleeps or reads a clock. `update` receives every event (invocations and
@@ -19,9 +19,10 @@ from splitbrain.randomness.streams import Random
 
 
 class Context(Protocol):
-    """What a generator may know. The interpreter provides it, or `simulate` in a test."""
+    """The time and the threads, as a generator sees them. The interpreter provides it, or `simulate` in a test."""
 
     time_ns: int
+    """Nanoseconds since the start of the run."""
     random: Random
     """The seeded stream for all random choices."""
 
@@ -52,10 +53,10 @@ class Context(Protocol):
         """Whether every thread in `threads` is free."""
 
     def at(self, time_ns: int) -> Context:
-        """The same threads at another time."""
+        """Return the same context at another time, in nanoseconds since the start of the run."""
 
     def restrict(self, allowed: Allowed) -> Context:
-        """The same moment, for a generator that may use only some of the threads."""
+        """Return the same context, restricted to a subset of the threads."""
 
 
 Allowed: TypeAlias = Callable[[int | str], bool] | frozenset[int | str]
@@ -63,11 +64,11 @@ Allowed: TypeAlias = Callable[[int | str], bool] | frozenset[int | str]
 
 
 class Pending:
-    """A generator's answer when it has no operation yet. It is asked again after the next event, or at `until_ns`.
+    """Returned by a generator that has no operation yet. It is polled again after the next event, or at `until_ns`.
 
     Attributes:
-        until_ns: The earliest time at which the answer can change without an event. If None, the generator is polled
-            every millisecond.
+        until_ns: The earliest time at which the result can change without an event, on the clock of `Context.time_ns`.
+            If None, the generator is polled every millisecond.
     """
 
     __slots__ = ("until_ns",)

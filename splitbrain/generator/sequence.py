@@ -8,7 +8,7 @@
 
 from __future__ import annotations
 
-from splitbrain.generator.lift import Concat, Next, Wrapper, ask
+from splitbrain.generator.lift import Concat, Next, Wrapper, next_op
 from splitbrain.generator.protocol import BUSY, Context, Generator
 
 
@@ -25,4 +25,4 @@ class Synchronize(Wrapper, frozen=True):
     def op(self, ctx: Context) -> Next:
         if not ctx.all_free():
             return BUSY, self
-        return ask(self.generator, ctx)  # the barrier is passed, so the wrapper is dropped
+        return next_op(self.generator, ctx)  # the barrier is passed, so the wrapper is dropped

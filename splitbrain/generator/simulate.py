@@ -18,7 +18,7 @@ import msgspec
 
 from splitbrain.base.errors import SplitbrainError
 from splitbrain.generator.context import ThreadContext
-from splitbrain.generator.lift import ask, copy_op, tell
+from splitbrain.generator.lift import apply_event, copy_op, next_op
 from splitbrain.generator.protocol import BUSY, Generator, Pending
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.randomness.streams import Streams
@@ -40,7 +40,7 @@ def simulate(
         complete: Decides how and when each operation completes.
         concurrency: The number of workers.
         seed: The seed of the generator's random choices.
-        max_events: The history is cut off after this many events.
+        max_events: The history is truncated after this many events.
 
     Raises:
         SplitbrainError: The generator is stuck.
@@ -49,7 +49,7 @@ def simulate(
 
 
 def quick(generator: Generator, concurrency: int = 2, seed: int = 0) -> list[Op]:
-    """Like `simulate`, but every operation succeeds at once."""
+    """Like `simulate`, but every operation succeeds immediately."""
     return simulate(generator, lambda op: (op.ok(), 0), concurrency, seed)
 
 
@@ -72,7 +72,7 @@ class _DryRun:
     def run(self, max_events: int) -> list[Op]:
         """Run until the generator is exhausted and all operations have completed."""
         while len(self.history) < max_events:
-            step = ask(self.generator, self.ctx)
+            step = next_op(self.generator, self.ctx)
             if step is None:
                 if not self.running:
                     break
@@ -93,7 +93,7 @@ class _DryRun:
 
     def _find_due_ns(self, op: Op | Pending) -> int:
         if isinstance(op, Op):
-            # An operation that could begin now goes before a completion at the same moment.
+            # An operation that could begin now goes before a completion at the same time.
             return (op.time or 0) - 1
         if op.until_ns is None:
             return self.ctx.time_ns + POLL_NS
@@ -114,7 +114,7 @@ class _DryRun:
             self.generator = rest
             return
         self.ctx = self.ctx.busy(self.ctx.thread(op.process), now_ns)
-        self.generator = tell(rest, self.ctx, op)
+        self.generator = apply_event(rest, self.ctx, op)
         completion, latency_ns = self.complete(op)
         heapq.heappush(self.running, (now_ns + latency_ns, op.index, completion))
 
@@ -124,7 +124,7 @@ class _DryRun:
         op = self._record(copy_op(completion, completion.process, now_ns))
         thread = self.ctx.thread(op.process)
         self.ctx = self.ctx.freed(thread, now_ns)
-        self.generator = tell(self.generator, self.ctx, op)
+        self.generator = apply_event(self.generator, self.ctx, op)
         if op.type == "info" and op.process != NEMESIS and isinstance(thread, int):
             self.ctx = self.ctx.retired(thread)
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import msgspec
 
-from splitbrain.generator.lift import Next, ask, tell
+from splitbrain.generator.lift import Next, apply_event, next_op
 from splitbrain.generator.protocol import Allowed, Context, Generator
 from splitbrain.history.op import NEMESIS, Op
 
@@ -47,7 +47,7 @@ class OnThreads(msgspec.Struct, frozen=True):
     generator: Generator
 
     def op(self, ctx: Context) -> Next:
-        step = ask(self.generator, ctx.restrict(self.allowed))
+        step = next_op(self.generator, ctx.restrict(self.allowed))
         if step is None:
             return None
         op, rest = step
@@ -57,7 +57,7 @@ class OnThreads(msgspec.Struct, frozen=True):
         restricted = ctx.restrict(self.allowed)
         if not restricted.has(ctx.thread(event.process)):
             return self
-        after = tell(self.generator, restricted, event)
+        after = apply_event(self.generator, restricted, event)
         if after is self.generator:
             return self
         return OnThreads(self.allowed, after)

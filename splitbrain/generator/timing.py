@@ -1,6 +1,6 @@
 """Generators that control when operations start.
 
-The time comes only from the context. A generator stores the time that it has drawn for its next operation, so asking
+The time comes only from the context. A generator stores the time that it has sampled for its next operation, so polling
 it again doesn't move that operation.
 
     >>> from splitbrain.generator.simulate import quick
@@ -15,7 +15,7 @@ from typing import Final
 
 import msgspec
 
-from splitbrain.generator.lift import Next, Wrapper, ask, copy_op, tell
+from splitbrain.generator.lift import Next, Wrapper, apply_event, copy_op, next_op
 from splitbrain.generator.protocol import BUSY, Context, Generator, Pending
 from splitbrain.history.op import NEMESIS, Op
 
@@ -37,8 +37,8 @@ def delay(seconds: float, generator: Generator) -> Generator:
 def rush_at_faults(generator: Generator) -> Generator:
     """Run up to a hundred times as fast while the nemesis injects a fault, for at most 0.2 s.
 
-    At an ordinary rate, a cluster is idle most of the time. Many bugs need an operation that is half done when the
-    fault strikes.
+    At an ordinary rate, a cluster is idle most of the time. Many bugs need an operation that is in flight when the
+    fault is injected.
     """
     return Rush(generator)
 
@@ -54,13 +54,13 @@ def time_limit(seconds: float, generator: Generator) -> TimeLimit:
 
 
 class Stagger(Wrapper, frozen=True):
-    """See `stagger`. Gaps are below `spread_ns`; `next_ns` is the earliest time of the next operation, once asked."""
+    """See `stagger`. Gaps are below `spread_ns`; `next_ns` is the earliest time of the next operation, once polled."""
 
     spread_ns: int
     next_ns: int | None = None
 
     def op(self, ctx: Context) -> Next:
-        step = ask(self.generator, ctx)
+        step = next_op(self.generator, ctx)
         if step is None:
             return None
         op, rest = step
@@ -75,13 +75,13 @@ class Stagger(Wrapper, frozen=True):
 
 
 class Delay(Wrapper, frozen=True):
-    """See `delay`; `next_ns` is the moment of the next operation, None before the first."""
+    """See `delay`; `next_ns` is the time of the next operation, None before the first."""
 
     gap_ns: int
     next_ns: int | None = None
 
     def op(self, ctx: Context) -> Next:
-        step = ask(self.generator, ctx)
+        step = next_op(self.generator, ctx)
         if step is None:
             return None
         op, rest = step
@@ -93,7 +93,7 @@ class Delay(Wrapper, frozen=True):
 
 
 class Rush(Wrapper, frozen=True):
-    """See `rush_at_faults`. The wrapped generator has a clock of its own, which runs fast during a rush.
+    """See `rush_at_faults`. The wrapped generator has its own clock, which runs fast during a rush.
 
     Attributes:
         since_ns: When the latest rush began or ended.
@@ -106,7 +106,7 @@ class Rush(Wrapper, frozen=True):
     rush_ns: int = 0
 
     def op(self, ctx: Context) -> Next:
-        step = ask(self.generator, ctx.at(self._to_own_ns(ctx.time_ns)))
+        step = next_op(self.generator, ctx.at(self._to_own_ns(ctx.time_ns)))
         if step is None:
             return None
         op, rest = step
@@ -120,7 +120,7 @@ class Rush(Wrapper, frozen=True):
 
     def update(self, ctx: Context, event: Op) -> Generator:
         own_ns = self._to_own_ns(ctx.time_ns)
-        rest = tell(self.generator, ctx.at(own_ns), event)
+        rest = apply_event(self.generator, ctx.at(own_ns), event)
         if event.process == NEMESIS and event.f.startswith("start-"):
             # The invocation of a fault begins a rush, and its completion ends it.
             rush_ns = RUSH_NS_MAX if event.type == "invoke" else 0
@@ -134,7 +134,7 @@ class Rush(Wrapper, frozen=True):
         return real_ns + self.ahead_ns + rushed_ns * (RUSH_FACTOR - 1)
 
     def _to_real_ns(self, own_ns: int) -> int:
-        """Return the first moment at which the generator's clock has reached this time."""
+        """Return the earliest time at which the generator's clock has reached this time."""
         own_elapsed_ns = own_ns - (self.since_ns + self.ahead_ns)
         own_rush_ns = self.rush_ns * RUSH_FACTOR
         if own_elapsed_ns <= own_rush_ns:
@@ -143,7 +143,7 @@ class Rush(Wrapper, frozen=True):
 
 
 class Sleep(msgspec.Struct, frozen=True):
-    """See `sleep`; `end_ns` is None until it is first asked."""
+    """See `sleep`; `end_ns` is None until it is first polled."""
 
     length_ns: int
     end_ns: int | None = None
@@ -159,7 +159,7 @@ class Sleep(msgspec.Struct, frozen=True):
 
 
 class TimeLimit(Wrapper, frozen=True):
-    """See `time_limit`; `end_ns` is None until it is first asked."""
+    """See `time_limit`; `end_ns` is None until it is first polled."""
 
     length_ns: int
     end_ns: int | None = None
@@ -168,13 +168,13 @@ class TimeLimit(Wrapper, frozen=True):
         end_ns = ctx.time_ns + self.length_ns if self.end_ns is None else self.end_ns
         if ctx.time_ns >= end_ns:
             return None
-        step = ask(self.generator, ctx)
+        step = next_op(self.generator, ctx)
         if step is None:
             return None
         op, rest = step
         if isinstance(op, Pending):
             if op.until_ns is not None and op.until_ns > end_ns:
-                op = Pending(end_ns)  # the answer changes at the time limit, so the caller must ask again by then
+                op = Pending(end_ns)  # the result changes at the time limit, so the caller must poll again by then
         elif (op.time or 0) >= end_ns:
             return None
         return op, TimeLimit(rest, self.length_ns, end_ns)

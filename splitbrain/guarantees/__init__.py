@@ -1,6 +1,6 @@
 """What a system guarantees.
 
 - `table`     how a system declares its guarantees
-- `explain`   says whether an anomaly is a bug
+- `explain`   decides whether an anomaly is a bug or expected
 - `cells`     chooses the combinations of configuration, faults and workload that `run --matrix` runs
 """

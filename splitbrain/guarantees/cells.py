@@ -1,11 +1,11 @@
 """Chooses a small set of (configuration, faults, workload) rows that covers every pair of choices.
 
-There are thousands of combinations, but most bugs need at most two particular choices to show (Kuhn, Wallace and Gallo
+There are thousands of combinations, but most bugs need at most two particular choices (Kuhn, Wallace and Gallo
 2004). So it is enough to cover:
 
 - every possible pair of values of two dimensions;
 - each such pair again in a row where all guarantees hold, if there is one, since an expected violation can hide a bug;
-- every reason for which the system gives a guarantee up.
+- every exception to a guarantee.
 
 Rows are chosen greedily, with ties going to the first, so the same guarantees always give the same table.
 
@@ -32,7 +32,7 @@ class Cell(msgspec.Struct, frozen=True, kw_only=True):
         workload: The name of the workload.
         configuration: The value of every dimension.
         faults: The fault types, sorted.
-        guarantees: What the system guarantees for each guarantee that the workload checks.
+        guarantees: The status of each guarantee that the workload checks.
     """
 
     workload: str
@@ -70,7 +70,7 @@ def build_cell(
     configuration: Mapping[str, Setting],
     faults: Sequence[str],
 ) -> Cell:
-    """Build a cell, and look up what is guaranteed for each of the `guarantees` that its workload checks."""
+    """Build a cell, and look up the status of each of the `guarantees` that its workload checks."""
     kinds = frozenset(faults)
     return Cell(
         workload=workload,

@@ -1,10 +1,10 @@
-"""Says whether an anomaly is a bug: either the settings of the run allow it, or the system guarantees otherwise.
+"""Decides whether an anomaly is expected under the run's configuration, or is a bug.
 
     guarantees = RunGuarantees("etcd", SYSTEM.guarantees, settings={"read": "serializable"})
     guarantees.explain_guarantee({"partition"}, "linearizability").remedy     # "--read linearizable"
 
-There is no explanation if the system says nothing about the guarantee. There is none either if the run had a kind of
-fault that the table does not mention, and the guarantee depends on the faults.
+There is no explanation if the table does not list the guarantee, or if the run had a fault type that the table does not
+mention, and the guarantee depends on the faults.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from splitbrain.verdicts.guarantees import (
 from splitbrain.verdicts.verdict import AnomalyKind
 
 PLAIN_FAULTS: Final = frozenset({"partition", "kill", "pause", "power"})
-"""The kinds in whose terms tables state what any fault can do to a system."""
+"""The basic fault types. Other faults are mapped to these when a table does not list them."""
 
 
 class Explanation(NamedTuple):
@@ -46,16 +46,16 @@ class Explanation(NamedTuple):
 class RunGuarantees:
     """What a system guarantees with the settings of one run.
 
-    A missed own write breaks read-your-writes, and with it sequential consistency. So where the table does not status
-    the first, the second is not guaranteed either.
+    Violating a guarantee violates the stronger ones: if the table does not guarantee read-your-writes, it does not
+    guarantee sequential consistency either.
 
     Attributes:
         system: The name of the system.
         table: What it guarantees with which settings.
         settings: The value of each of its options, by the system's own names.
-        checked: The guarantees by which the run's workload is checked. Others do not count against a stronger one: a
-            session that stays with the primary reads its own writes, whatever standbys answer.
-        covers_all_faults: Whether the table also speaks of the faults that it does not mention, as `--check` does.
+        checked: The guarantees that the run checks. Others do not count against a stronger one: a
+            session that stays with the primary reads its own writes, whatever standbys return.
+        covers_all_faults: Whether the table also applies to faults that it does not list, as `--check` does.
     """
 
     system: str
@@ -70,15 +70,15 @@ class RunGuarantees:
         return {implied for name in self.table.guarantees for implied in list_implied(name)}
 
     def match_faults(self, kinds: Mapping[str, FaultFacts]) -> Faults:
-        """Return the names by which the table knows these fault types. The other methods take such names.
+        """Map fault types to the names that the table uses. The other methods take such names.
 
-        A kind that the table does not mention counts as those that do the same: `stop` as `kill`, and a plugin's
-        fault that loses unsynced data as `power`. If there is none, it counts as all that it can amount to, such as
+        A type that the table does not list maps to those with the same effect: `stop` as `kill`, and a plugin's
+        fault that loses unsynced data as `power`. If there is none, it maps to every type that it can resemble, such as
         `loss` as `partition`. Otherwise it keeps its name.
         """
         mentioned = self._mentioned_faults
         names = set(mentioned.intersection(kinds))
-        # Without durability, `--check` gives up data to a power failure. A disk error gets no such excuse.
+        # Without durability, `--check` allows data loss after a power loss, but not after a disk error.
         plain = PLAIN_FAULTS - {"power"} if self.covers_all_faults else PLAIN_FAULTS
         for kind in kinds.keys() - mentioned:
             alike = [name for name in mentioned if kinds[kind].acts_like(find_facts(name))]
@@ -87,11 +87,11 @@ class RunGuarantees:
         return frozenset(names)
 
     def explain_anomaly(self, faults: Collection[str], kind: AnomalyKind, broken: Sequence[str]) -> Explanation | None:
-        """Say whether the system guarantees that an anomaly of this kind does not happen; None if it does not say.
+        """Explain whether the system rules out this anomaly type; None if the table does not specify it.
 
         Args:
-            faults: The kinds of the run's faults.
-            broken: The guarantees that the anomaly breaks, the most exact first.
+            faults: The run's fault types.
+            broken: The guarantees that the anomaly violates, the most specific first.
         """
         if kind.cause == "missing at the end" and "durability" in self.guarantees:
             return self._explain_missing(faults, kind, broken)
@@ -108,11 +108,11 @@ class RunGuarantees:
     def explain_guarantee(
         self, faults: Collection[str], guarantee: str, kind: AnomalyKind | None = None
     ) -> Explanation | None:
-        """Say whether the system guarantees a guarantee, and why; None if it does not say.
+        """Explain whether the system provides a guarantee; None if the table does not specify it.
 
         Args:
-            faults: The kinds of the run's faults.
-            kind: Asks only whether anomalies of this kind are ruled out; None asks about all.
+            faults: The run's fault types.
+            kind: Consider only this anomaly type; None for all.
         """
         if any(name not in self.settings for name in self.table.dimensions):
             return None
@@ -130,10 +130,10 @@ class RunGuarantees:
         return Explanation(guaranteed=False, reason=status.reason, option=option, remedy=remedy)
 
     def describe_unguaranteed(self, faults: Faults, guarantee: str) -> str:
-        """Say in a sentence that a guarantee is not guaranteed, and which option would guarantee it.
+        """Explain in a sentence that the system does not provide a guarantee, and which option would.
 
         For example: "postgres with --replication async does not guarantee read-your-writes; --replication remote-apply
-        does." Returns "" if the guarantee is guaranteed, or if the system says nothing about it.
+        does." Returns "" if the system provides it, or if the table does not specify it.
         """
         is_level = TRANSACTIONS in self.guarantees and level_of(guarantee) is not None
         if guarantee not in self.guarantees and not is_level:
@@ -157,7 +157,7 @@ class RunGuarantees:
     def _look_up(
         self, configuration: Configuration, faults: Faults, guarantee: str, kind: AnomalyKind | None
     ) -> GuaranteeStatus:
-        """Return what the table says of the guarantee, or of one that implies it. A weaker one that fails wins."""
+        """Return the status of the guarantee, or of one that implies it. A weaker one that fails wins."""
         declared = self.table.guarantees
         source = guarantee
         if guarantee not in declared:
@@ -173,7 +173,7 @@ class RunGuarantees:
         return status
 
     def _find_remedy(self, faults: Faults, guarantee: str, kind: AnomalyKind | None) -> tuple[str, str]:
-        """Find one option whose change would guarantee the guarantee, trying the safest values first.
+        """Find one option whose change would provide the guarantee, trying the safest values first.
 
         Returns:
             The option as it is and as it should be, such as "--replication async" and "--replication quorum". Both are
@@ -187,7 +187,7 @@ class RunGuarantees:
         return "", ""
 
     def _explain_missing(self, faults: Collection[str], kind: AnomalyKind, broken: Sequence[str]) -> Explanation | None:
-        """Explain a last read that lacks something.
+        """Explain data that is missing from a final read.
 
         If durability is guaranteed but stale reads are allowed, there is no explanation: the read may show a loss,
         which is a bug, or may just be stale.

@@ -1,12 +1,12 @@
-"""What a system guarantees, as a table: every guarantee holds, apart from the breaks that are listed.
+"""What a system guarantees, as a table: every guarantee holds, apart from the listed exceptions (`Break`).
 
     GuaranteeTable(
         {"read": ("linearizable", "serializable")},
         stale_reads(read=["serializable"]),
     )
 
-`splitbrain run etcd --matrix` runs the table and compares. When a run breaks what its options do not guarantee, the
-report says so, and names the option that does guarantee it.
+`splitbrain run etcd --matrix` runs the table and compares. When a run violates a guarantee that its configuration does
+not provide, the report marks the anomaly as expected and names the option that provides it.
 """
 
 from __future__ import annotations
@@ -40,15 +40,15 @@ class GuaranteeStatus(msgspec.Struct, frozen=True):
 
 
 class Break:
-    """A condition under which a system does not guarantee some guarantees.
+    """An exception: a condition under which a system does not provide some guarantees.
 
     Args:
         guarantees: Their names, separated by spaces.
         reason: Why, as the rest of a sentence: "with --read serializable, …".
         faults: Fault types that can cause it, separated by spaces; "" if none is needed. "pause+power" needs both.
-        anomalies: The kinds of anomalies that it explains, separated by spaces. By default, those whose cause is a
-            stale read or something missing at the end; and if it gives up durability, also a lost write.
-        needs_replicas: Whether a cluster of one node is free of it.
+        anomalies: The anomaly types that it explains, separated by spaces. By default, those whose cause is a
+            stale read or something missing at the end; and if it lists durability, also a lost write.
+        needs_replicas: Whether it applies only to clusters of several nodes.
         options: By option, the values that allow it. Other options do not matter.
     """
 
@@ -70,7 +70,7 @@ class Break:
         self._options = options
 
     def applies(self, configuration: Configuration, faults: Faults, guarantee: str) -> bool:
-        """Whether `guarantee` may break in this `configuration` (options by name), under these kinds of `faults`."""
+        """Whether `guarantee` may be violated in this `configuration` (options by name), under these `faults`."""
         if guarantee not in self._guarantees:
             return False
         if self.faults and not any(needed <= faults for needed in self.faults):
@@ -78,7 +78,7 @@ class Break:
         return all(configuration[name] in values for name, values in self._options.items())
 
     def explains(self, kind: AnomalyKind) -> bool:
-        """Whether it can cause an anomaly of this kind."""
+        """Whether it can cause an anomaly of this type."""
         if self.anomalies:
             return kind.name in self.anomalies
         if kind.cause == "lost write":
@@ -89,12 +89,12 @@ class Break:
 def stale_reads(**options: Collection[Setting]) -> Break:
     """Declare that with these options a node serves reads from its local, possibly stale copy."""
     guarantees = "linearizability read-your-writes monotonic-reads transactions"
-    reason = "a node answers from what it has, and may lag behind"
+    reason = "a node serves reads from its local copy, which may be stale"
     return Break(guarantees, reason, faults="", anomalies="", needs_replicas=False, **options)
 
 
 class GuaranteeTable:
-    """Says which guarantees a system guarantees, with which settings and under which faults.
+    """Declares which guarantees a system provides, in which configurations and under which faults.
 
     Args:
         dimensions: The options that matter, each with its values, safest first.
@@ -104,8 +104,8 @@ class GuaranteeTable:
         workloads: The workloads that test the guarantees.
         guarantees: What the system guarantees. Each is named after the checker that checks it.
         durability: The one of these that rules out the loss of acknowledged writes.
-        isolation: The level that its transactions keep, or the level for each value of the dimension `isolation`.
-        possible: Says whether the system accepts a configuration. By default, it accepts all.
+        isolation: The isolation level of its transactions, or the level for each value of the dimension `isolation`.
+        possible: Returns whether the system accepts a configuration. By default, it accepts all.
 
     Raises:
         PlanError: There is no such level, or a value of `isolation` has none.
@@ -168,24 +168,24 @@ class GuaranteeTable:
     def status(
         self, configuration: Configuration, faults: Faults, guarantee: str, kind: AnomalyKind | None = None
     ) -> GuaranteeStatus:
-        """Say whether a guarantee is guaranteed. It is, unless a break applies; the first such break gives the reason.
+        """Return whether a guarantee holds. It does, unless a break applies; the first such break gives the reason.
 
         Args:
             guarantee: One of `guarantees`. If "transactions" is among them, it may also be an isolation level.
-            kind: Asks only whether anomalies of this kind are ruled out; None asks about all.
+            kind: Consider only this anomaly type; None for all.
         """
-        # A checker of transactions names the isolation level that was broken, instead of a guarantee.
+        # A transaction checker reports the violated isolation level, instead of a guarantee.
         broken = None if guarantee in self.guarantees else level_of(guarantee)
         if broken is not None:
             kept = level_of(self.level(configuration))
             assert kept is not None, "checked when the table was made"
             if not _forbids(kept, broken, kind):
-                return GuaranteeStatus(holds=False, reason=f"transactions keep only the level {kept.name}")
+                return GuaranteeStatus(holds=False, reason=f"transactions guarantee only {kept.name}")
             guarantee = "transactions"
         for exception in self.breaks:
             if exception.applies(configuration, faults, guarantee) and (kind is None or exception.explains(kind)):
                 return GuaranteeStatus(holds=False, reason=exception.reason)
-        return GuaranteeStatus(holds=True, reason="no setting gives it up under these faults")
+        return GuaranteeStatus(holds=True, reason="no setting weakens it under these faults")
 
     def survives_kills(self, configuration: Configuration) -> bool:
         """Whether durability is guaranteed in this configuration if servers are killed."""
@@ -198,7 +198,7 @@ def _parse_faults(combination: str) -> Faults:
 
 
 def _forbids(level: Level, broken: Level, kind: AnomalyKind | None) -> bool:
-    """Whether an isolation level forbids an anomaly of this kind, for which a checker has named the level `broken`."""
+    """Whether an isolation level forbids an anomaly of this type, for which a checker has named the level `broken`."""
     if kind is None:
         return level.implies(broken)
     weakest = level_of(kind.forbidden_from)

@@ -1,6 +1,6 @@
-"""What the audits of the replicas saw. Each is an event of the history (`servers.py`).
+"""The results of replica audits. Each is an event of the history (`servers.py`).
 
-`harness/runs/audit.py` makes the audits, and `harness/health/replicas.py` checks them.
+`harness/runs/audit.py` runs the audits, and `harness/health/replicas.py` checks them.
 """
 
 from __future__ import annotations
@@ -12,11 +12,11 @@ import msgspec
 Seconds = Annotated[float, msgspec.Meta(ge=-1e9, le=1e9)]
 """A time on the history's clock. The bounds keep a damaged file from overflowing a count of nanoseconds."""
 AuditState = Literal["agreed", "diverged", "behind", "unsettled"]
-"""How the replicas stood when an audit ended.
+"""The state of the replicas when an audit ended.
 
-    agreed       all that answered had the same data
+    agreed       all that responded had the same data
     diverged     replicas that had caught up had different data
-    behind       a replica lacked data, and had not caught up
+    behind       a replica was missing data, and had not caught up
     unsettled    they differed, and nothing shows why: no write succeeded, for example
 """
 
@@ -44,14 +44,14 @@ class Audit(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         began_s, ended_s: On the history's clock.
         is_final: Whether it came after the last fault, when no client wrote any more.
         nodes: The replicas that were compared.
-        silent: The replicas that should have answered, and did not.
+        silent: The replicas that should have responded, and did not.
         keys: How many keys were read from them; 0 if digests were compared.
         unread: How many more keys there were, for which the time was too short.
         differing: The number of differences at its end.
         differences: The first of them.
         behind: The replicas that had not caught up.
         waited_s: For how long the replicas had been "diverged", or "behind" without progress.
-        is_overdue: Whether that was all the time that they get.
+        is_overdue: Whether that reached their time limit.
     """
 
     began_s: Seconds

@@ -78,7 +78,7 @@ class BlockReader:
     Attributes:
         header: The file's header or the default one, with the changes and the model.
         examples: A client's event for each combination of function, type and kind of value.
-        truncated: A sentence if the file was cut off inside a line, else "".
+        truncated: A sentence if the file is truncated in the middle of a line, else "".
         other_fields: The fields that are ignored.
 
     Raises:
@@ -147,7 +147,7 @@ class BlockReader:
                 if event.process != NEMESIS:
                     examples[event.f, event.type, type(event.value), event.key is None] = event
         if times.disagrees:
-            raise NeedsWholeFileError("its times give another order than its indexes")
+            raise NeedsWholeFileError("its times and its indexes give different orders")
         return list(examples.values())
 
     def _read_blocks(self) -> Iterator[_Block]:
@@ -178,7 +178,7 @@ class BlockReader:
         elif find_other_names(text) is not None:
             raise NeedsWholeFileError("its fields must be translated; --convert-to does that")
         if _UNUSUAL_TIME.search(text):
-            raise NeedsWholeFileError("its times are not whole numbers; --convert-to writes them so")
+            raise NeedsWholeFileError("its times are not whole numbers; --convert-to converts them")
         return _Block(*decode_events(number_lines(text, line)))
 
     @contextmanager
@@ -211,13 +211,13 @@ def _require_order(events: Sequence[WrittenEvent]) -> None:
         is_invoke = np.array([event.type == "invoke" for event in events], np.bool_)
         is_sorted = is_in_order(index, time, is_invoke)
     if not is_sorted:
-        raise NeedsWholeFileError("its indexes or times give another order than its lines, or leave the order open")
+        raise NeedsWholeFileError("its indexes or times contradict the order of its lines, or are ambiguous")
 
 
 def _require_plain_events(header: Header, examples: Sequence[WrittenEvent]) -> None:
     """Raise `NeedsWholeFileError` if what an event means may depend on the rest of the file."""
     if header.order == "time":
-        raise NeedsWholeFileError("its header leaves the order of simultaneous events open")
+        raise NeedsWholeFileError("its header leaves simultaneous events unordered")
     if examples and all(event.process == ABSENT for event in examples):
         raise NeedsWholeFileError("its events name no process; --convert-to gives them one")
     if not header.splitbrain and needs_translation(examples, header.model):
@@ -227,7 +227,7 @@ def _require_plain_events(header: Header, examples: Sequence[WrittenEvent]) -> N
         types.add(event.type)
         is_invocation = event.type == "invoke"
         if is_invocation and event.f in ASKS and isinstance(event.value, list):
-            raise NeedsWholeFileError("its values may be [key, value]; --convert-to writes the keys apart")
+            raise NeedsWholeFileError("its values may be [key, value]; --convert-to separates the keys")
         if is_invocation and event.f == "write" and event.value is msgspec.UNSET:
             raise NeedsWholeFileError("a write is invoked without its value")
         is_misnamed_transaction = event.f in ("", "write") and has_steps(event.value)

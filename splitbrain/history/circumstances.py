@@ -1,18 +1,19 @@
-"""Classifies faults by the role of the nodes they hit and by the phase that the cluster was in.
+"""Classifies faults by the role of their target nodes and by the phase that the cluster was in.
 
 The completion of an injection records both:
 
     {"fault": "kill-3", "nodes": ["n1", "n4"], "roles": ["leader", "follower"], "phase": "steady", ...}
 
-A role is "leader", "old-leader" (the previous leader, or a node that wrongly believes it leads) or "follower".
-The phase is the first of these that applies:
+A role is "leader", "old-leader" (the previous leader, or a node that wrongly believes that it is the leader) or
+"follower". The phase is the first of these that applies:
 
-    electing      no node that answers is the leader
-    catching up   a reachable node lacks entries that others have had for CATCHING_UP_MS
+    electing      no responding node is the leader
+    catching up   a reachable node is missing entries that others have had for CATCHING_UP_MS
     recovering    another fault was healed less than RECOVERING_S ago
     steady        none of these
 
-A circumstance is (fault type, role, phase). A fault counts once for each role that it hit, and only if it is proven.
+A circumstance is (fault type, role, phase). A fault counts once for each role that it affected, and only if it is
+verified.
 
 Limits: this is what the reachable nodes reported just before the fault took effect. Only systems with
 their own `System.cluster_status` have the phase "catching up".
@@ -32,7 +33,7 @@ LEADER: Final = "leader"
 OLD_LEADER: Final = "old-leader"
 FOLLOWER: Final = "follower"
 LEASE_HOLDER: Final = "lease-holder"
-"""A target of faults. It is no role of a circumstance, since it may also lead or follow."""
+"""A target of faults. It is not a role, since that node is also a leader or a follower."""
 ROLES: Final = (LEADER, OLD_LEADER, FOLLOWER)
 ELECTING: Final = "electing"
 CATCHING_UP: Final = "catching up"
@@ -48,11 +49,11 @@ Circumstance = tuple[str, str, str]
 
 @dataclass(frozen=True)
 class Shard:
-    """A part of the data that has a leader of its own.
+    """A part of the data that has its own leader.
 
     Attributes:
         number: It stays the same when the leader changes.
-        leader, old_leader: Who leads it now, and who did before; None if nobody does, or did.
+        leader, old_leader: Its current and its previous leader; None if there is none.
         members: The nodes that are known to belong to it.
     """
 
@@ -67,14 +68,14 @@ class ClusterStatus:
     """The state of a cluster, as its nodes report it.
 
     Attributes:
-        leader: The leader; None if no node that answers is.
-        claimants: Other nodes that believe that they lead.
-        catching_up: Nodes that lack entries which others have had for a while, and are receiving them.
-        is_known: False if the nodes cannot be asked. Faults then record neither roles nor a phase.
+        leader: The leader; None if no responding node is.
+        claimants: Other nodes that believe that they are the leader.
+        catching_up: Nodes that are missing entries which others have had for a while, and are receiving them.
+        is_known: False if the nodes cannot be queried. Faults then record neither roles nor a phase.
         lease_holder: The second leader of a system that `has_lease`; None if nobody is known to hold the lease.
-        answers: For a system that may have several leaders: by each node that answered, the leader that it names. That
-            is itself if it leads, and "" if it says only that it does not.
-        shards: Empty unless several nodes lead side by side. `faults/leaders.py` derives them from `answers`, and
+        answers: For a system that may have several leaders: by each responding node, the leader that it reports. That
+            is itself if it is the leader, and "" if it only reports that it is not.
+        shards: Empty unless there are several concurrent leaders. `faults/leaders.py` derives them from `answers`, and
             `leader` is then that of one shard.
     """
 
@@ -88,7 +89,7 @@ class ClusterStatus:
 
     @classmethod
     def from_answers(cls, answers: Mapping[str, str], node_count: int) -> ClusterStatus:
-        """Take the node that most answers name for the leader. If several say that they lead, it needs a majority."""
+        """Choose the leader that most nodes report. If several claim leadership, it needs a majority."""
         votes = Counter(leader for leader in answers.values() if leader)
         leader = max(votes, key=votes.__getitem__, default=None)
         claim_count = sum(node == named for node, named in answers.items())
@@ -116,7 +117,7 @@ class ClusterStatus:
 
 
 def list_circumstances(kinds: Collection[str]) -> list[Circumstance]:
-    """List every possible circumstance. During an election there is no leader to hit."""
+    """List every possible circumstance. During an election there is no leader to target."""
     combinations = product(sorted(kinds), ROLES, PHASES)
     return [(kind, role, phase) for kind, role, phase in combinations if (role, phase) != (LEADER, ELECTING)]
 

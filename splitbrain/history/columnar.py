@@ -596,7 +596,7 @@ def read_columns(path: Path, start: int, header: Header) -> History | None:
 
 
 def _read_blocks(path: Path, offset: int, parser: _BlockParser) -> tuple[_BlockColumns, Events] | None:
-    """Parse a file from the byte `offset` on. Returns None if it has no event, a malformed one, or is cut off."""
+    """Parse a file from the byte `offset` on. Returns None if it has no event, a malformed one, or is truncated."""
     blocks: list[_BlockColumns] = []
     starts: list[int] = []
     ends: list[int] = []
@@ -643,7 +643,7 @@ def _build_history(columns: _BlockColumns, events: Events, parser: _BlockParser,
     try:
         check_header(header)
     except MalformedError:
-        return None  # the plain reader says what is wrong
+        return None  # the plain reader reports the error
 
     if not _is_certain(columns, examples, header):
         return None

@@ -3,8 +3,8 @@
     {"process": 3, "type": "invoke", "f": "drain"}
     {"process": 3, "type": "ok", "f": "drain", "value": [7, 9]}
 
-That is a dequeue of 7, one of 9, and one that found the queue empty, at unknown moments between the two events. So each
-becomes a dequeue by its own process that lasts as long as the drain. This keeps what came out and when, but not the
+That is a dequeue of 7, one of 9, and one that found the queue empty, at unknown times between the two events. So each
+becomes a dequeue by a separate process that lasts as long as the drain. This keeps what came out and when, but not the
 order: that 7 came before 9 is lost. An indeterminate drain may have taken any missing element, so it becomes that many
 indeterminate dequeues; one that failed took nothing.
 
@@ -43,8 +43,8 @@ def expand_drains(events: Sequence[Op]) -> list[Op]:
 
     replacements: dict[int, list[Op]] = {}  # by the position of the event that they replace
     for start, end in drains:
-        answer = None if end is None else events[end]
-        results = _list_results(answer, missing)
+        completion = None if end is None else events[end]
+        results = _list_results(completion, missing)
         # The first dequeue keeps the process of the drain, and the others get new ones.
         processes: list[int | str] = []
         if results:
@@ -77,19 +77,18 @@ def _find_drains(events: Sequence[Op]) -> Iterator[tuple[int, int | None]]:
     yield from ((row, None) for row in running.values())
 
 
-def _list_results(answer: Op | None, missing: int) -> Sequence[Any]:
+def _list_results(completion: Op | None, missing: int) -> Sequence[Any]:
     """List the results of the dequeues that replace a drain, as many as may have happened."""
-    if answer is None or answer.type == "info":
+    if completion is None or completion.type == "info":
         return [None] * missing
-    if answer.type == "fail":
+    if completion.type == "fail":
         return [None]
-    if not isinstance(answer.value, list | tuple):
-        raise HistoryError(
-            f"Event {answer.index}: a drain took {encode_canonical(answer.value).decode()}; wanted a list."
-        )
-    if any(element is None for element in answer.value):
-        raise HistoryError(f"Event {answer.index}: a drain took a null, which means that there was nothing.")
-    return [*answer.value, None]
+    if not isinstance(completion.value, list | tuple):
+        found = encode_canonical(completion.value).decode()
+        raise HistoryError(f"Event {completion.index}: a drain returned {found}; expected a list.")
+    if any(element is None for element in completion.value):
+        raise HistoryError(f"Event {completion.index}: a drain returned a null element, which means an empty queue.")
+    return [*completion.value, None]
 
 
 def _as_dequeue(op: Op, process: int | str, value: Any) -> Op:

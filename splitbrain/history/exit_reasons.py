@@ -1,4 +1,4 @@
-"""Finds the line of a log that says why a server exited, and reduces it to what is the same in every run.
+"""Finds the log line that explains why a server exited, and reduces it to what is the same in every run.
 
 Two exits are the same finding if these signatures are equal.
 
@@ -38,7 +38,7 @@ _SEPARATORS: Final = re.compile(r"""[\s()\[\]{}<>=,;"'`]+""")
 
 
 def find_exit_reason(log: str, code: int) -> str:
-    """Return the line that says why a program exited with this status; "" if none does.
+    """Return the line that explains why a program exited with this status; "" if none does.
 
     >>> find_exit_reason("ready\\npanic: no log\\n\\ngoroutine 1 [running]:\\nmain.main()\\n\\t/main.go:7\\n", 2)
     'panic: no log'
@@ -66,12 +66,12 @@ def find_exit_reason(log: str, code: int) -> str:
     elif code < FIRST_SIGNAL_STATUS:
         reason = lines[-1]
     else:
-        return ""  # a signal strikes after any line
+        return ""  # a signal can arrive after any line
     return _extract_message(reason)[:REASON_MAX]
 
 
 def _drop_handled_exceptions(lines: list[str]) -> list[str]:
-    """Leave out each exception that a logger has printed below a mere warning, if a graver line is left."""
+    """Drop each exception that is logged below a warning, if a more severe line remains."""
     kept = []
     is_handled = False
     for line in lines:

@@ -1,14 +1,14 @@
 """Compares the evidence of each fault with what the servers did.
 
-- A node that is dead or paused sends no answers. So a successful operation that such a node took and answered while
-  the fault was certainly in force refutes the fault's evidence.
-- A server that has exited is "stopped" after a kill, too. Such a kill hit nothing.
-- Packets of bystanders show that a fault reached the system only if the clients felt it, by more errors or slower
-  answers than outside the faults. What they felt while another fault was in force does not count.
+- A node that is dead or paused sends no responses. So a successful operation that such a node received and acknowledged
+  while the fault was certainly in force refutes the fault's evidence.
+- A server that has exited is "stopped" after a kill, too. Such a kill had no effect.
+- Packets of bystanders show that a fault reached the system only if it affected the clients, with more errors or higher
+  latency than outside the faults. What they saw while another fault was in force does not count.
 
 `harness/health/evidence.py` decides what that means for the run.
 
-Limits: operations that do not name the node that answered refute nothing, and a fault of one program cannot be
+Limits: operations that do not name the node that responded refute nothing, and a fault of one program cannot be
 refuted.
 """
 
@@ -31,33 +31,33 @@ from splitbrain.history.servers import SERVER, ServerExit
 SLOW_PERCENTILE: Final = 90
 SLOWDOWN_FACTOR: Final = 3
 SLOWDOWN_MIN_NS: Final = 10_000_000
-"""Clients felt a fault if that percentile of their latencies grew by the factor, and by this much more."""
+"""A fault affected the clients if that percentile of their latencies grew by the factor, and by this much more."""
 DEVIATIONS_MIN: Final = 4
-"""They also felt it if their errors exceed the usual number by this many standard deviations."""
+"""It also affected them if their errors exceed the usual number by this many standard deviations."""
 ORDINARY_REJECTIONS: Final = (MISMATCH, "empty")
 UNFELT: Final = "it affected only bystanders, and clients saw no errors or delays"
 
 
 def assess_faults(history: History, exits: Sequence[ServerExit] = ()) -> list[FaultWindow]:
-    """Return the faults of a history in order of injection, and mark those that were refuted or hit nothing."""
+    """Return the faults of a history in order of injection, and mark those that were refuted or had no effect."""
     faults = []
     windows = fault_windows(history.fault_events, history.header.fault_kinds)
     for fault in windows:
         refutation = _find_refutation(history, fault, windows)
         if refutation:
             faults.append(replace(fault, refutation=refutation, evidence=(*fault.evidence, refutation)))
-        elif exits and _has_hit_nothing(history, fault, exits):
+        elif exits and _had_no_target(history, fault, exits):
             sentence = f"{', '.join(fault.nodes)} had exited already"
             faults.append(replace(fault, hit_nothing=True, evidence=(sentence, *fault.evidence)))
-        elif fault.only_bystanders and not _was_felt(history, fault, windows):
+        elif fault.only_bystanders and not _affected_clients(history, fault, windows):
             faults.append(replace(fault, reached=False, is_unmet=True, evidence=(*fault.evidence, UNFELT)))
         else:
             faults.append(fault)
     return faults
 
 
-def _was_felt(history: History, fault: FaultWindow, faults: Sequence[FaultWindow]) -> bool:
-    """Whether the clients fared worse while only this fault was in force than outside all faults."""
+def _affected_clients(history: History, fault: FaultWindow, faults: Sequence[FaultWindow]) -> bool:
+    """Whether the clients saw more errors or delays while only this fault was in force than outside all faults."""
     operations = history.operations
     during_others = np.zeros(len(operations), dtype=bool)
     for other in faults:
@@ -94,7 +94,7 @@ def _select_failures(history: History) -> npt.NDArray[np.bool_]:
 
 
 def _are_more_frequent(errors: npt.NDArray[np.bool_], usual_errors: npt.NDArray[np.bool_]) -> bool:
-    """Whether chance hardly explains so many errors. Each array says for some operations whether they went wrong."""
+    """Whether the increase in errors is significant. Each array has one boolean per operation: whether it failed."""
     if not len(usual_errors):
         return False
     share = float(usual_errors.mean())
@@ -112,8 +112,8 @@ def _select_overlapping(history: History, fault: FaultWindow) -> npt.NDArray[np.
     return overlapping
 
 
-def _has_hit_nothing(history: History, fault: FaultWindow, exits: Sequence[ServerExit]) -> bool:
-    """Whether every server that the fault was aimed at had exited by itself, and was still down."""
+def _had_no_target(history: History, fault: FaultWindow, exits: Sequence[ServerExit]) -> bool:
+    """Whether every server that the fault targeted had already exited, and was still down."""
     needs_a_server = fault.facts.interrupts and fault.facts.damage == "none"  # files can be damaged without one
     if not needs_a_server or not fault.nodes:
         return False
@@ -122,18 +122,18 @@ def _has_hit_nothing(history: History, fault: FaultWindow, exits: Sequence[Serve
     down = set()
     for server_exit in exits:
         is_back = server_exit.back_s is not None and server_exit.back_s < began_s
-        is_aimed_at = server_exit.program in (SERVER, fault.program)
+        is_targeted = server_exit.program in (SERVER, fault.program)
         had_exited = server_exit.started_s < began_s and server_exit.noticed_s <= injected_s
-        if is_aimed_at and had_exited and not is_back and not server_exit.was_stopping:
+        if is_targeted and had_exited and not is_back and not server_exit.was_stopping:
             down.add(server_exit.node)
     return down.issuperset(fault.nodes)
 
 
 def _find_refutation(history: History, fault: FaultWindow, faults: Sequence[FaultWindow]) -> str:
-    """Describe an operation that a node answered while the fault should have silenced it; "" if there is none."""
+    """Describe an operation that a node served while the fault should have silenced it; "" if there is none."""
     if not fault.facts.silences or not fault.injected_proven or fault.certain_until is None:
         return ""
-    if fault.program:  # another program of the node may have answered
+    if fault.program:  # another program of the node may have responded
         return ""
     if fault.is_cut_short:  # the server was still stopping
         return ""
@@ -155,4 +155,4 @@ def _find_refutation(history: History, fault: FaultWindow, faults: Sequence[Faul
     node = operations.names[operations.node[row]]
     f = operations.fs[operations.f[row]]
     later_s = (int(operations.response_ns[row]) - fault.start_ns) / 1e9
-    return f"{fault.id} did not stop {node}: it answered the operation {f!r} {later_s:.2f} s after the injection began."
+    return f"{fault.id} did not stop {node}: it served the operation {f!r} {later_s:.2f} s after the injection began."

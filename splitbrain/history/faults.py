@@ -1,21 +1,21 @@
-"""Turns the fault events of a history into windows that say when each fault was active.
+"""Turns the fault events of a history into the time windows in which each fault was active.
 
 The process `NEMESIS` injects a fault with the operation `start-<kind>` and heals it with `stop-<kind>`. The value of
 the completion says what was done, and gives the evidence:
 
     {"fault": "partition-3", "kind": "partition", "nodes": ["n1"], "detail": "n1 n2 | n3 n4 n5",
-     "proven": true, "evidence": "n3 did not receive what n1 sent, probed 12 ms after the cut."}
+     "proven": true, "evidence": "n3 did not receive what n1 sent, probed 12 ms after the partition."}
 
-The completion of the stop carries the same "fault", or "all": true if it heals all faults of its kind.
+The completion of the stop carries the same "fault", or "all": true if it heals all faults of its type.
 
 A window opens when the injection is *invoked*, and closes when the healing *completes*. In between, the fault may have
 been in force; outside, it certainly was not.
 
 An injection that ends `fail` did not happen, and neither did one that ends `info` with an error of NOT_DONE: there was
-no target. A healing that ends `info` "nothing-to-heal" closes the window all the same, unproven.
+no target. A healing that ends `info` "nothing-to-heal" still closes the window, unverified.
 
 Limits: malformed fault events raise no error. A start without a usable completion still opens a window, which is
-unproven and named by its kind and number. A stop that matches no open window is ignored.
+unverified and named by its type and number. A stop that matches no open window is ignored.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ NOTHING_TO_HEAL: Final = "nothing-to-heal"
 WITHOUT_PROOF: Final = "without_proof"
 """The field of an injection that is true if its only evidence is the success of the user's command."""
 FILE_DAMAGE: Final = "file_damage"
-"""The field of a power failure's completion that lists for each node what became of its files."""
+"""The field of a power loss's completion that lists for each node what became of its files."""
 KILLED_TO_HEAL: Final = "killed_to_heal"
 """The field of a healing that lists the nodes whose servers had to be killed for it."""
 CUT_SHORT: Final = "cut_short"
@@ -49,27 +49,27 @@ class FaultWindow:
     Attributes:
         id: Such as "partition-3".
         kind: Such as "partition" or "kill".
-        nodes: The nodes that it was aimed at.
-        program: The only program of these nodes that it was aimed at; "" for whole nodes.
+        nodes: The nodes that it targeted.
+        program: The only program of these nodes that it targeted; "" for whole nodes.
         crash_point: The file call that it waited for, as in "just after `dump` is renamed"; else "".
-        file_damage: Each node and what a power failure undid or tore there, as in ("n1", "log is torn").
+        file_damage: Each node and what a power loss rolled back or tore there, as in ("n1", "log is torn").
         killed_to_heal: The nodes whose servers had to be killed to heal it.
-        detail: A description for people, such as "n1 n2 | n3 n4 n5".
+        detail: A human-readable description, such as "n1 n2 | n3 n4 n5".
         roles, phase: The role of each node, and what the cluster was doing, when the fault was injected; empty if
             that is unknown (`splitbrain.history.circumstances`).
         start_ns, stop_ns: Times since the start of the run; `stop_ns` is None if it was never healed. A history without
             times has 0 and None.
-        start_index, stop_index: The same two moments as indexes of events.
+        start_index, stop_index: The same two times as indexes of events.
         injected_proven: Whether evidence shows that it took effect.
         healed_proven: Whether evidence shows that it was healed.
         evidence: Sentences, first those about the injection.
         reached: Whether the servers ran into it; None if that isn't counted (`harness.faults.encounters`).
         is_unmet: Whether the servers' encounters with it were counted, and there was none. If it was too short to
             expect one, `reached` is None all the same.
-        only_bystanders: Whether all packets that met it were from or to services that are neither called nor hit.
+        only_bystanders: Whether all packets that met it were from or to services that are neither called nor targeted.
         healing_ns: When the first attempt to heal it began; 0 if there was none.
         is_cut_short: Whether a crash point in its phase came before its injection was complete.
-        hit_nothing: Whether the servers that it was to end or to pause had all exited already.
+        hit_nothing: Whether the servers that it was to kill or pause had all exited already.
         certain_from, certain_until: It was certainly in force between these two events: the completion of the
             injection, and the first attempt to heal it (None if there was none).
         refutation: A sentence that refutes the evidence, from `splitbrain.history.fault_effects`; else "".
@@ -106,12 +106,12 @@ class FaultWindow:
 
     @property
     def facts(self) -> FaultFacts:
-        """What its kind does. If the history does not say, the registry is asked."""
+        """What its kind does. If the history does not record it, it comes from the registry."""
         return self.stored_facts or find_facts(self.kind)
 
     @property
     def had_effect(self) -> bool:
-        """Whether the injection is proven, and nothing shows that the system was unaffected."""
+        """Whether the injection is verified, and nothing shows that the system was unaffected."""
         is_in_vain = self.reached is False or self.is_unmet or self.hit_nothing
         return self.injected_proven and not is_in_vain and not self.refutation
 

@@ -5,10 +5,10 @@
 
 A field gets a *role*: one of our fields, or a part of a record that holds a whole operation (see `foreign.records`).
 It has the role that `--names` gives it, or else the one that its name usually has. The other fields are ignored, and
-the report lists them. But a field that may say when an operation ran, on which key, or how it ended, could decide the
+the report lists them. But a field that may say when an operation ran, on which key, or how it ended, could affect the
 verdict. Then the file is rejected, with the advice of `foreign.advice`.
 
-Limits: a time or a key is recognised by its name, or else by how its values run in the first SAMPLE records.
+Limits: a time or a key is recognised by its name, or else by the pattern of its values in the first SAMPLE records.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ _TYPES: Final = {"invoke": "invoke", "ok": "ok", "fail": "fail", "info": "info",
 _LISTED_MAX: Final = 6
 _RECORDS: Final = msgspec.json.Decoder(Record)
 
-# Names are compared in small letters and without separators: `ClientId` and `client_id` are both "clientid".
+# Names are compared in lower case and without separators: `ClientId` and `client_id` are both "clientid".
 _USUAL_IN_EVENTS: Final = {
     "process": "process client clientid processid proc worker workerid thread threadid",
     "f": "f op operation optype func function input.op input.operation input.type input.kind",
@@ -379,7 +379,7 @@ class _FieldReview:
         return mostly_grows and set(steps) != {1} and line_steps != {1}
 
     def may_be_key(self, name: str) -> bool:
-        """Whether the field may tell objects apart that would otherwise be taken for one."""
+        """Whether the field may distinguish objects that would otherwise be treated as one."""
         if len(set(map(repr, self._list_values(name)))) < 2:
             return False
         if self._has_keys:
@@ -426,7 +426,7 @@ class _FieldReview:
         return {name for name in names if _MEASURE_WORDS.isdisjoint(split_words(name))}
 
     def may_be_answer(self, name: str) -> bool:
-        """Whether the field may say what an operation asked for, or how it ended."""
+        """Whether the field may hold an operation's argument or outcome."""
         if all(value == "" for value in self._list_values(name)):
             return False
         words = split_words(name)
@@ -487,7 +487,7 @@ def is_named_like_a_duration(name: str) -> bool:
 
 
 def is_named_like_an_outcome(name: str) -> bool:
-    """Whether a word of the name is usual for how an operation ended, or for its answer."""
+    """Whether a word of the name is usual for how an operation ended, or for its result."""
     return not (_OUTCOME_WORDS | _STATUS_WORDS).isdisjoint(split_words(name))
 
 
@@ -496,7 +496,7 @@ def is_named_like_a_key(name: str) -> bool:
     return _is_place(name) or not _KEY_WORDS.isdisjoint(split_words(name))
 
 
-# ── the short way, if there is nothing to translate ──────────────────────────────────────────────────────────────────
+# ── the fast path, if there is nothing to translate ──────────────────────────────────────────────────────────────────
 
 
 class HarmlessFields:

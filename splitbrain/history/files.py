@@ -62,7 +62,7 @@ def open_history(path: Path) -> BinaryIO:
     if not stat.S_ISREG(path.stat().st_mode):
         raise OSError(errno.EINVAL, "it is not a regular file")
     if _is_sparse(path):
-        raise HistoryError(f"{path}: it is a sparse file, with a hole of null bytes; wanted a history.")
+        raise HistoryError(f"{path}: it is a sparse file, with a hole of null bytes; expected a history.")
     file = gzip.open(path) if is_packed(path) else path.open("rb")  # noqa: SIM115 - the reader closes it
     return cast(BinaryIO, io.BufferedReader(_BoundedReader(path, file), _CHUNK))
 
@@ -189,7 +189,7 @@ class _BoundedReader(io.RawIOBase):
         try:
             chunk = self._file.read(min(len(buffer), _CHUNK))
         except (EOFError, zlib.error, gzip.BadGzipFile) as error:
-            raise OSError(errno.EIO, f"its compressed data is damaged or cut off ({error})") from error
+            raise OSError(errno.EIO, f"its compressed data is corrupt or truncated ({error})") from error
         self._check(chunk)
         buffer[: len(chunk)] = chunk
         return len(chunk)

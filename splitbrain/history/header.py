@@ -1,4 +1,4 @@
-"""The first line of a history file: what its operations mean. It names no time and no machine."""
+"""The first line of a history file: its model and how to interpret it. It has no timestamps or host names."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ EDN_HEADER: Final = b"; splitbrain header: "
 
 
 class Header(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Says how to interpret a history. Unknown fields are ignored.
+    """Metadata that determines how a history is interpreted. Unknown fields are ignored.
 
     Attributes:
         splitbrain: The version of our format; 0 for a file from another tool.
-        model: The data type, such as "register" or "queue"; "" if the file doesn't say.
+        model: The data type, such as "register" or "queue"; "" if unspecified.
         initial: The state of every object before its first operation.
         fail_cas: What a failed compare-and-set means. "drop": nothing. "mismatch": at some point during the operation,
             the state differed from the expected value. "returned": the third element of the value is the state that was
@@ -32,12 +32,12 @@ class Header(msgspec.Struct, frozen=True, omit_defaults=True):
         order: "session" if events are ordered only within each session, as when several recordings were merged; "time"
             if the order follows from the times alone, so that simultaneous events of two processes have none; "" for
             one total order.
-        final_reads: "guessed" if the reads marked `final?` are only the last ones of a run that may have been cut off.
-            Then they can show that the nodes converged, but not that they failed to.
+        final_reads: "guessed" if the reads marked `final?` are only the last ones of a run that may have been
+            interrupted. Then they can show that the nodes converged, but not that they failed to.
         expected: The verdict that the file's author expects. Checkers ignore it.
-        fault_kinds: What each fault type in the history does. A run keeps this in `faults.json` instead.
-        initial_unknown: Whether each object may start with any value of its own. Then `initial` is not used.
-        truncated: A sentence if the file was converted from one that was cut off; see `History.truncated`.
+        fault_kinds: What each fault type in the history does. A run stores this in `faults.json` instead.
+        initial_unknown: Whether each object may start with an arbitrary value. Then `initial` is not used.
+        truncated: A sentence if the file was converted from a truncated one; see `History.truncated`.
     """
 
     splitbrain: Literal[0, 1] = 0

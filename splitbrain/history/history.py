@@ -24,9 +24,9 @@ class History:
     """Events in one total order.
 
     Attributes:
-        header: Says what the operations mean.
+        header: The model, and how to interpret the operations.
         events: Every event, including fault events. `events[i].index == i`.
-        truncated: A sentence if the file was cut off inside a line, else "".
+        truncated: A sentence if the file is truncated in the middle of a line, else "".
         unknown: The indexes of the write invocations whose value was not recorded. It is null in `events`.
         lines: For Jepsen's formats, the line of the file in which each event begins; else empty.
         notes: Sentences for the report on how the file was read, such as which of its fields were ignored.

@@ -5,7 +5,7 @@
     holders.node()                   # "n2": the node that serves the most recent lock holder
 
 A client holds a lock from a successful `acquire` until a `release` of that key succeeds or is indeterminate. Clients
-run inside the harness, so a fault hits the holder's node instead: the one that answered the acquire, or else the
+run inside the harness, so a fault targets the holder's node instead: the one that granted the lock, or else the
 client's home node.
 
 Limits: operations are recognized by the names `acquire` and `release`.

@@ -6,7 +6,7 @@
     >>> guess_model([Op(f="add", value=1), Op(type="ok", f="read", value=1)]).candidates
     ('counter', 'counter-bounds', 'eventual-counter')
 
-A wrong model would blame a correct system. So if the history is ambiguous, there are only candidates.
+A wrong model would cause false positives. So if the history is ambiguous, there are only candidates.
 """
 
 from __future__ import annotations

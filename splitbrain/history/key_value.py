@@ -22,7 +22,7 @@ USUAL_FUNCTIONS: Final = {
     **dict.fromkeys(("compare-and-swap", "compare_and_swap", "compareandswap"), "cas"),
     "append": "append",
 }
-"""Our function for each name, in small letters."""
+"""Our function for each name, in lower case."""
 _CHANGE_FIELDS: Final = (("from", "to"), ("old", "new"), ("expected", "new"), ("expected", "value"))
 
 
@@ -51,14 +51,14 @@ def rename_functions(events: Sequence[WrittenEvent]) -> list[WrittenEvent]:
 def reshape_changes(events: Sequence[WrittenEvent]) -> list[WrittenEvent]:
     """Write the value of each compare-and-set as [old, new], behind its key if the values have keys."""
     has_pairs = any(event.key is None and shows_keys(event.f, event.type, event.value) for event in events)
-    asked: dict[int | str, Any] = {}  # by process, the value of its latest cas as it was written
+    requested: dict[int | str, Any] = {}  # by process, the value of its latest cas as it was written
     reshaped = []
     for event in events:
         if event.f == "cas":
             if event.type == "invoke":
-                asked[event.process] = event.value
-            # An answer of three parts that differs from its request is [old, new, current].
-            if event.value == asked.get(event.process):
+                requested[event.process] = event.value
+            # A response of three parts that differs from its request is [old, new, current].
+            if event.value == requested.get(event.process):
                 event = replace(event, value=_reshape(event.value, has_key=has_pairs and event.key is None))
         reshaped.append(event)
     return reshaped

@@ -8,7 +8,7 @@ The reader applies these steps before `splitbrain.history.validate.EventCheck` v
 2. Names: give transactions the `f` that Elle's own files leave out.
 3. Keys: split Jepsen's `[key, value]` pairs. A read that is invoked with `[key, null]` shows that a file uses them.
 4. Invocations: if the file has only completions, start each operation when its process finished the previous one.
-5. Processes: if a client runs several operations at once, give each its own process. So too if none is named.
+5. Processes: if a client runs several operations concurrently, give each its own process. So too if none is named.
 
 No step guesses: an ambiguous file is rejected.
 """
@@ -41,7 +41,7 @@ _JITTER_NS_MAX: Final = 10**9
 
 
 class ArrangementError(MalformedError):
-    """The file is contradictory or ambiguous; `index` is the event at which that shows."""
+    """The file is contradictory or ambiguous; `index` is the event at which that is detected."""
 
     def __init__(self, event: WrittenEvent, problem: str) -> None:
         super().__init__(problem)
@@ -79,7 +79,7 @@ def _is_ascending(numbers: NDArray[np.int64]) -> bool:
 class TimeCheck:
     """Finds out whether the times of the clients' events contradict the order of their indexes.
 
-    A thread reads the clock a moment before its event gets an index. So times may go back a little: by a hundredth of
+    A thread reads the clock shortly before its event gets an index. So times may go back a little: by a hundredth of
     the whole history, and by a second at most. In our own format the index decides, and so it does without real time.
     """
 
@@ -240,7 +240,7 @@ def lacks_processes(events: Sequence[WrittenEvent]) -> bool:
 
 
 def add_processes(events: list[WrittenEvent]) -> list[WrittenEvent]:
-    """Give each operation a process of its own, so that nothing is assumed about sessions.
+    """Give each operation its own process, so that nothing is assumed about sessions.
 
     Raises:
         ArrangementError: It is not clear to which invocation a completion belongs.
@@ -272,7 +272,7 @@ def add_invocations(events: list[WrittenEvent]) -> tuple[list[WrittenEvent], boo
     if not clients or any(event.type == "invoke" for event in clients):
         return events, False
     if all(event.process == ABSENT for event in clients):
-        # Each operation gets a process of its own, and all of them overlap.
+        # Each operation gets its own process, and all of them overlap.
         completions = [msgspec.structs.replace(event, process=number) for number, event in enumerate(clients)]
         invocations = [_make_invocation(completion) for completion in completions]
         faults = [event for event in events if event.process == NEMESIS]
@@ -310,7 +310,7 @@ def _without_results(value: Any) -> Any:
 
 
 def separate_overlaps(events: list[WrittenEvent]) -> list[WrittenEvent] | None:
-    """Move overlapping operations of one process to processes of their own.
+    """Move overlapping operations of one process to separate processes.
 
     A completion belongs to the running operation with the same function. If there are several, the value decides.
 

@@ -29,24 +29,24 @@ Version = tuple[Bounded, Bounded]
 NEMESIS: Final = "nemesis"
 """The process of every fault event; clients are whole numbers."""
 MISMATCH: Final = "mismatch"
-"""How the error of a compare-and-set begins that found another value."""
+"""The error prefix of a compare-and-set that found another value."""
 INTERRUPTED: Final = "interrupted"
-"""The `f` of the event that says that the user ended the main phase early."""
+"""The `f` of the event that records that the user interrupted the main phase."""
 ENDED_EARLY: Final = "ended-early"
-"""The `f` of the event that says that a monitor ended it early. Its value is a clause that says what failed."""
+"""The `f` of the event that records that a monitor stopped it early. Its value describes what failed."""
 FINAL_READS: Final = "final-reads"
 """The `f` of the event after which clients only do the workload's last operations, on a cluster without faults."""
 READS_CUT: Final = "final-reads-cut"
-"""The `f` of the event that says that the time for the final reads ran out. Its value says what was left out."""
+"""The `f` of the event that records that the final reads timed out. Its value describes what was skipped."""
 LEADER_SEEN: Final = "leader"
 """The `f` of the event that names a new leader: `{"node": "n2", "known_by": "traffic"}` (`faults/leaders.py`).
 
-If several nodes lead, "leaders" has them all, each with the number of its shard: `{"n2": 1, "n3": 2}`. If "node" is
-null, no node stands out, and leaders that were inferred before were a mistake. "all_lead" is then true if the
-system itself says so.
+If there are several leaders, "leaders" has them all, each with the number of its shard: `{"n2": 1, "n3": 2}`. If "node"
+is null, no node stands out, and leaders that were inferred before were wrong. "all_lead" is then true if the system
+itself reports that all nodes are leaders.
 """
 OBSERVATIONS: Final = frozenset({"server-exit", "overrun", "audit", "probe", "end"})
-"""The `f` of the events that say what the harness saw of the servers (`servers.py`). They affect no operation."""
+"""The `f` of the events that record observations of the servers (`servers.py`). They affect no operation."""
 
 _encode_sorted: Final = msgspec.json.Encoder(order="deterministic").encode
 
@@ -73,9 +73,9 @@ class Op(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
         value: The argument of an invocation, or the result of a completion. A `cas` takes `[old, new]`. If it fails and
             returns the current value, it completes with `[old, new, current]` and the error "mismatch". None is written
             to the file as null, because a missing value means "unknown".
-        node: On an invocation, the node to use (None lets the client choose). On a completion, the node that answered.
+        node: On an invocation, the node to use (None lets the client choose). On a completion, the node that responded.
         session: The session to which session guarantees apply; None means the process.
-        version: The version that the system says it read or wrote.
+        version: The version that the system reports for the read or write.
         error: A short code and optional text, such as "timeout" or "not-leader: n2".
         token: On a completion, the newest version that the session had seen.
         applied: On a completion, the newest version that the node had applied.
@@ -104,7 +104,7 @@ class Op(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
         Args:
             value: The result; by default the invocation's value.
             version: The (generation, log index) that was read or written.
-            node: The node that answered.
+            node: The node that responded.
         """
         return self._complete("ok", value, version, node, None)
 

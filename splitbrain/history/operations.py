@@ -1,6 +1,6 @@
 """The client operations of a history as NumPy columns, with one row per invocation and codes instead of values.
 
-Events are ordered by their index in the history. An operation without a definite answer has the response `NEVER`, so
+Events are ordered by their index in the history. An operation without a definite outcome has the response `NEVER`, so
 `response[a] < invoke[b]` says for any two operations whether a precedes b in real time.
 """
 
@@ -79,7 +79,7 @@ class Operations:
         completion: The index of the completion, also of an `info`; -1 if there is none.
         status: OK, FAIL or INFO. An operation without a completion counts as INFO.
         process, session, node: Codes into `names`. The session defaults to the process; the node is the one that
-            answered.
+            responded.
         f: A code into `fs`.
         key: A code into `keys`.
         argument: The value of the invocation, as a code into `values`.

@@ -34,7 +34,7 @@ from splitbrain.history.op import NEMESIS, Op, encode_canonical
 from splitbrain.history.operations import Interner
 
 MEMORY_PER_BYTE: Final = 24
-"""The bytes of memory that it takes to read, check and re-check one byte of a history file under --memory.
+"""The bytes of memory that it takes to read, check and verify one byte of a history file under --memory.
 
 That is 20 for short lines of 60 bytes, and less for longer ones.
 """

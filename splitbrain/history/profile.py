@@ -1,4 +1,4 @@
-"""What runs have shown of a system: how long it takes to elect and to recover, and how its leader is known.
+"""Measurements of a system: its election and recovery times, and how its leader is identified.
 
 >>> slow = Profile(elections_s=(4.0, 6.0), leader_known_by="traffic")
 >>> slow.merge(Profile(elections_s=(5.0,))).election_s
@@ -24,11 +24,11 @@ GUESS_S: Final = 0.5
 """The time of an election or a recovery that has not been measured."""
 SAMPLES_MAX: Final = 200
 KNOWN_BY: Final = {
-    "status": "The servers said who leads.",
-    "log": "The servers' logs said who leads.",
+    "status": "The servers reported the leader.",
+    "log": "The leader was identified from the server logs.",
     "traffic": "The leader was inferred from the traffic between the nodes.",
     "answers": "The leader was inferred from which node acknowledges writes.",
-    "turns": "No leader could be seen, so the nodes that faults may hit took turns.",
+    "turns": "No leader was identified, so faults targeted the nodes in turn.",
 }
 INFERRED: Final = ("traffic", "answers")
 """The keys of `KNOWN_BY` that are guesses."""
@@ -38,11 +38,11 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
     """Measurements of one system. Times are in seconds, the newest last.
 
     Attributes:
-        elections_s: From a fault that hit the leader until a successor was seen.
+        elections_s: From a fault on the leader until a successor was seen.
         recoveries_s: From the end of all faults until a write that began afterwards was acknowledged.
         leader_known_by: A key of `KNOWN_BY`; "" if nobody looked for a leader.
-        shard_count: How many nodes led side by side; 0 if there were never several.
-        hit_shards: The shards whose leader a fault has hit. Each is named by the node that led it first.
+        shard_count: The number of concurrent leaders; 0 if there were never several.
+        hit_shards: The shards whose leader a fault has targeted. Each is named by its first leader.
     """
 
     elections_s: tuple[float, ...] = ()
@@ -72,13 +72,15 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
         )
 
     def describe(self) -> str:
-        """Say what was measured, in sentences; "" if nobody looked for a leader."""
+        """Describe the measurements, in sentences; "" if nobody looked for a leader."""
         if self.leader_known_by not in KNOWN_BY:
             return ""
         sentences = [KNOWN_BY[self.leader_known_by]]
         if self.shard_count:
-            hit_count = min(len(self.hit_shards), self.shard_count)  # other nodes may lead first in another run
-            sentences.append(f"Faults hit the leaders of {hit_count} of {self.shard_count} shards.")
+            hit_count = min(
+                len(self.hit_shards), self.shard_count
+            )  # other nodes may be the first leaders in another run
+            sentences.append(f"Faults targeted the leaders of {hit_count} of {self.shard_count} shards.")
         if self.elections_s and self.recoveries_s:
             sentences.append(f"An election took about {self.election_s:.1f} s, a recovery {self.recovery_s:.2f} s.")
         elif self.elections_s:
@@ -89,7 +91,7 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def list_sightings(events: Iterable[Op]) -> list[Op]:
-    """List the events that say who leads, without the guesses that were taken back."""
+    """List the events that identify a leader, without retracted guesses."""
     sightings: list[Op] = []
     for op in events:
         if op.process != NEMESIS or op.f != LEADER_SEEN or not isinstance(op.value, dict):
@@ -101,7 +103,7 @@ def list_sightings(events: Iterable[Op]) -> list[Op]:
 
 
 def read_shard_leaders(sighting: Op) -> dict[str, int]:
-    """Return the shard of each node that leads, according to one event; {} if there is only one leader."""
+    """Return the shard of each leader, according to one event; {} if there is only one leader."""
     leaders = sighting.value.get("leaders")
     if not isinstance(leaders, dict):
         return {}
@@ -139,7 +141,7 @@ def _find_hit_shards(windows: Sequence[FaultWindow], sightings: Sequence[Op]) ->
 
 
 def _measure_elections(windows: Sequence[FaultWindow], sightings: Iterable[Op]) -> list[float]:
-    """Time each new leader from the first fault that hit its predecessor and was still in force."""
+    """Time each new leader from the first fault that targeted its predecessor and was still in force."""
     times_s = []
     previous_index = 0
     for sighting in sightings:

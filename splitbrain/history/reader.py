@@ -4,7 +4,7 @@
     read_history(Path("history.jsonl"))                     ours, or any file with one JSON operation per line
     read_history(Path("history.json"))                      a JSON array of operations
     read_history(Path("history.edn"))                       Jepsen's; also its history.txt, jepsen.log or run directory
-    read_history(Path("porcupine.html"))                    the page that Porcupine draws
+    read_history(Path("porcupine.html"))                    Porcupine's HTML visualization
 
 The format is detected from the content, and any of them may be compressed with gzip. `fields`
 says what other fields than ours mean, `normalize` normalizes the events, `foreign`
@@ -81,7 +81,7 @@ _OWN_FIELDS: Final = ("version", "token", "applied")
 """Fields that mean something else, if anything, in a run directory of Jepsen: its clients add what they like."""
 _TEXT_NAMES: Final = ("history.txt", "history.txt.gz", "jepsen.log", "jepsen.log.gz")
 """Where older or unfinished runs of Jepsen have their history."""
-_NO_PROCESSES: Final = "No event names its process, so each operation counts as a session of its own."
+_NO_PROCESSES: Final = "No event names its process, so each operation counts as a separate session."
 LONG: Final = 512 << 10
 """The file size in bytes from which reading into columns pays off."""
 
@@ -153,8 +153,10 @@ def read_history(
         file = _parse(path, raw.removeprefix(_BOM), names, ignored_fields)
         return _build_history(file, override_header(path, file.header, changes), preferred)
     except _LineError as error:
-        if is_directory and path.is_symlink():  # a stranger's link may point to a secret, which must not be quoted
-            raise HistoryError(f"{path} is a link to a file that is no history from line {error.line} on.") from error
+        if is_directory and path.is_symlink():  # an untrusted link may point to a secret, which must not be quoted
+            raise HistoryError(
+                f"{path} is a link to a file that is not a valid history from line {error.line} on."
+            ) from error
         raise HistoryError(f"{path}, line {error.line}: {error}.") from error
     except MalformedError as error:
         raise HistoryError(f"{path}: {error}.") from error
@@ -182,9 +184,9 @@ def _parse(path: Path, raw: bytes, names: Names, ignored_fields: Sequence[str]) 
     """Detect the format and parse. `ignored_fields` names fields to leave out of EDN that has no header."""
     start = raw[:_START_BYTES].lstrip()
     if not start:
-        raise HistoryError(f"{path}: the file is empty; wanted a history.")
+        raise HistoryError(f"{path}: the file is empty; expected a history.")
     if start.startswith(_BINARY_TEST):
-        raise HistoryError(f"{path}: Jepsen's binary format is not read; wanted its history.edn or history.txt.")
+        raise HistoryError(f"{path}: Jepsen's binary format is not read; expected its history.edn or history.txt.")
     if _EDN_WITH_STRING_KEYS.match(start):
         return _read_edn(path, raw, names, ignored_fields)
     if _JSON_ARRAY.match(start):
@@ -194,7 +196,7 @@ def _parse(path: Path, raw: bytes, names: Names, ignored_fields: Sequence[str]) 
     if start[:1] in b"[({#;" and not _LOG_LINE.match(start):
         return _read_edn(path, raw, names, ignored_fields)
     if names != NO_NAMES:
-        raise HistoryError(f"{path}: --names is about the fields of JSON and EDN, and this is neither: leave it out.")
+        raise HistoryError(f"{path}: --names applies to the fields of JSON and EDN, and this is neither: omit it.")
     if start.lower().startswith((b"<!doctype html", b"<html")):
         return _read_page(raw)
     return _read_text(path, raw)
@@ -281,7 +283,7 @@ def _list_histories(directory: Path) -> list[Path]:
 
 
 def _describe_directory(path: Path) -> str:
-    """Say what a directory without a history has instead."""
+    """Describe what a directory without a history has instead."""
     try:
         inside = [*path.glob("*/"), *path.glob("*/*/")]
         runs = [directory for directory in inside if not directory.is_symlink() and _list_histories(directory)]
@@ -289,9 +291,9 @@ def _describe_directory(path: Path) -> str:
         runs = []
     if runs:
         newest = max(runs, key=lambda run: run.name)  # runs are named by their time
-        return f"{path} is a directory of runs, not a run: name one, such as {newest}."
+        return f"{path} is a directory of runs, not a run: specify one, such as {newest}."
     if (path / "test.jepsen").exists() or (path / "test.fressian").exists():
-        return f"{path} has the run only in Jepsen's binary format, which is not read; wanted its history.edn."
+        return f"{path} has the run only in Jepsen's binary format, which is not read; expected its history.edn."
     return (
         f"{path} is a directory without a history: neither history.jsonl nor history.edn is in it, nor history.txt or"
         " jepsen.log."
@@ -327,7 +329,7 @@ def _read_lines(path: Path, raw: bytes, names: Names) -> _ParsedFile:
     truncated = ""
     if is_cut:
         if not file.events and header is None:
-            raise _LineError(1, "there is not one whole operation in the file; wanted a history")
+            raise _LineError(1, "the file has no complete operation; expected a history")
         truncated = describe_truncation(path, whole.count(b"\n") + 1, len(file.events))
     return replace(file, header=header or file.header, truncated=truncated)
 
@@ -343,7 +345,7 @@ def _read_array(raw: bytes, names: Names) -> _ParsedFile:
 
 
 def _read_page(raw: bytes) -> _ParsedFile:
-    """Parse the page that Porcupine draws."""
+    """Parse Porcupine's HTML visualization."""
     from splitbrain.history.foreign import read_page
 
     records, line = read_page(raw.decode("utf-8", errors="replace"))
@@ -406,7 +408,7 @@ def _split_array(raw: bytes) -> list[tuple[int, bytes]]:
         position = re.search(r"\(byte (\d+)\)", str(error))
         offset = int(position[1]) if position else len(raw)
         line = raw.count(b"\n", 0, offset) + 1
-        raise _LineError(line, f"this is not a whole JSON array: {describe_json_error(error)}") from error
+        raise _LineError(line, f"this is not a complete JSON array: {describe_json_error(error)}") from error
     elements: list[tuple[int, bytes]] = []
     end = 0  # of the previous element
     line = 1
@@ -449,7 +451,7 @@ def find_event_line(lines: Iterable[bytes], first: int, position: int) -> int:
 
 def describe_truncation(path: Path, line: int, count: int) -> str:
     """Format `History.truncated` for the file `path` that ends inside `line`, after `count` complete events."""
-    return f"{escape_unencodable(path.name)} was cut off inside line {line}; events kept: the {count} before it."
+    return f"{escape_unencodable(path.name)} is truncated in line {line}; events kept: the {count} before it."
 
 
 def _parse_header_line(line: int, text: bytes) -> Header | None:
@@ -519,7 +521,7 @@ def _read_text(path: Path, raw: bytes) -> _ParsedFile:
         start = raw.lstrip()
         raise _LineError(
             raw.count(b"\n", 0, len(raw) - len(start)) + 1,
-            f"found {quote_value(start[:_START_BYTES])}; wanted a history: one JSON operation per line,"
+            f"found {quote_value(start[:_START_BYTES])}; expected a history: one JSON operation per line,"
             " a JSON array of operations, or Jepsen's history.edn, history.txt or jepsen.log",
         )
     try:
@@ -528,7 +530,7 @@ def _read_text(path: Path, raw: bytes) -> _ParsedFile:
         raise _LineError(error.line, error) from error
     if not parsed.events:
         last_line = text.rstrip().count("\n") + 1
-        raise _LineError(last_line, "this log of Jepsen ends before any operation, so there is nothing to check")
+        raise _LineError(last_line, "this Jepsen log ends before any operation, so there is nothing to check")
     header = Header(fail_cas="mismatch") if parsed.is_porcupines else Header()
     truncated = "" if parsed.cut_line is None else describe_truncation(path, parsed.cut_line, len(parsed.events))
     return _ParsedFile(

@@ -19,7 +19,7 @@ COMPARISONS: Final = {"<": operator.lt, "<=": operator.le, "=": operator.eq, ">=
 
 
 def list_queries(steps: Any) -> list[Any]:
-    """Return what the scans among a transaction's steps ask for, such as [["rr", ["a", "d"]]]."""
+    """Return what the scans among a transaction's steps request, such as [["rr", ["a", "d"]]]."""
     return [step[:2] for step in steps or () if step[0] in SCANS]
 
 

@@ -1,4 +1,4 @@
-"""What the harness saw of the servers during a run, as `info` events of the nemesis.
+"""The harness's observations of the servers during a run, as `info` events of the nemesis.
 
     f             value         recorded
     audit         Audit         when the audit ends
@@ -49,10 +49,10 @@ Ending = Literal["passed", "timed out", "crash loop", "abandoned"]
 
 
 class Limit(msgspec.Struct, frozen=True, kw_only=True):
-    """How long servers may take for a step of their life (`interfaces/lifecycle.py`).
+    """How long servers may take for a lifecycle step (`interfaces/lifecycle.py`).
 
     Attributes:
-        kind: "set" by a plan or a system's file; a file's "estimate"; or our "default", where neither says anything.
+        kind: "set" by a plan or a system's file; a file's "estimate"; or our "default", if neither specifies one.
     """
 
     name: LimitName
@@ -82,12 +82,12 @@ class Overrun(msgspec.Struct, frozen=True, kw_only=True):
     @classmethod
     def of_stop(cls, limit: Limit, node: str, program: str = SERVER, *, at_s: float) -> Overrun:
         """Describe a stop that ended with a kill."""
-        problem = f"had not exited {limit.seconds:g} s after it was asked to, and was killed"
+        problem = f"had not exited {limit.seconds:g} s after the stop signal, and was killed"
         return cls(limit=limit, node=node, detail=f"{node}: {describe_program(program)} {problem}.", at_s=at_s)
 
 
 class ServerExit(msgspec.Struct, kw_only=True):
-    """A program that ended although the harness had not asked it to, or that crashed when it was asked to.
+    """A program that exited unexpectedly, or crashed during a graceful shutdown.
 
     A cluster gives times on its event loop's clock. In `Servers`, they count from the beginning of the history.
 
@@ -95,12 +95,13 @@ class ServerExit(msgspec.Struct, kw_only=True):
         program: Its name among the programs of the node.
         code: Its exit status; 128 plus the number of the signal that killed it; None if the harness lost track of it.
         last_lines: The end of its log, on one line.
-        reason: The line of its log that says why; "" if there is none.
+        reason: The log line that explains the exit; "" if there is none.
         is_normal: Whether the system declares such exits as its normal behaviour.
-        has_bad_disk: Whether its disk had failed without a fault: at random, as `--world` asked, or on a full host.
-        was_stopping: Whether the harness had asked it to stop.
+        has_bad_disk: Whether its disk had failed without a fault: at random, as configured by `--world`, or on a full
+            host.
+        was_stopping: Whether the harness was stopping it.
         started_s, noticed_s: When it was started, and when the harness noticed the exit.
-        back_s: When it was started again; None if it never was.
+        back_s: When it was restarted; None if it never was.
     """
 
     node: str
@@ -118,12 +119,12 @@ class ServerExit(msgspec.Struct, kw_only=True):
 
 
 class ProbeResult(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """What came of one probe on one node, or on the CLUSTER.
+    """The result of one probe on one node, or on the CLUSTER.
 
     Attributes:
         probe: Its name.
         is_required: Whether it must pass for the run to be valid.
-        problem: A clause that says why it last failed; "" if it passed.
+        problem: Why it last failed, as a clause; "" if it passed.
         waited_s: From the end of the last fault, or else of the main phase, until the wait ended.
         failed_s: When it last saw an outage, on the history's clock; None if that never happened.
         last_lines: The end of the node's log, if it did not pass.
@@ -151,8 +152,9 @@ class Servers(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         recovery: The limit for a recovery.
         overruns: The first start and the stops, where they took too long.
         probes: In the order in which they were polled.
-        are_nodes_assumed: Whether the client never said which node answered, so that the history names the one asked.
-        leaders: The nodes that were seen to lead, one after another. The harness asks at each fault and at the end.
+        are_nodes_assumed: Whether the client never reported the responding node, so that the history names the
+            requested one.
+        leaders: The observed leaders, in order. The harness queries them at each fault and at the end.
         only_leader_answers: What the system declares.
         audits: The comparisons of the replicas, in order.
         events: The length of the history; None if the run did not complete its phases.
@@ -209,7 +211,7 @@ def read_servers(events: Iterable[Op]) -> Servers | None:
 
 
 def find_unready(events: Iterable[Op]) -> Op | None:
-    """Return the event which says that the cluster was not ready before the final reads, if there is one."""
+    """Return the event which records that the cluster was not ready before the final reads, if there is one."""
     for op in events:
         is_probe = op.f == _FUNCTIONS[ProbeResult] and isinstance(op.value, dict)
         if is_probe and op.value.get("probe") == READY and op.value.get("problem"):
@@ -217,15 +219,15 @@ def find_unready(events: Iterable[Op]) -> Op | None:
     return None
 
 
-def excuse_kills(servers: Servers) -> Servers:
+def exempt_kills(servers: Servers) -> Servers:
     """Clear the exit code of each killed server, for a run whose infrastructure failed.
 
-    A node that goes away kills its server, and the server is not to blame for that.
+    A node that goes away kills its server, which is not a bug in the server.
 
     >>> killed = ServerExit(node="n1", code=KILLED, last_lines="", started_s=0, noticed_s=1)
     >>> crashed = ServerExit(node="n2", code=1, last_lines="", started_s=0, noticed_s=1)
     >>> servers = Servers(exits=(killed, crashed), recovery=Limit(name="recovery", seconds=9, kind="set"), events=None)
-    >>> [server_exit.code for server_exit in excuse_kills(servers).exits]
+    >>> [server_exit.code for server_exit in exempt_kills(servers).exits]
     [None, 1]
     """
     if servers.exits is None:

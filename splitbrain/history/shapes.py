@@ -1,6 +1,6 @@
 """The values of the models `kafka` and `watch`, as types against which msgspec checks them.
 
->>> fits(LOG_ASKED, [["send", "a", 1], ["poll"]]), fits(LOG_ASKED, [["send", "a"]])
+>>> fits(LOG_REQUEST, [["send", "a", 1], ["poll"]]), fits(LOG_REQUEST, [["send", "a"]])
 (True, False)
 """
 
@@ -18,21 +18,21 @@ class _TaggedList(msgspec.Struct, array_like=True, forbid_unknown_fields=True, g
     """A JSON list whose first element is the tag of its class, as in ["send", "a", 1]."""
 
 
-class _SendAsked(_TaggedList, tag="send"):
+class _SendRequest(_TaggedList, tag="send"):
     key: str
     value: Any
 
 
-class _SendAnswered(_TaggedList, tag="send"):
+class _SendResponse(_TaggedList, tag="send"):
     key: str
     message: tuple[Offset | None, Any]
 
 
-class _PollAsked(_TaggedList, tag="poll"):
+class _PollRequest(_TaggedList, tag="poll"):
     messages: None = None
 
 
-class _PollAnswered(_TaggedList, tag="poll"):
+class _PollResponse(_TaggedList, tag="poll"):
     messages: Messages
 
 
@@ -40,15 +40,15 @@ class _Rebalance(_TaggedList, tag="rebalance"):
     keys: list[str]
 
 
-class _CommitAsked(_TaggedList, tag="commit"):
+class _CommitRequest(_TaggedList, tag="commit"):
     offsets: dict[str, Offset] | None = None
 
 
-class _CommitAnswered(_TaggedList, tag="commit"):
+class _CommitResponse(_TaggedList, tag="commit"):
     offsets: dict[str, Offset]
 
 
-class _Put(_SendAsked, tag="put"):
+class _Put(_SendRequest, tag="put"):
     pass
 
 
@@ -68,7 +68,7 @@ class _WatchedChange(_TaggedList):
 
 
 class WatchFilter(msgspec.Struct, forbid_unknown_fields=True):
-    """What a watch asks for."""
+    """The request of a watch."""
 
     key: str | msgspec.UnsetType = msgspec.UNSET
     prefix: str | msgspec.UnsetType = msgspec.UNSET
@@ -79,8 +79,8 @@ class WatchFilter(msgspec.Struct, forbid_unknown_fields=True):
             raise ValueError("either a key or a prefix")
 
 
-LOG_ASKED: Final = list[_SendAsked | _PollAsked | _CommitAsked]
-LOG_ANSWERED: Final = list[_SendAnswered | _PollAnswered | _CommitAnswered | _Rebalance]
+LOG_REQUEST: Final = list[_SendRequest | _PollRequest | _CommitRequest]
+LOG_RESPONSE: Final = list[_SendResponse | _PollResponse | _CommitResponse | _Rebalance]
 CHANGES: Final = list[_Put | _Delete]
 RESPONSES: Final = list[int | list[_WatchedChange]]
 

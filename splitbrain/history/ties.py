@@ -1,13 +1,13 @@
 """The possible orders of events that have the same time.
 
-A process follows itself, and operations of different processes overlap wherever they can. So at each moment, the
+A process follows itself, and operations of different processes overlap wherever they can. So at each timestamp, the
 operations that only begin come first, and those that only end come last. In between are the *turns*, at which a process
 ends an operation and begins its next:
 
     p0: a write ends at 5 ms, and a read begins        p1: a read ends at 5 ms, and a write begins
 
-If two processes turn at one moment, that is a *tie*. One of them went first, and the history does not say which.
-`harness/analysis/equal_times.py` checks such histories.
+If two processes turn at the same timestamp, that is a *tie*. One of them went first, and the history does not say
+which. `harness/analysis/equal_times.py` checks such histories.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _Op = TypeVar("_Op", bound=Op)
 
 @dataclass
 class _TiedEvents(Generic[_Op]):
-    """The events of one moment.
+    """The events with one timestamp.
 
     Attributes:
         first: The invocations that can go before everything else, and the events of no client.
@@ -57,7 +57,7 @@ def order_by_time(events: Sequence[_Op]) -> tuple[list[_Op], bool]:
     Returns:
         The events, and whether there is a tie.
     """
-    moments = _group_by_moment(sorted(events, key=lambda event: event.time or 0))
+    moments = _group_by_time(sorted(events, key=lambda event: event.time or 0))
     ordered: list[_Op] = []
     for moment in moments:
         ordered += moment.arrange(chain(*moment.turns))
@@ -69,7 +69,7 @@ class Ties:
 
     def __init__(self, history: History) -> None:
         self._history = history
-        self._moments = _group_by_moment(history.events)
+        self._moments = _group_by_time(history.events)
 
     def has_more_orders_than(self, limit: int) -> bool:
         """Whether `list_orders` would yield more than `limit` histories."""
@@ -104,7 +104,7 @@ class Ties:
         """Return the history in which all operations at a tie overlap, even those of one process.
 
         What precedes an operation here does so in every possible order. An operation that overlaps an earlier
-        one of its process moves to a process and session of its own: from p0 to "p0+1", "p0+2" and so on.
+        one of its process moves to a new process and session: from p0 to "p0+1", "p0+2" and so on.
         """
         events: list[Op] = []
         for moment in self._moments:
@@ -122,8 +122,8 @@ class Ties:
         return History(self._history.header, numbered, self._history.truncated, unknown, notes=self._history.notes)
 
 
-def _group_by_moment(events: Sequence[_Op]) -> list[_TiedEvents[_Op]]:
-    """Group events that are sorted by time into moments."""
+def _group_by_time(events: Sequence[_Op]) -> list[_TiedEvents[_Op]]:
+    """Group events that are sorted by time by their timestamp."""
     ranks = _rank_processes(events)
     running = Counter[int | str]()
     moments = []

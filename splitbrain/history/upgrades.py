@@ -5,8 +5,8 @@ The process `NEMESIS` records each step as an `info` with the `f` "upgrade":
     {"node": "n2", "step": "before", "version": "3.6.17"}       for every node, when the history begins
     {"node": "n2", "step": "stopping"}
     {"node": "n2", "step": "started", "version": "3.7.4"}       the version that was meant
-    {"node": "n2", "step": "confirmed", "version": "3.7.4"}     the node answers, and as the new version
-    {"node": "n2", "step": "refuted", "version": "3.6.17"}      it answers as another one
+    {"node": "n2", "step": "confirmed", "version": "3.7.4"}     the node reports the new version
+    {"node": "n2", "step": "refuted", "version": "3.6.17"}      it reports another version
 
 Servers that report no version are called "old" and "new", or by their images. Malformed events are ignored.
 """
@@ -33,8 +33,8 @@ class NodeUpgrade:
 
     Attributes:
         old, new: The versions; `new` is "" until it is started.
-        stopping_ns, started_ns: When the old version was asked to end, and when the new one was started; else None.
-        answered_ns: When the new version first answered; else None.
+        stopping_ns, started_ns: When the old version was told to stop, and when the new one was started; else None.
+        answered_ns: When the new version first responded; else None.
         step: The last step.
     """
 

@@ -95,7 +95,7 @@ _WANTED: Final[Mapping[str, str]] = {
 """What each field must be, for error messages. The default is "a name"."""
 
 _EVENT_FIELDS: Final = frozenset({"process", "type", "f", "client", "op", "operation", "key", "value", "input"})
-"""In small letters. These show that a line is an event, in our format or another."""
+"""In lower case. These show that a line is an event, in our format or another."""
 _HEADER_FIELDS: Final = frozenset(Header.__struct_fields__)
 
 
@@ -371,9 +371,9 @@ _OFFSETS: Final = _require_shape('{"key": offset}', dict[str, shapes.Offset])
 _OFFSETS_OR_NULLS: Final = _require_shape('{"key": offset or null}', dict[str, shapes.Offset | None])
 _SUBSCRIPTION: Final = _require_shape('a list of keys, or {"key": 0 or null}', list[str] | dict[str, Literal[0] | None])
 _MESSAGES: Final = _require_shape('{"key": [[offset, value]]}', shapes.Messages)
-_LOG_CALL: Final = _require_shape('a list of steps such as ["send", "key", value] or ["poll"]', shapes.LOG_ASKED)
+_LOG_CALL: Final = _require_shape('a list of steps such as ["send", "key", value] or ["poll"]', shapes.LOG_REQUEST)
 _LOG_RESULT: Final = _require_shape(
-    'a list of ["send", "key", [offset, value]] or ["poll", {"key": [[offset, value]]}]', shapes.LOG_ANSWERED
+    'a list of ["send", "key", [offset, value]] or ["poll", {"key": [[offset, value]]}]', shapes.LOG_RESPONSE
 )
 _CHANGES: Final = _require_shape('a list of steps such as ["put", "key", value] or ["delete", "key"]', shapes.CHANGES)
 _REVISION: Final = ValueRule("a revision, from 1 on", lambda value: type(value) is int and value > 0)
@@ -516,7 +516,7 @@ class SequenceError(MalformedError):
 
 
 class OverlapError(SequenceError):
-    """A process does two things at once."""
+    """A process has two concurrent operations."""
 
 
 class EventCheck:
@@ -609,12 +609,12 @@ class EventCheck:
             return f"{subject} needs {rule.text} as its value, and this one has none"
         return f"the value of {subject} must be {rule.text}, not {quote_value(value)}"
 
-    def describe_other_scans(self, f: str, asked: Any, answered: Any) -> str:
-        """Describe how the scans in a well-formed answer differ from the requested scans; "" if they don't."""
-        if not self._may_scan(f) or list_queries(asked) == list_queries(answered):
+    def describe_other_scans(self, f: str, requested: Any, returned: Any) -> str:
+        """Describe how the scans in a well-formed response differ from the requested scans; "" if they don't."""
+        if not self._may_scan(f) or list_queries(requested) == list_queries(returned):
             return ""
-        wanted = quote_value(list_queries(asked))
-        found = quote_value(list_queries(answered))
+        wanted = quote_value(list_queries(requested))
+        found = quote_value(list_queries(returned))
         return f"a txn must read the ranges and predicates of its invocation, {wanted}, not {found}"
 
     def _may_scan(self, f: str) -> bool:

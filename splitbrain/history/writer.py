@@ -55,7 +55,7 @@ def write_edn(history: History, stream: BinaryIO) -> None:
 
 
 def _complete_header(history: History) -> Header:
-    """Add what only the source file showed: the copy of a file that was cut off ends in a whole line."""
+    """Add what only the source file showed: the copy of a truncated file ends in a whole line."""
     return msgspec.structs.replace(history.header, truncated=history.truncated)
 
 

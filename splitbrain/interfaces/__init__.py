@@ -1,1 +1,1 @@
-"""The interfaces through which systems, environments, faults and their options meet the harness."""
+"""The interfaces between the harness and systems, environments and faults."""

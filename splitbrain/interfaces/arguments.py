@@ -40,8 +40,8 @@ RENAMED_FLAGS: Final = {
 }
 """Former flags, for "Did you mean". They are not aliases."""
 REMOVED_FLAGS: Final = {
-    "--system": "Name the system without a flag, as in `splitbrain run etcd`.",
-    "--twice": "`splitbrain replay` repeats a simulated run and checks that it is identical.",
+    "--system": "Pass the system as a positional argument, as in `splitbrain run etcd`.",
+    "--twice": "`splitbrain replay` reruns a simulated run and checks that it is identical.",
 }
 _JUST_BELOW_ZERO: Final = -1e-12
 """As an exclusive lower bound, it allows 0."""
@@ -49,7 +49,7 @@ _NONE_WITH_NAMES: Final = "cannot combine none with other names"
 
 
 class Choices:
-    """The words that an argument allows, found only when they are needed. Give the argument a `metavar`."""
+    """The allowed values of an argument, computed lazily. Give the argument a `metavar`."""
 
     def __init__(self, find: Callable[[], Sequence[str]]) -> None:
         self._find = find
@@ -111,7 +111,7 @@ class Parser(argparse.ArgumentParser):
     """Raises UsageError instead of exiting.
 
     Attributes:
-        advise: Says how to make an unknown option available; "" if it is probably a typo.
+        advise: Returns advice on how to enable an unknown option; "" if it is probably a typo.
         other_flags: Options that another parser of the command takes. A typo may mean one of them.
         typed: The arguments that got a value from the latest command line.
     """
@@ -148,11 +148,11 @@ class Parser(argparse.ArgumentParser):
         return self._option_string_actions.get(flag)
 
     def exit(self, status: int = 0, message: str | None = None) -> NoReturn:
-        """End the command after its help. Complaints go through `error`."""
+        """Exit after printing the help. Errors go through `error`."""
         raise HelpShown(status)
 
     def error(self, message: str) -> NoReturn:
-        """Raise argparse's complaint as a UsageError of one sentence."""
+        """Raise argparse's error as a one-sentence UsageError."""
         raise UsageError(f"{self.prog}: {self._reword(message)}")
 
     def _reword(self, message: str) -> str:
@@ -301,7 +301,7 @@ def share(text: str) -> float:
     """Parse a number above zero, up to one."""
     number = _parse_number(text, above=0.0)
     if number > 1:
-        raise argparse.ArgumentTypeError(f"must be a share above 0 and up to 1, not {text!r}")
+        raise argparse.ArgumentTypeError(f"must be a fraction above 0 and at most 1, not {text!r}")
     return number
 
 
@@ -336,7 +336,7 @@ def nonempty_names(text: str) -> tuple[str, ...]:
     """Parse a comma-separated list where an empty one would silently mean the default."""
     listed = names(text)
     if not listed:
-        raise argparse.ArgumentTypeError(f"needs at least one name, not {text!r}; leave it out for the default")
+        raise argparse.ArgumentTypeError(f"needs at least one name, not {text!r}; omit it to use the default")
     return listed
 
 
@@ -348,7 +348,7 @@ def settings(text: str) -> dict[str, Setting]:
             continue
         name, _, value = word.partition("=")
         if not name or not value:
-            raise argparse.ArgumentTypeError(f"must be name=value, with commas between them, not {name!r}")
+            raise argparse.ArgumentTypeError(f"must be comma-separated name=value pairs, not {name!r}")
         values = _merge_settings(values, {name: value})
     return values
 

@@ -1,7 +1,7 @@
-"""The user's own build of a product, for `splitbrain run postgres@/opt/my-postgres`.
+"""A custom build of a product, for `splitbrain run postgres@/opt/my-postgres`.
 
 A build is a directory. It has the same path on every node: `docker` copies it into the product's image, and `local` and
-`ssh` expect it there. What the directory lacks, such as Java, comes from the image or the machine.
+`ssh` expect it there. Anything else, such as Java, comes from the image or the machine.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ def names_directory(version: str) -> bool:
 
 
 def make_absolute(system: str) -> str:
-    """Return the name of a system as a plan keeps it, so that it means the same in every directory.
+    """Return the name of a system as a plan stores it, so that it means the same in every directory.
 
     >>> make_absolute("etcd@/src/etcd/../etcd/"), make_absolute("etcd@3.5")
     ('etcd@/src/etcd', 'etcd@3.5')
@@ -69,7 +69,7 @@ class CustomBuild:
         """Return what a node needs to run this build, given what it needs to run an installed product.
 
         The first entry is the server, as a path in the build even if it is not there. Otherwise an empty directory
-        would test the installed product without a word.
+        would silently test the installed product.
 
         Args:
             executables: As `System.executables`. The server is the jar if there is one, and else the first of them that
@@ -81,10 +81,10 @@ class CustomBuild:
         names = [name for name in programs if "/" not in name]
         return [self._find(names or [product], PROGRAM_DIRECTORIES), *programs]
 
-    def describe_lack(self, product: str, server: str) -> str:
-        """Say that the first entry of `locate` is missing, or may not be executed."""
+    def describe_missing_server(self, product: str, server: str) -> str:
+        """Return the error message for a server (the first entry of `locate`) that is missing or not executable."""
         noun = "" if server.endswith(".jar") else "executable "
-        return f"{self.directory} is no build of {product}: there is no {noun}{server}"
+        return f"{self.directory} is not a build of {product}: there is no {noun}{server}"
 
     def find_outside(self, server: str) -> Path | None:
         """Return where the server really is, if a symbolic link leads out of the directory."""

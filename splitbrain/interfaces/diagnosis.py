@@ -1,4 +1,4 @@
-"""What an environment tells `splitbrain doctor` about this machine."""
+"""The results that an environment reports to `splitbrain doctor`."""
 
 from __future__ import annotations
 
@@ -27,5 +27,5 @@ class Diagnosis(msgspec.Struct, frozen=True):
 
     @property
     def is_obstacle(self) -> bool:
-        """Whether this keeps the environment from working at all."""
+        """Whether this prevents the environment from working at all."""
         return self.kind == "requirement" and not self.available

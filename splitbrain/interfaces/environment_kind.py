@@ -1,10 +1,10 @@
-"""What the rest of splitbrain may know about an environment without importing or building it.
+"""Metadata about an environment, available without importing or building it.
 
 An entry point in the group `splitbrain.environments` names an `EnvironmentKind`:
 
     cloud = EnvironmentKind("Virtual machines.", "my_package.cloud:CloudEnvironment", is_remote=True)
 
-Code asks for a property, such as `is_simulated`, and never compares an environment's name.
+Code tests a property, such as `is_simulated`, and never compares an environment's name.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from splitbrain.base import clock, registry
 from splitbrain.base.errors import PlanError
-from splitbrain.interfaces.progress import Tell, say_nothing
+from splitbrain.interfaces.progress import ProgressCallback, ignore_progress
 from splitbrain.interfaces.protocols import Simulated
 
 if TYPE_CHECKING:
@@ -36,7 +36,7 @@ class Environment:
     Attributes:
         name: The name of its entry point.
         options: Its command-line options. `cluster` receives their values together with the system's.
-        tell: Receives progress reports while a cluster is prepared; building images takes minutes.
+        report_progress: Receives progress reports while a cluster is prepared; building images takes minutes.
         needs: Which of `faults` the plan uses. What costs time or changes the servers is set up only if it is needed.
         system: What the plan tests, for rejections that depend on it; None without a plan.
         ledger: The run's undo log, for changes to the user's system; None outside a run.
@@ -44,7 +44,7 @@ class Environment:
 
     name: str = ""
     options: tuple[Option, ...] = ()
-    tell: Tell = staticmethod(say_nothing)
+    report_progress: ProgressCallback = staticmethod(ignore_progress)
     needs: frozenset[str] = frozenset()
     system: System | None = None
     ledger: Ledger | None = None
@@ -66,14 +66,14 @@ class Environment:
             run_id: Labels what is created, so that `splitbrain cleanup` can find it.
 
         Raises:
-            InfrastructureError: On entry. It says what could not be provisioned, and what to do about it.
+            InfrastructureError: On entry. Provisioning failed; the message includes a remedy.
         """
         raise NotImplementedError
 
     def list_targets(self, options: Mapping[str, Any]) -> Sequence[str]:
-        """Name the user's systems that a run would change; none if it creates its own cluster.
+        """List the existing systems that a run would modify; empty if it creates its own cluster.
 
-        Before a run, the leftover faults of every ended run that shares one of these names are healed.
+        Before a run, the leftover faults of every finished run that shares one of these names are healed.
         """
         return ()
 
@@ -81,10 +81,10 @@ class Environment:
         """Register the credentials that the user's servers hold, and so may log, with `base/redaction.py`."""
 
     def check_options(self, system: System, options: Mapping[str, Any]) -> None:
-        """Raise `PlanError` if the system cannot run with these options, on whichever machine."""
+        """Raise `PlanError` if the system cannot run with these options, on any machine."""
 
     def describe_source(self, system: System, options: Mapping[str, Any]) -> list[str]:
-        """Return lines for `--dry-run` that say where the servers' programs will come from, if there is a choice."""
+        """Return lines for `--dry-run` that describe where the server binaries come from, if there is a choice."""
         return []
 
     def preloads_clocks(self, options: Mapping[str, Any]) -> bool:
@@ -145,8 +145,8 @@ class EnvironmentKind:
         implementation: The class that implements `Environment`.
         takes: The arguments of its constructor.
         examine: A function from the options to the diagnoses of `splitbrain doctor`; "" if there is none.
-        clean: A function for `splitbrain cleanup`; "" if there is none. It takes a `CleanupRequest`, removes what
-            killed runs left, and yields a sentence for each thing.
+        clean: A function for `splitbrain cleanup`; "" if there is none. It takes a `CleanupRequest`, removes the
+            leftovers of killed runs, and yields a message for each.
         is_simulated: Runs use virtual time, and the same seed gives the same run.
         is_remote: Nodes are other machines. The user lists them, and their clocks may differ from ours.
         attaches: The servers are running already, so the environment does not start them.
@@ -173,12 +173,12 @@ class EnvironmentKind:
         return getattr(resolve_name(self.implementation), "options", ())
 
     def why_unsuitable(self, system: System) -> str:
-        """Say why the system cannot run here, in words that follow its name in a sentence; "" if it can."""
+        """Return why the system cannot run here, as a clause that follows its name; "" if it can."""
         if self.is_simulated:
             return "" if isinstance(system, Simulated) else "cannot run in the simulation"
         if self.attaches or system.has_start:
             return ""
-        return "does not say how a real server starts: it has no method `start`"
+        return "cannot start real servers: it has no method `start`"
 
 
 def find_environment(name: str) -> EnvironmentKind:

@@ -1,4 +1,4 @@
-"""A product that elects no leader has a fault of its own, which promotes another node as an operator would."""
+"""A product without leader election has a failover fault, which promotes another node as an operator would."""
 
 from __future__ import annotations
 

@@ -1,11 +1,11 @@
-"""One description of a server's life, which a run uses from the first start to the last probe.
+"""The server lifecycle: time limits for startup, recovery and shutdown, and how to recognize a crash.
 
     start ──start_s──▶ ready ── faults ──▶ healed ──recover_s──▶ ready        stop ──stop_s──▶ exited
 
-A system's file declares it as `System.lifecycle`, and `OPTIONS` change it in a plan. The system says when it is ready:
-by `System.status`, or by `--ready-command`.
+A system's file declares it as `System.lifecycle`, and `OPTIONS` change it in a plan. Readiness comes from
+`System.status` or `--ready-command`.
 
-A server that overruns a limit that is set has a bug. Where none is set, the run waits for a default time. If that is
+Exceeding an explicit limit is a violation. Without one, the run waits for a default time. If that is
 not enough, the run is untested, and names the option to raise.
 """
 
@@ -33,7 +33,7 @@ ESTIMATED_STOP_S: Final = 5.0
 RUN_S_MIN: Final = 30.0
 LIMIT_S_MAX: Final = 86_400
 STATUSES: Final = range(256)
-WATCHED: Final = Condition("an environment that sees the servers' processes", lambda run: run.has_processes)
+WATCHED: Final = Condition("an environment that monitors the server processes", lambda run: run.has_processes)
 STOPPED: Final = Condition(
     "real servers that splitbrain can stop", lambda run: run.has_processes and not run.is_simulated
 )
@@ -46,43 +46,43 @@ def _build_time_option(name: str, summary: str, applies: Condition | None = None
 NORMAL_EXITS: Final = Option(
     "normal_exits",
     "",
-    "exit statuses that are allowed, such as 0,75, or any; the server is restarted",
+    "allowed exit statuses, such as 0,75, or any; the server is restarted",
     separator=",",
     applies=WATCHED,
 )
 OPTIONS: Final = (
-    _build_time_option("start_limit", "time until a new cluster must be ready"),
-    _build_time_option("recovery_limit", "time after the faults until reads and writes must succeed again"),
-    _build_time_option("stop_limit", "time until a server must exit when asked", STOPPED),
+    _build_time_option("start_limit", "time limit for a new cluster to become ready"),
+    _build_time_option("recovery_limit", "time limit for reads and writes to recover after the last fault"),
+    _build_time_option("stop_limit", "time limit for a graceful shutdown", STOPPED),
     _build_time_option("election_time", "time that faults wait for a new leader", FAULTS),
-    Option("elects", True, "false if nothing replaces a dead leader", applies=FAULTS),
-    Option("converges", True, "false if replicas may differ for good; they are then not audited"),
+    Option("elects", True, "false if there is no automatic failover", applies=FAULTS),
+    Option("converges", True, "false if replicas may diverge permanently; disables replica audits"),
     NORMAL_EXITS,
-    Option("crash_log", "", "regular expression of further log lines that mean a crash", applies=WATCHED),
-    Option("harmless_log", "", "regular expression of log lines that only look like a crash", applies=WATCHED),
+    Option("crash_log", "", "regular expression for additional log lines that indicate a crash", applies=WATCHED),
+    Option("harmless_log", "", "regular expression for log lines to exclude from crash detection", applies=WATCHED),
 )
 """The options that every system has. A plan stores only those that it sets."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Lifecycle:
-    """How long a system's servers may take, how they may exit, and what their logs mean. Times are in seconds.
+    """A system's time limits, allowed exit statuses and crash patterns. Times are in seconds.
 
     Attributes:
         start_s: The limit from the start of all nodes until the cluster is ready; None if none is set.
         recover_s: The limit from the end of the last fault until the whole cluster is ready again.
         stop_s: The limit from the stop signal until a server has exited. Then it is killed.
         are_estimates: Whether the limits are guesses, which a busy machine may exceed, and not what the system
-            guarantees. Then only a server that stays away far longer than both `recover_s` and `start_s` is blamed.
+            guarantees. Then only an outage far longer than both `recover_s` and `start_s` is a violation.
         elect_s: How long it takes until a new leader serves after the old one is gone. It sets the pace of faults.
-        elects: Whether it replaces a leader by itself. If not, no fault waits longer than `elect_s` for a successor.
-        may_lose_majority: Whether it serves again by itself after a majority was down. If not, a hunt draws no
+        elects: Whether it fails over automatically. If not, no fault waits longer than `elect_s` for a successor.
+        may_lose_majority: Whether it recovers automatically after losing a majority. If not, a hunt uses no fault
             scenarios, and crashes one node at a time, with the pause of its `defaults` in between.
         converges: Whether its replicas hold the same data once they have caught up (`runs/audit.py`).
-        normal_exits: Exit statuses with which a server may end by itself. The harness starts it again. Any other exit
+        normal_exits: Exit statuses with which a server may exit on its own. The harness restarts it. Any other exit
             is a violation (`harness/health/exits.py`).
         crash_log: Regular expression of log lines that mean a crash, besides the reports of common runtimes.
-        harmless_log: Regular expression of log lines that look like a crash but are none.
+        harmless_log: Regular expression of log lines to exclude from crash detection.
         planned: The limits that a plan has set. They are never estimates.
     """
 
@@ -115,7 +115,7 @@ class Lifecycle:
 
     @property
     def grace_s(self) -> float:
-        """How long a server that has not recovered in time still gets after the final reads."""
+        """The grace period after the final reads for a server that has not recovered in time."""
         if self.recovery.kind == "set":
             return 0.0
         if self.recovery.kind == "estimate":
@@ -193,7 +193,7 @@ def _add_pattern(pattern: str, option: str, options: Mapping[str, Any]) -> str:
             f"{format_flag(option)} must be a regular expression, not {added[:200]!r}: {problem}."
         ) from error
     if matches_any_line:
-        raise PlanError(f"{format_flag(option)} {added!r} matches an empty line, and so tells no lines apart.")
+        raise PlanError(f"{format_flag(option)} {added!r} matches an empty line, so it would match every line.")
     if pattern.endswith(group):  # a test's system may be resolved again
         return pattern
     return f"{pattern}|{group}" if pattern else group

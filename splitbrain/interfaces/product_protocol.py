@@ -1,6 +1,6 @@
 """The interface between a product and the environment that runs it.
 
-The environment asks a product how a node starts (`Start`) and what the node reports about itself (`Status`). In return
+A product tells the environment how to start a node (`Start`) and reports the node's state (`Status`). In return
 the product gets its nodes (`Node`), on which it can run programs, and the cluster that they form (`Members`).
 """
 
@@ -22,7 +22,7 @@ RECIPE: Final = "recipe"
 
 @dataclass(frozen=True)
 class Start:
-    """How one program of a node starts now. Docker, local processes and SSH all execute it.
+    """How to start one program of a node. Docker, local processes and SSH all execute it.
 
     Attributes:
         command: The program's command line. It replaces the image's entrypoint, so that all images start alike.
@@ -35,9 +35,9 @@ class Start:
         shared_memory_mib: Size of /dev/shm in a container.
         working_directory: "" means the image's own, and `Node.files` where there is no image.
         ready_port: The name of a port that must accept connections before the node's next program starts.
-        restarts: Whether the program is expected to exit by itself. The harness then starts it again.
-        stop_signal: The name of the signal that asks the program to shut down. The image's own is ignored.
-        expected_exits: With `restarts`, the exit statuses that are expected; empty for all. Another is a violation.
+        restarts: Whether the program is expected to exit on its own. The harness then restarts it.
+        stop_signal: The name of the signal for a graceful shutdown. The image's own is ignored.
+        expected_exits: With `restarts`, the exit statuses that are expected; empty for all. Any other is a violation.
     """
 
     command: Sequence[str]
@@ -58,14 +58,14 @@ class Status:
     """What a node reports about itself.
 
     Attributes:
-        leads: Whether it believes that it leads.
+        is_leader: Whether it believes that it is the leader.
         term: The generation of the leader that it knows. Of two leaders, the one with the higher term is the real one.
-        missing: What keeps the node from serving, in a few words; "" if nothing does.
+        missing: Why the node is not ready, in a few words; "" if it is ready.
         version: The version of the running server.
-        follows: The name of the node that it replicates; "" if it does not say. Among shards, this tells its own.
+        follows: The name of the node that it replicates; "" if unknown. With shards, this identifies the node's shard.
     """
 
-    leads: bool
+    is_leader: bool
     term: int = 0
     missing: str = ""
     version: str = ""
@@ -77,7 +77,7 @@ class Digest:
     """A summary of the data that one replica holds.
 
     Attributes:
-        position: How far it has applied the log. Every write raises it.
+        position: How far it has applied the log. Every write increases it.
         text: Equal on all correct replicas that have caught up to the same position, such as a hash or a few counts.
     """
 
@@ -138,7 +138,7 @@ class Node(Protocol):
         ...
 
     async def start(self) -> None:
-        """Start the programs that do not run."""
+        """Start the programs that are not running."""
         ...
 
 
@@ -147,9 +147,11 @@ class Members:
     """The nodes that form a cluster, in order.
 
     Attributes:
-        formed: Whether the cluster has served before. A node without data then joins instead of founding a cluster.
-        password: Random, and new in every run; "" for a cluster that somebody else has started. A server that can run
-            code or read files for a client must demand it. Pass it in files or variables: any user sees a command line.
+        formed: Whether the cluster has served before. A node without data then joins instead of bootstrapping a
+            cluster.
+        password: Random, and new in every run; "" for an externally managed cluster. A server that can run
+            code or read files for a client must require it. Pass it in files or variables: any user sees a command
+            line.
         behind: If these nodes have the addresses of a proxy: the same nodes at their own addresses.
         name: The name of the table, topic or bucket that clients use.
         login: Arguments for the product's driver that replace its own, from the URL in `--client`.
@@ -166,9 +168,9 @@ class Members:
         return next(node for node in self.nodes if node.name == name)
 
     def find(self, host: str, port: int) -> Node | None:
-        """Return the node that has this address. The host alone does not tell: nodes may share one.
+        """Return the node that has this address. The host alone is ambiguous: nodes may share one.
 
-        A client that a server sends elsewhere connects to the node that this returns, so that it passes any proxy.
+        A redirected client must connect to the returned node, so that it goes through any proxy.
         """
         for node in self.nodes:
             if node.host == host and port in node.ports.values():

@@ -1,7 +1,8 @@
 """The protocols through which environments, systems, clients and faults work together.
 
-The base classes `Cluster`, `Environment` and `System` state facts as attributes with defaults. Optional behaviour is a
-protocol: code asks whether an object has a capability (`Simulated`, `Net`, ...), never which class it has.
+The base classes `Cluster`, `Environment` and `System` declare properties as attributes with defaults. Optional
+behaviour is a protocol: code tests whether an object has a capability (`Simulated`, `Net`, ...), never which class it
+has.
 
     Environment ──starts──▶ Cluster ──offers───▶ Net, Processes, Clocks, Disks    (fault interfaces; None where absent)
     System ───────opens───▶ Client ───returns──▶ Op                               (one client per process)
@@ -9,6 +10,9 @@ protocol: code asks whether an object has a capability (`Simulated`, `Net`, ...)
     Nemesis ──────acts on fault interfaces, never on an environment
 
 Each interface has a real and a simulated implementation; the same tests run on both.
+
+Nodes are identified by name ("n1", "n2", ...), and a link by the pair (source, destination). Units are suffixes of
+names, such as `_ns` and `_ms`. A fault interface raises `InfrastructureError` if it cannot carry out a call.
 """
 
 from __future__ import annotations
@@ -38,7 +42,8 @@ if TYPE_CHECKING:
 class Client(Protocol):
     """Sends the operations of one process to the system. Every new process gets a new client.
 
-    It connects on first use. It must not retry: that turns "at most once" into "maybe twice" and invents violations.
+    It connects on first use. It must not retry: that turns "at most once" into "maybe twice" and causes false
+    positives.
     """
 
     async def invoke(self, op: Op) -> Op:
@@ -55,7 +60,7 @@ class Client(Protocol):
 # ── environments ────────────────────────────────────────────────────────────────────────────────────────────────────
 
 Cut = tuple[str, str]
-"""One direction of a link, as (source, destination). If it is cut, the destination drops whatever the source sends."""
+"""One direction of a link, as (source, destination). If it is blocked, the destination drops the source's packets."""
 ProcessState = Literal["running", "paused", "stopped", "partly running"]
 """A node is partly running if some of its programs run and others do not."""
 
@@ -65,33 +70,40 @@ class Net(Protocol):
     """Fault interface: the network between nodes. It does not affect clients."""
 
     async def cut(self, cuts: Iterable[Cut]) -> None:
-        """Replace all active one-way cuts with these."""
+        """Block exactly these one-way links, each (source, destination), and unblock all others."""
 
     async def heal(self) -> None:
-        """Remove every cut; idempotent."""
+        """Heal all partitions; idempotent."""
 
     async def reaches(self, source: str, destination: str) -> bool:
-        """Probe by real traffic whether destination receives what source sends (evidence for a fault)."""
+        """Probe with real traffic whether `destination` receives packets from `source`, to verify a fault."""
 
 
 @runtime_checkable
 class Processes(Protocol):
-    """Fault interface: the programs of each node, with all their processes. Every method is idempotent."""
+    """Fault interface: the programs of each node, with all their processes. Every method is idempotent.
+
+    Nodes are identified by name, such as "n1". Methods raise `InfrastructureError` if the environment fails.
+    """
 
     async def kill(self, node: str) -> None:
-        """End the node's programs at once (SIGKILL). What they wrote is kept, even if it was not synced."""
+        """Kill the node's programs (SIGKILL). Written data survives, even if it was not synced."""
 
     async def start(self, node: str) -> None:
-        """Start the node's programs again, on the data that they left."""
+        """Restart the node's programs on their existing data."""
 
     async def pause(self, node: str) -> None:
         """Suspend the node's programs (SIGSTOP). Their connections stay open."""
 
     async def resume(self, node: str) -> None:
-        """Let paused programs continue (SIGCONT)."""
+        """Resume paused programs (SIGCONT)."""
 
     async def state(self, node: str) -> ProcessState:
-        """Ask the operating system whether the node's programs run (evidence for a fault)."""
+        """Query the operating system for the state of the node's programs, to verify a fault.
+
+        Returns:
+            "running", "paused", "stopped", or "partly running" if only some of its programs run.
+        """
 
 
 @runtime_checkable
@@ -99,7 +111,7 @@ class Disks(Protocol):
     """Fault interface: the disk of each node."""
 
     async def power_off(self, node: str) -> int:
-        """Cut the power: the process dies and what was not fsynced is gone. Returns the bytes lost (evidence)."""
+        """Simulate a power loss: kill the process and discard unsynced data. Returns the number of bytes lost."""
 
 
 @runtime_checkable
@@ -107,7 +119,7 @@ class Clocks(Protocol):
     """Fault interface: the wall clock of each node."""
 
     async def offset_ns(self, node: str) -> int:
-        """Return the node's wall clock minus the harness's clock."""
+        """Return the node's wall clock minus the harness's clock, in nanoseconds."""
 
     async def set_offset_ns(self, node: str, offset_ns: int) -> None:
         """Set the node's wall clock to the harness's clock plus `offset_ns`."""
@@ -115,13 +127,13 @@ class Clocks(Protocol):
 
 @runtime_checkable
 class MayMissPrograms(Protocol):
-    """Clocks that not every program follows."""
+    """On `clocks`: clock faults that some programs may ignore."""
 
     async def why_missed(self, only: str = "") -> str:
         """Explain why a running server ignores clock faults, as "problem; remedy". Returns "" if none does.
 
         Args:
-            only: The node to look at; "" for all.
+            only: The node to check; "" for all.
         """
 
 
@@ -132,7 +144,7 @@ class Files(Protocol):
         """Arm exactly these crash points, by their numbers, and wait up to a second for a thread to reach one.
 
         Returns the numbers of the crash points at which a thread is held.
-        The thread stays held until it is killed, or until a later call leaves its crash point out.
+        The thread stays held until it is killed, or until a later call omits its crash point.
         """
 
     async def count(self, node: str) -> Sequence[FileOperation]:
@@ -143,7 +155,7 @@ CRASH_POINTS: Final = "crash-points"
 """In `Environment.faults`: a fault can wait for a file call, through `Files` or `ObservesNodes`."""
 
 
-# ── capabilities: an object may have them or not; code asks with isinstance ──────────────────────────────────────
+# ── capabilities: optional protocols, which code tests for with isinstance ──────────────────────────────────────
 
 
 class LinkShape(msgspec.Struct, frozen=True):
@@ -152,9 +164,10 @@ class LinkShape(msgspec.Struct, frozen=True):
     Attributes:
         delay_ms: The added one-way delay.
         jitter_ms: The delay varies uniformly by up to this much, up or down.
-        loss: The share of lost packets, from 0 to 1. On `sim`, the share of messages that a retransmission delays.
-        duplicate, reorder: The share of datagrams that are duplicated or reordered.
-        corrupt: The share of damaged packets. TCP drops them, so this looks like loss.
+        loss: The fraction of lost packets, from 0 to 1. On `sim`, the fraction of messages that a retransmission
+            delays.
+        duplicate, reorder: The fraction of datagrams that are duplicated or reordered.
+        corrupt: The fraction of damaged packets. TCP drops them, so this looks like loss.
         rate_kbit: The bandwidth, in kilobits per second.
     """
 
@@ -191,20 +204,20 @@ class ClogsLinks(Net, Protocol):
 
 @runtime_checkable
 class CutsPorts(Net, Protocol):
-    """On `net`: cuts of one port only, and cuts that are answered with a reset instead of silence."""
+    """On `net`: partitions of a single port, and partitions that send TCP resets instead of dropping packets."""
 
     async def cut_port(self, cuts: Iterable[Cut], port: int, *, reset: bool = False) -> None:
-        """Replace all active port cuts with `cuts` of a TCP `port`. They are silent unless `reset` is set."""
+        """Block a TCP `port` on exactly these links. Packets are dropped, or get a TCP reset if `reset` is set."""
 
     async def resets(self, cuts: Iterable[Cut]) -> None:
-        """As `Net.cut`, but each connection is answered with a reset; () heals all."""
+        """As `Net.cut`, but each connection gets a TCP reset; () heals all links."""
 
     async def connects(self, source: str, destination: str, port: int) -> Literal["open", "refused", "silent"]:
-        """Try a TCP connection from the node `source` to a `port` of `destination` (evidence for a fault)."""
+        """Try a TCP connection from the node `source` to a `port` of `destination`, to verify a fault."""
 
 
 class Traffic(msgspec.Struct, frozen=True):
-    """What has arrived over one direction of a link, headers included."""
+    """The packets and bytes that have arrived over one direction of a link, headers included."""
 
     packets: int
     bytes: int
@@ -212,7 +225,7 @@ class Traffic(msgspec.Struct, frozen=True):
 
 @runtime_checkable
 class ReadsFilters(Protocol):
-    """On `net`: packet filters that can be read. That is much faster than a probe, which has to wait for silence."""
+    """On `net`: packet filters that can be read. That is much faster than a probe, which has to time out."""
 
     async def read_cuts(self, destinations: Iterable[str]) -> frozenset[Cut]:
         """Return the links to these nodes on which the kernel now blocks packets, of all ports or of some."""
@@ -220,7 +233,7 @@ class ReadsFilters(Protocol):
     async def count_traffic(self) -> Mapping[Cut, Traffic]:
         """Count what has arrived over each link since the first call, or since the last change of a link fault.
 
-        Links to a node that cannot be asked are left out.
+        Links to a node that cannot be queried are omitted.
         """
 
 
@@ -242,16 +255,16 @@ class RunsPrograms(Processes, Protocol):
 
 @runtime_checkable
 class LimitsProcesses(Processes, Protocol):
-    """On `processes`: processor and memory limits."""
+    """On `processes`: CPU and memory limits."""
 
     async def limit_cpu(self, node: str, share: float) -> None:
-        """Limit the node to a share of one core; 0 removes the limit."""
+        """Limit the node to a fraction of one core, such as 0.1; 0 removes the limit."""
 
     async def limit_memory(self, node: str, mebibytes: int) -> None:
-        """Limit the node's memory, killing a process that exceeds it; 0 removes the limit."""
+        """Limit the node's memory to `mebibytes`, killing a process that exceeds it; 0 removes the limit."""
 
     async def limits(self, node: str) -> Mapping[str, float]:
-        """Ask the operating system for the limits in force (evidence for a fault).
+        """Query the operating system for the active limits, to verify a fault.
 
         Returns:
             "cpu_share" and "memory_mib" (0 for no limit), "memory_used_mib" if it is known, "throttled_ms" so far, and
@@ -264,7 +277,7 @@ class FreezesMachines(LimitsProcesses, Protocol):
     """On `processes`: freezing a whole machine."""
 
     async def freeze(self, node: str) -> None:
-        """Suspend every process of the machine until `thaw`. It does not answer probes meanwhile."""
+        """Suspend every process of the machine until `thaw`. It does not respond to probes meanwhile."""
 
     async def thaw(self, node: str) -> None:
         """Resume the machine."""
@@ -272,29 +285,39 @@ class FreezesMachines(LimitsProcesses, Protocol):
 
 @runtime_checkable
 class BreaksDisks(Disks, Protocol):
-    """On `disks`: disks that fail in other ways than by loss of power."""
+    """On `disks`: disk faults other than power loss."""
 
     def breakages(self) -> frozenset[str]:
-        """Return the supported kinds.
+        """Return the supported failure types.
 
         They are "full", "read-only", "slow", "hung", "error" and "lying-fsync", and the failures of a single call:
         "write-EIO", "write-ENOSPC", "sync-EIO" and "sync-ENOSPC".
         """
 
     async def break_disk(self, node: str, kind: str) -> str:
-        """Break the disk and return evidence as text, such as the error of a test write."""
+        """Break the disk and return evidence as text, such as the error of a test write.
+
+        Args:
+            kind: One of `breakages()`.
+
+        Raises:
+            InfrastructureError: The type is not supported, or the fault did not take effect.
+        """
 
     async def repair_disk(self, node: str) -> DiskRepair:
-        """Heal whatever `break_disk` did. Idempotent."""
+        """Undo `break_disk`. Idempotent."""
 
     async def corrupt(self, node: str, path: str, kind: str, amount: int, seed: int) -> str:
-        """Damage a file permanently, and return a description.
+        """Corrupt a file permanently, and return a description.
 
         Args:
             path: A glob pattern in the node's data directory.
             kind: "truncate" or "bitflip".
-            amount: How many bytes to damage.
+            amount: The number of bytes to corrupt.
             seed: Picks the file and the offset.
+
+        Raises:
+            InfrastructureError: No file matches `path`.
         """
 
 
@@ -306,11 +329,11 @@ class DiskRepair(NamedTuple):
 
 
 class PowerLoss(NamedTuple):
-    """What a power failure did to a disk.
+    """What a power loss did to a disk.
 
     Attributes:
         lost_bytes: In each file, the bytes from the first that was lost on.
-        damage: The files that were torn and the names that were undone, each as a phrase.
+        damage: The files that were torn and the directory changes that were rolled back, each as a phrase.
         blind_spot: What could not be done, and why; "" if there is nothing.
     """
 
@@ -321,16 +344,16 @@ class PowerLoss(NamedTuple):
 
 @runtime_checkable
 class TearsWrites(Protocol):
-    """On `disks`: a real file system, whose own power failure (`power_off`) is kinder than POSIX demands."""
+    """On `disks`: a real file system, whose plain power loss (`power_off`) preserves more than POSIX requires."""
 
     def watch_names(self) -> None:
-        """From now on, a power failure may undo the changes of a directory that was not synced. Idempotent."""
+        """From now on, a power loss may roll back unsynced directory changes. Idempotent."""
 
     async def hold_at_sync(self, node: str) -> None:
-        """Wait briefly until the server is about to sync, and keep it there. The power must fail next."""
+        """Wait briefly until the server is about to sync, and hold it there. A power loss must follow."""
 
     async def power_off_tearing(self, node: str, seed: int) -> PowerLoss:
-        """Cut the power. The seed chooses what stays of the writes and names that were not synced."""
+        """Simulate a power loss. The seed selects which unsynced writes and directory changes survive."""
 
 
 @runtime_checkable
@@ -349,7 +372,7 @@ class DriftsClocks(Clocks, Protocol):
         """Speed up the wall clock by `ppm` parts per million: 1_000_000 is twice as fast, and 0 is normal."""
 
     async def freeze_clock(self, node: str, on: bool) -> None:
-        """Stop or restart the wall clock."""
+        """Stop the wall clock if `on` is set, else let it run again."""
 
 
 def list_capabilities(*interfaces: type) -> frozenset[str]:
@@ -373,7 +396,7 @@ CAPABILITIES: Final[Mapping[str, type]] = {
 }
 """Capabilities by the name that faults use to require them."""
 CLIENTS: Final = "clients"
-"""What an environment offers if its clients connect over real TCP, so that a proxy can stand in their way."""
+"""What an environment offers if its clients connect over real TCP, so that a proxy can intercept them."""
 POWER_OFF: Final = "power off"
 """What an environment lacks if its disks cannot lose unsynced data on this machine."""
 TRACER: Final = "tracer"
@@ -381,7 +404,7 @@ TRACER: Final = "tracer"
 
 
 class Proxy(Protocol):
-    """Stands between the clients and the nodes (`faults/client_proxy.py`).
+    """A proxy between the clients and the nodes (`faults/client_proxy.py`).
 
     Attributes:
         cluster: The cluster with the proxy's addresses.
@@ -390,7 +413,7 @@ class Proxy(Protocol):
     cluster: Cluster
 
     def on_event(self, op: Op) -> None:
-        """Follow the history."""
+        """Receive the next event of the history."""
 
 
 class Cluster:
@@ -405,11 +428,11 @@ class Cluster:
         members: The nodes as the system sees them, for the whole run; None in the simulation.
         image: What the servers run in; None if the harness did not choose an image.
         upgrade_image: What a rolling upgrade installs; the same as `image` if it installs no other.
-        faulty_port: The port that the fault `port` cuts; 0 for the client port.
-        key_prefix: Keeps the keys of this run apart from earlier runs' keys; "" for a cluster that is new.
+        faulty_port: The port that the fault `port` blocks; 0 for the client port.
+        key_prefix: Separates this run's keys from those of earlier runs; "" for a new cluster.
         aliases: The names by which the servers know each node, if they are not "n1" and "n2".
         offline: The nodes that have no network now, because their server is stopped.
-        unlinked: The nodes outside the network in which faults act. No probe can tell anything about their links.
+        unlinked: The nodes outside the network in which faults act. Their links cannot be probed.
         uncalled: The nodes that no client calls, such as the database behind an application.
     """
 
@@ -465,7 +488,7 @@ class Cluster:
         return None
 
     def list_exits(self) -> list[ServerExit] | None:
-        """List the exits so far that the harness did not ask for; None if this environment cannot see exits."""
+        """List the unexpected exits so far; None if this environment cannot detect exits."""
         return None
 
     def list_slow_stops(self) -> list[Overrun]:
@@ -477,7 +500,7 @@ class Cluster:
 
     def install_upgrade(self, node: str) -> None:
         """Make a stopped node run the version that the options `upgrade_…` name, from its next start on."""
-        raise InfrastructureError(f"{node}: this environment cannot replace a server by another version.")
+        raise InfrastructureError(f"{node}: this environment cannot upgrade a server.")
 
     async def run_in_upgrade_image(self, command: Sequence[str]) -> str:
         """Run a command in `upgrade_image`, and return its output; "" if it fails, or there is no such image."""
@@ -498,7 +521,7 @@ class Cluster:
 
 @runtime_checkable
 class ObservesNodes(Protocol):
-    """A cluster that reports its nodes' actions synchronously, so that a fault can hit at an exact moment."""
+    """A cluster that reports its nodes' actions synchronously, so that a fault can be injected at an exact step."""
 
     def listen(self, listener: Callable[[str, str, str], None]) -> None:
         """Call `listener(node, event, text)` at every event.
@@ -511,15 +534,15 @@ class ObservesNodes(Protocol):
         """Kill the node's process in the middle of its current step; with `power`, also lose unsynced data."""
 
     def sever(self, cuts: Iterable[Cut]) -> None:
-        """Add these cuts immediately. They last until the next `Net.cut` replaces them."""
+        """Block these links immediately, until the next `Net.cut`."""
 
 
 @runtime_checkable
 class EntersNamespace(Protocol):
-    """An environment that needs more rights than the user has, and can get them in a namespace."""
+    """An environment that needs more privileges than the user has, and can get them in a namespace."""
 
     def enter_namespace(self) -> None:
-        """Re-execute this program with those rights, unless it has them already or cannot get them."""
+        """Re-execute this program with those privileges, unless it has them already or cannot get them."""
 
 
 @runtime_checkable
@@ -564,7 +587,7 @@ class Traced(Protocol):
         """Return a hash of everything that has happened so far, in order."""
 
     def streams(self) -> Streams:
-        """Return the random streams of the latest event loop. All code in the run must draw from them."""
+        """Return the random streams of the latest event loop. All randomness in the run must come from them."""
 
     def note(self, op: Op) -> None:
         """Add this event of the history to the digest."""
@@ -583,11 +606,11 @@ class Option(msgspec.Struct, frozen=True):
         name: With underscores: "heartbeat_ms" is typed as `--heartbeat-ms`.
         default: Its type is the option's type. An integer whose name ends in "_ms" also takes times such as "2s".
         help: One line for `--help`, which adds the default.
-        choices: The allowed values of a text; empty allows any.
+        choices: The allowed values of a string; empty allows any.
         most, least: The bounds of a number, inclusive.
         metavar: What `--help` calls the value; by default, the name of its type. A float that is called
             TIME is in seconds, and also takes times such as "2m".
-        is_implicit: Whether a plan leaves it out while it has its default.
+        is_implicit: Whether a plan omits it while it has its default.
         separator: Between the items of a list-valued string, usually ",". Repeating the flag then adds to the list.
         applies: What a run must have for the option to matter. A user who sets it for another run gets a warning.
     """
@@ -648,10 +671,10 @@ class Machine(Protocol):
         """The server's only source of randomness. In the simulation, it is derived from the run's seed."""
 
     def monotonic_ns(self) -> int:
-        """Read a clock that never jumps."""
+        """Read the monotonic clock, in nanoseconds. Only differences are meaningful."""
 
     def wall_ns(self) -> int:
-        """Read the node's wall clock, which faults may set."""
+        """Read the node's wall clock, in nanoseconds since 1970. Clock faults change it."""
 
     def log(self, message: str) -> None:
         """Write one line to the node's log."""
@@ -676,7 +699,7 @@ class Simulated(Protocol):
 
 @runtime_checkable
 class ChangesMembers(Protocol):
-    """A system whose nodes can be taken out of the cluster, and added again, while it runs."""
+    """A system whose nodes can be removed from and added to a running cluster."""
 
     async def members(self, cluster: Cluster) -> tuple[str, ...] | None:
         """Return the members according to the leader; None while there is no leader."""

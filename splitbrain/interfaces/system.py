@@ -1,11 +1,11 @@
-"""A system under test: one short file that says how a node starts, what it reports, and how clients talk to it.
+"""A system under test: one short file that defines how to start a node, query its status and create a client.
 
     class Etcd(KeyValue):
         name = "etcd"
         ports = {"client": 2379, "peer": 2380}
         ...
 
-Products, custom servers, the practice store and simulated systems all inherit from `System`. A product inherits through
+Products, custom servers, `leader-follower` and simulated systems all inherit from `System`. A product inherits through
 a family (`KeyValue`, `Sql`), which provides its client. The base class waits until the cluster serves, finds the
 leader, and chooses a version.
 
@@ -52,11 +52,11 @@ STATUS_S: Final = 1.0
 """How long a node may take to report its status."""
 POLL_S: Final = 0.1
 SILENT_S: Final = 15.0
-"""How long to wait for a new cluster before saying what is missing."""
+"""How long to wait for a new cluster before reporting what is missing."""
 LARGE_VALUE: Final = "large-value"
-"""Among a system's operations, this says that a value may be a long text."""
+"""Among a system's operations, this declares support for large string values."""
 SLOW_REQUEST: Final = "slow-request"
-"""Among a system's operations, this says that its clients obey the option `slow_request_ms`."""
+"""Among a system's operations, this declares that its clients honour the option `slow_request_ms`."""
 RANGE_READ: Final = "range-read"
 """Among the operations of a client program, this lets hunts send it transactions that read ranges."""
 VALUE_BYTES_MAX: Final = 1_000_000
@@ -73,8 +73,8 @@ class Recipe:
     Attributes:
         dockerfile: Text of the Dockerfile; `ARG BASE` is a Debian. A change rebuilds the image.
         files: Further files of the build context, by name. A change rebuilds the image, too.
-        fetch: Downloads more files into the build context. It gets that directory, and the engine's processor by
-            Docker's name: "amd64" or "arm64". It is called only when the image is built.
+        fetch: Downloads more files into the build context. It gets that directory, and the engine's architecture:
+            "amd64" or "arm64". It is called only when the image is built.
     """
 
     dockerfile: str
@@ -98,52 +98,52 @@ class System:
         version: The default on docker; users write `etcd@3.4` for another.
         versions: The versions that can be built without a container registry, and how.
         oldest_version: The oldest one that this class can start; "" if none is known to be too old.
-        upgrades: The rolling upgrades that its makers support. By default, those to any newer version.
+        upgrades: The rolling upgrades that upstream supports. By default, those to any newer version.
         image: The official image; `{version}` is filled in. "" if there is none.
         data: Where a container has the node's volume, unless its image has a volume in there. So use `Node.data`.
-        may_hold_old_data: Whether new servers may find the data of earlier runs. Each run then uses keys of its own.
+        may_hold_old_data: Whether new servers may find the data of earlier runs. Each run then uses its own keys.
         keeps_runs_apart: Whether its clients work under a new name in each run, so that their keys need no prefix.
-        ports: Port numbers by name. "client" is required; "peer" is what the fault `port` cuts if there is one.
+        ports: Port numbers by name. "client" is required; the fault `port` blocks "peer" if there is one.
         internal_ports: The names of the ports that only nodes connect to. No tunnel or proxy forwards them.
         extra_ports: Ports without a name that this machine connects to. A tunnel forwards them under their own numbers.
         programs: The names of the programs that each node runs, in the order in which they start.
         executables: What must be installed for local and ssh: names on PATH, or absolute paths, which may be globs.
         search_path: Directories that local and ssh search before PATH. They may be globs, and `{version}` is filled in.
         lifecycle: How long it may take to start, recover and stop, which exits are normal, and what its logs mean.
-        uses_libc_clock: Whether all its programs ask the C library for the time, which those in Go do not. If not,
+        uses_libc_clock: Whether all its programs read the time through libc, which Go programs do not. If not,
             clock faults are impossible with libfaketime. Each run checks this as well, once the servers run.
         only_leader_answers: Whether clients are served by the leader alone. If not, a run with faults in which only one
-            node ever answered is untested.
-        applies_in_order: Whether every replica applies all writes in one order. Then a replica that shows a later write
-            and lacks an earlier one is wrong at once. Otherwise an audit waits for a repair.
-        has_shards: Whether several nodes may lead side by side, each a part of the data. Faults then aim at each.
+            node ever responded is untested.
+        applies_in_order: Whether every replica applies all writes in one order. Then a replica that has a later write
+            but not an earlier one is an immediate violation. Otherwise an audit waits for a repair.
+        has_shards: Whether the data is sharded, with one leader per shard. Faults then target each leader.
         has_lease: Whether it has a second leader, which holds a lease and may be on another node. `cluster_status` then
             names that node, for the target "lease-holder".
         events: Regular expressions of log lines, by the name of the event that they announce ("elected", "deposed").
             Triggers wait for them, and reports show them (`reports/counterexample/logs.py`).
-        kept_directories: Directories below `Node.data` that a run keeps beside the node's logs. Copying needs the
+        kept_directories: Directories below `Node.data` that a run saves with the node's logs. Copying needs the
             programs sh, test, find, wc, dd and base64 on the node. They are not searched for crashes.
         options: The system's own options.
         varies: The values that `splitbrain hunt` tries for some of these options, by name; the strongest guarantee
             first.
         operations: The `f` values that its clients understand; a family sets this. It may also list `LARGE_VALUE`
             and `SLOW_REQUEST`.
-        value_bytes_max: The longest text that it takes as a value, if it lists `LARGE_VALUE`.
+        value_bytes_max: The maximum size of a value in bytes, if it lists `LARGE_VALUE`.
         follows_node: Whether its client sends an operation to the node that the operation names. If not, the final
             reads open a client for each node.
-        why_no_proxy: A clause that says why its clients cannot pass a proxy; "" if they can. Hunts and default runs
+        why_no_proxy: A clause that explains why its clients cannot use a proxy; "" if they can. Hunts and default runs
             then leave out the faults between clients and servers.
-        compares_by_reading: Whether its client learns from a read that a compare-and-set must fail. Where reads may be
-            stale, so may that answer.
+        compares_by_reading: Whether its client learns from a read that a compare-and-set must fail. If reads may be
+            stale, so may that result.
         reads_ranges: Whether its transactions can read ranges of keys.
-        guarantees: What it guarantees in which configuration; None if it does not say.
+        guarantees: What it guarantees in which configuration; None if unspecified.
         nodes: The default number of nodes. A hunt may try others, unless `defaults` names a number.
         defaults: Fields of a plan for which the usual default does not suit this system, such as the workload.
             The usual environment is the simulation if the system has `program`, and else docker.
         requested_version: What the user wrote after "@"; "" if nothing, or a directory.
         custom_build: The directory that the user wrote after "@", if any. `search_path` and `executables` then lead
             there, so only a product that starts from jars has to look at this.
-        given_clients: The clients that `--client` has put in the place of its own; None if there are none.
+        given_clients: The clients from `--client`, which replace its own; None if there are none.
     """
 
     name: str = ""
@@ -188,21 +188,21 @@ class System:
     # ── what a system implements ─────────────────────────────────────────────────────────────────────────────────────
 
     def start(self, node: Node, cluster: Members, options: Mapping[str, Any]) -> Starts | Awaitable[Starts]:
-        """Return how a node starts now: a `Start`, or one for each name in `programs`.
+        """Return how to start a node: a `Start`, or one for each name in `programs`.
 
-        Called before every start of any program. It may ask the other nodes who leads.
+        Called before every start of any program. It may query the other nodes for the leader.
 
         Args:
-            node: Its `has_data` tells a restart from a first start.
+            node: Its `has_data` distinguishes a restart from the first start.
             cluster: All members, and whether they have served before.
             options: The value of each of `System.options`, by name.
         """
         raise NotImplementedError
 
     def status(self, node: Node) -> Status | Awaitable[Status]:
-        """Ask a node whether it leads, and what keeps it from serving.
+        """Query whether a node is the leader, and whether it is ready.
 
-        An exception, or taking longer than `STATUS_S`, means that the node does not answer.
+        An exception, or taking longer than `STATUS_S`, counts as no response.
         """
         raise NotImplementedError(f"{type(self).__name__} has no method `status`")
 
@@ -210,10 +210,10 @@ class System:
         """Create the client of one process. It must not connect yet.
 
         Args:
-            home: The name of the node to ask, unless an operation names another.
+            home: The node that receives requests, unless an operation names another.
             options: The value of each of `System.options`, by name, and "deadline_s": the seconds that one operation
                 may take.
-            seed: For any random choice of the client, so that a simulated run can be repeated.
+            seed: For any random choice of the client, so that simulated runs are reproducible.
         """
         raise NotImplementedError
 
@@ -229,9 +229,9 @@ class System:
         return None
 
     def form(self, cluster: Members, options: Mapping[str, Any]) -> Any:
-        """Join the servers into a cluster, if they do not find each other by themselves.
+        """Join the servers into a cluster, if they do not discover each other.
 
-        Called once per run, when every node listens on its client port, and before any node has to lead.
+        Called once per run, when every node listens on its client port, and before a leader is required.
         """
 
     def prepare(self, cluster: Members, options: Mapping[str, Any]) -> Any:
@@ -240,7 +240,7 @@ class System:
     def read_replica(
         self, node: Node, keys: Sequence[str], options: Mapping[str, Any]
     ) -> Mapping[str, Any] | Awaitable[Mapping[str, Any]]:
-        """Read up to 100 keys from a node's own copy, without asking other nodes. The audits compare these.
+        """Read up to 100 keys from a node's own copy, without contacting other nodes. The audits compare these.
 
         Without this method, they read through a client at each node, and see only what that shows.
 
@@ -250,14 +250,14 @@ class System:
         raise NotImplementedError
 
     def digest_replica(self, node: Node) -> Digest | Awaitable[Digest]:
-        """Sum up a node's own copy, for a system that cannot read the keys of every node."""
+        """Return a digest of a node's local data, for a system that cannot read the keys of every node."""
         raise NotImplementedError
 
     def make_leader(self, node: Node) -> bool | Awaitable[bool]:
-        """Try to make a node the leader, and return whether it leads. It may be called again.
+        """Try to make a node the leader, and return whether it is. Calls may be repeated.
 
-        Write it beside `digest_replica` if `read_replica` works only on the leader. Where digests differ at the end of
-        a run, each node then leads in turn, so that the report can name the keys.
+        Implement it together with `digest_replica` if `read_replica` works only on the leader. Where digests differ at
+        the end of a run, each node is then made the leader in turn, so that the report can name the keys.
         """
         return False
 
@@ -273,7 +273,7 @@ class System:
 
     @property
     def has_start(self) -> bool:
-        """Whether it says how real servers start."""
+        """Whether it implements `start`."""
         return self._overrides("start")
 
     def can_read_replicas(self) -> bool:
@@ -293,7 +293,7 @@ class System:
         return self.given_clients or Clients(self)
 
     def find_operations(self) -> frozenset[str] | None:
-        """Return the `f` values that its clients understand; None if they are programs that have not said so."""
+        """Return the `f` values that its clients understand; None if they are programs that have not declared them."""
         return self.operations if self.given_clients is None else self.given_clients.find_operations()
 
     def find_value_bytes_max(self) -> int:
@@ -301,11 +301,11 @@ class System:
         return self.value_bytes_max if self.given_clients is None else self.given_clients.find_value_bytes_max()
 
     def are_nodes_assumed(self) -> bool:
-        """Whether the clients of `--client` cannot tell which node answered."""
+        """Whether the clients of `--client` cannot tell which node responded."""
         return self.given_clients is not None and self.given_clients.are_nodes_assumed()
 
     def find_faulty_port(self, name: str = "") -> int:
-        """Return the port that the fault `port` cuts: the one of this name, else "peer" if there is one, else "client".
+        """Return the port that the fault `port` blocks: the named one, else "peer" if there is one, else "client".
 
         Raises:
             PlanError: The system has no port of that name.
@@ -321,10 +321,10 @@ class System:
     def at(self, version: str) -> Self:
         """Return a copy for another version: the newest known one with this prefix, or else exactly this one.
 
-        The path of a directory stands for the user's own build.
+        The path of a directory selects a custom build.
 
         Raises:
-            PlanError: The version is unknown or too old, or its name does not say which one runs, as "latest" or "7".
+            PlanError: The version is unknown or too old, or is ambiguous, such as "latest" or "7".
         """
         if not self.versions and not self.image:
             raise PlanError(f"The system {self.name!r} has no versions to choose from.")
@@ -340,7 +340,7 @@ class System:
         numbers = parse_version(newest)
         if numbers < parse_version(self.oldest_version)[: len(numbers)]:
             raise PlanError(
-                f"{self.name} {version} is too old: splitbrain uses settings that came with {self.oldest_version}."
+                f"{self.name} {version} is too old: splitbrain uses settings that were added in {self.oldest_version}."
             )
         chosen = copy.copy(self)
         chosen.version = newest
@@ -348,7 +348,7 @@ class System:
         return chosen
 
     def with_lifecycle(self, options: Mapping[str, Any]) -> Self:
-        """Return the system with the lifecycle that a plan's options ask for: itself, or a copy.
+        """Return the system with the lifecycle that a plan's options specify: itself, or a copy.
 
         Raises:
             PlanError: One of these options is malformed.
@@ -361,7 +361,7 @@ class System:
         return changed
 
     def with_clients(self, clients: GivenClients) -> Self:
-        """Return a copy that has these clients in the place of its own. It still starts the servers."""
+        """Return a copy that uses these clients instead of its own. It still starts the servers."""
         changed = copy.copy(self)
         changed.given_clients = clients
         return changed
@@ -370,7 +370,7 @@ class System:
         """Return how to build this version if its official image cannot be pulled; None if that is unknown."""
         if self.version in self.versions:
             return self.versions[self.version]
-        # A registry of containers knows what "7.4" stands for, but one of packages needs "7.4.7".
+        # A container registry resolves "7.4", but a package registry needs "7.4.7".
         is_exact = len(parse_version(self.version)) >= len(parse_version(type(self).version))
         return self.release_recipe(self.version) if is_exact else None
 
@@ -406,16 +406,16 @@ class System:
             try:
                 await call(self.prepare, members, options)
             except Exception as error:  # a product's code may raise anything
-                system_files.report_mistake(error)
+                system_files.report_bug_in_file(error)
                 raise SetupError(f"{self.name} could not be prepared: {type(error).__name__}: {error}") from error
             members.formed = True
 
     def describe_delay(self, timeout_s: float) -> str:
-        """Begin the message for a cluster that was not ready in time. A subclass may name its own option here."""
+        """Return the start of the startup timeout message. A subclass may name its own option here."""
         return f"{self.name} was not ready after {timeout_s:g} s"
 
     async def needs_forming(self, cluster: Cluster) -> bool:
-        """Whether `form` is to be called. Servers that somebody else has started may be a cluster already."""
+        """Whether `form` is to be called. Externally managed servers may be a cluster already."""
         if not self._overrides("form"):
             return False
         is_preexisting = bool(cluster.key_prefix)  # only such a cluster keeps the keys of its runs apart
@@ -424,34 +424,34 @@ class System:
         return True
 
     async def find_missing(self, cluster: Cluster) -> str:
-        """Ask the nodes, and say in a few words why the cluster is not ready; "" if it is."""
+        """Query the nodes, and return in a few words why the cluster is not ready; "" if it is."""
         return self.missing(await self.statuses(self.members_of(cluster)))
 
     async def is_node_ready(self, cluster: Cluster, node: str) -> bool:
-        """Whether one node has finished starting, whatever the others do. By default, its client port tells."""
+        """Whether one node has finished starting, regardless of the others. By default, this probes its client port."""
         return await is_listening(*cluster.address(node))
 
     async def find_stalled(self, cluster: Cluster) -> str:
-        """After the final reads, say in a clause which part does no work although clients are served; "" if none.
+        """After the final reads, return a clause on any component that is stalled while clients are served; "" if none.
 
-        It is asked until it says "" or `lifecycle.grace_s` is over. It may write, since the history has ended.
+        It is polled until it returns "" or `lifecycle.grace_s` has passed. It may write, since the history has ended.
         """
         return ""
 
     def missing(self, statuses: Mapping[str, Status]) -> str:
-        """Say in a few words why a cluster with these statuses is not healthy; "" if it is."""
+        """Return in a few words why a cluster with these statuses is not healthy; "" if it is."""
         missing = [f"{name}: {status.missing}" for name, status in statuses.items() if status.missing]
         if missing:
             return "; ".join(missing)
-        leaders = [name for name, status in statuses.items() if status.leads]
+        leaders = [name for name, status in statuses.items() if status.is_leader]
         if not leaders:
-            return "no node leads"
+            return "there is no leader"
         if len(leaders) > 1 and not self.has_shards:
-            return f"{' and '.join(leaders)} lead"
+            return f"{' and '.join(leaders)} claim leadership"
         return ""
 
     async def cluster_status(self, cluster: Cluster) -> ClusterStatus:
-        """Ask the nodes which one leads, and which others still claim to.
+        """Query the nodes for the leader, and for any others that still claim leadership.
 
         A system without `status` overrides this method, or only `leader`.
         """
@@ -461,21 +461,21 @@ class System:
         return await self._combine_statuses(cluster)
 
     def find_leaders(self, statuses: Mapping[str, Status]) -> ClusterStatus:
-        """Find the leader: of the nodes that claim to lead, the one with the highest term. `statuses` are by node."""
+        """Find the leader: the node with the highest term among those that claim it. `statuses` are by node."""
         if self.has_shards:
             answers = {}
             for name, status in statuses.items():
-                if status.leads or status.follows or not status.missing:
-                    answers[name] = name if status.leads else status.follows
+                if status.is_leader or status.follows or not status.missing:
+                    answers[name] = name if status.is_leader else status.follows
             return ClusterStatus.from_answers(answers, len(statuses))
-        claims = sorted((status.term, name) for name, status in statuses.items() if status.leads)
+        claims = sorted((status.term, name) for name, status in statuses.items() if status.is_leader)
         if not claims:
             return ClusterStatus(None)
         *replaced, leader = [name for _, name in claims]
         return ClusterStatus(leader=leader, claimants=frozenset(replaced))
 
     async def leader(self, cluster: Cluster) -> str | None:
-        """Return the node that leads in the newest generation; None if there is none."""
+        """Return the leader of the newest generation; None if there is none."""
         if self._overrides("cluster_status"):
             cluster_status = await self.cluster_status(cluster)
         else:
@@ -483,15 +483,15 @@ class System:
         return cluster_status.leader
 
     async def identity(self, cluster: Cluster) -> dict[str, str]:
-        """Find out what exactly is tested, for `product.json`.
+        """Identify the tested product and version, for `product.json`.
 
         Returns:
             "product", the "version" that the servers report, and the "image", its "digest" and "fall_back" (see
             `Image`). The last three appear again, with the prefix "upgrade_", if an upgrade installs another image.
-            What is unknown is left out.
+            Unknown fields are omitted.
 
         Raises:
-            SetupError: The user asked for one version, and another runs.
+            SetupError: The servers do not run the requested version.
         """
         if cluster.members is None:
             return {}  # the simulation runs our own code
@@ -513,7 +513,7 @@ class System:
         return {name: value for name, value in known.items() if value}
 
     async def find_version(self, cluster: Cluster, node: str) -> str | None:
-        """Ask one node for its version. Returns "" if it answers without one, and None if it does not answer."""
+        """Query one node's version. Returns "" if it reports none, and None if it does not respond."""
         if not self._overrides("status"):
             is_up = await is_listening(*cluster.address(node))
             return "" if is_up else None
@@ -521,7 +521,7 @@ class System:
             async with asyncio.timeout(STATUS_S):
                 status: Status = await call(self.status, self.members_of(cluster)[node])
         except Exception as error:  # a client library may raise anything when a node is down
-            system_files.report_mistake(error)
+            system_files.report_bug_in_file(error)
             return None
         if status.missing and not status.version:
             return None  # it may still be starting
@@ -531,7 +531,7 @@ class System:
         """Return the names of a node's ports that this machine connects to. Tunnels and proxies forward only these.
 
         Args:
-            is_called: Whether clients call the node. By default it makes no difference: `status` asks every node.
+            is_called: Whether clients call the node. By default it makes no difference: `status` queries every node.
         """
         return set(self.ports).difference(self.internal_ports)
 
@@ -544,24 +544,24 @@ class System:
         return members
 
     async def statuses(self, members: Members) -> dict[str, Status]:
-        """Ask all nodes for their status, concurrently."""
+        """Query the status of all nodes concurrently."""
 
-        async def ask(node: Node) -> Status:
+        async def query(node: Node) -> Status:
             try:
                 async with asyncio.timeout(STATUS_S):
                     status: Status = await call(self.status, node)
                     return status
             except TimeoutError:
-                return Status(leads=False, missing="no answer")
+                return Status(is_leader=False, missing="no response")
             except Exception as error:  # a client library may raise anything when a node is down
-                system_files.report_mistake(error)
-                return Status(leads=False, missing=str(error) or type(error).__name__)
+                system_files.report_bug_in_file(error)
+                return Status(is_leader=False, missing=str(error) or type(error).__name__)
 
-        statuses = await asyncio.gather(*map(ask, members.nodes))
+        statuses = await asyncio.gather(*map(query, members.nodes))
         return {node.name: status for node, status in zip(members.nodes, statuses, strict=True)}
 
     async def check_servers(self, cluster: Cluster) -> None:
-        """Raise SetupError, with the exit status and the last log lines, if a program has ended by itself."""
+        """Raise SetupError, with the exit status and the last log lines, if a program has exited unexpectedly."""
         if cluster.members is None:
             return  # the simulation reports crashes itself, and a task here would change its order of events
         exits = await asyncio.gather(*(cluster.exited(node) for node in cluster.nodes))
@@ -581,7 +581,7 @@ class System:
         return chosen
 
     def _check_names_a_release(self, version: str, known: Sequence[str]) -> None:
-        """Raise `PlanError` unless a version says which release runs. `known` are the versions that begin with it."""
+        """Raise `PlanError` unless a version identifies a release. `known` are the versions that begin with it."""
         is_number = version[:1].isdecimal()
         is_tag = not is_number and not known  # such as "latest"
         # A registry's tag "7" is 7.0 one year and 7.4 the next. But PostgreSQL's "17" is one series of releases.
@@ -589,9 +589,7 @@ class System:
         spans_series = len(parse_version(version)) == 1 and has_minor_series and bool(self.image)
         if version and (is_tag or spans_series):
             example = max(known or self.versions or [self.version], key=parse_version)
-            raise PlanError(
-                f"{self.name}@{version} does not say which release to test: name one, such as {self.name}@{example}."
-            )
+            raise PlanError(f"{self.name}@{version} is ambiguous: specify a release, such as {self.name}@{example}.")
         is_available = bool(known or self.image)
         if not version or not is_available:
             raise PlanError(f"There is no {self.name} {version!r}. Known: {', '.join(self.versions)}.")
@@ -610,26 +608,26 @@ class System:
             await self.check_servers(cluster)
             if time_limit.expired():
                 raise SetupError(f"{self.name} did not form a cluster within {timeout_s:.0f} s.") from error
-            system_files.report_mistake(error)
+            system_files.report_bug_in_file(error)
             raise SetupError(f"{self.name} could not form a cluster: {type(error).__name__}: {error}") from error
 
     async def _combine_statuses(self, cluster: Cluster) -> ClusterStatus:
         return self.find_leaders(await self.statuses(self.members_of(cluster)))
 
     def _check_versions(self, reported: Sequence[str]) -> None:
-        """Raise `SetupError` if the servers are not the requested version, as can happen with the user's own image."""
+        """Raise `SetupError` if the servers are not the requested version, as can happen with a custom image."""
         if not self.requested_version[:1].isdecimal():
             return
         for text in reported:
             if not any(is_version(word, self.requested_version) for word in text.split()):
                 raise SetupError(
-                    f"The servers are {self.name} {text}, not {self.requested_version}: leave out"
+                    f"The servers are {self.name} {text}, not {self.requested_version}: omit"
                     f" @{self.requested_version}, or provide that version."
                 )
 
 
 class Clients:
-    """The steps of a run that depend on whose clients it has. This class leaves them all to the system."""
+    """The steps of a run that depend on the clients. This class delegates them all to the system."""
 
     def __init__(self, system: System) -> None:
         self.system = system
@@ -639,18 +637,18 @@ class Clients:
         await self.system.wait_ready(cluster, options, timeout_s)
 
     async def check(self, cluster: Cluster, options: Mapping[str, Any]) -> None:
-        """Raise `PlanError` if the clients break the rules. Called once, just before the history begins."""
+        """Raise `PlanError` if the clients violate the client protocol. Called once, just before the history begins."""
 
     def open(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> Client:
         """Create the client of one process, as `System.client` does."""
         return self.system.client(cluster, home, options, seed)
 
     async def cluster_status(self, cluster: Cluster) -> ClusterStatus:
-        """Ask the nodes which of them lead."""
+        """Query the nodes for their leaders."""
         return await self.system.cluster_status(cluster)
 
     async def leader(self, cluster: Cluster) -> str | None:
-        """Return the node that leads; None if there is none."""
+        """Return the leader; None if there is none."""
         return await self.system.leader(cluster)
 
     async def close(self) -> None:
@@ -659,27 +657,27 @@ class Clients:
 
 
 class GivenClients(Clients):
-    """The clients that a user names with `--client`. `System` asks them what it would know of its own."""
+    """The clients given with `--client`. `System` delegates its queries about clients to them."""
 
     def find_operations(self) -> frozenset[str] | None:
         """Return the `f` values that they understand; None if that is not known yet."""
         raise NotImplementedError
 
     def find_value_bytes_max(self) -> int:
-        """Return the longest text that they take as a value."""
+        """Return the maximum size of a value in bytes."""
         raise NotImplementedError
 
     def are_nodes_assumed(self) -> bool:
-        """Whether they cannot tell which node answered."""
+        """Whether they cannot tell which node responded."""
         raise NotImplementedError
 
     def find_level(self, options: Mapping[str, Any]) -> str:
-        """Return the isolation level that their transactions ask for; "" for the strongest, or if that is unknown."""
+        """Return the isolation level that their transactions request; "" for the strongest, or if that is unknown."""
         return ""
 
 
 async def _find_silent_nodes(nodes: Sequence[Node]) -> str:
-    """Say which nodes do not listen on their client port; "" if all do."""
+    """Describe which nodes do not listen on their client port; "" if all do."""
     answers = await asyncio.gather(*(is_listening(node.host, node.ports["client"]) for node in nodes))
     reasons = []
     for node, listens in zip(nodes, answers, strict=True):
@@ -689,7 +687,7 @@ async def _find_silent_nodes(nodes: Sequence[Node]) -> str:
 
 
 def _join_exits(reasons: Sequence[str]) -> str:
-    """Join the reasons why nodes exited, and say each only once.
+    """Join the reasons why nodes exited, without repeating any.
 
     >>> _join_exits(["n1: not found", "n2: not found", "n3: killed"])
     'n1: not found; n2: the same as n1; n3: killed'

@@ -1,7 +1,7 @@
-"""Which rolling upgrades the makers of a product support.
+"""The rolling upgrades that a product supports.
 
 >>> Upgrades(reach="next-minor").find_objection("3.4.23", "3.6.17")
-'its makers support only one minor version at a time'
+'upstream supports only one minor version at a time'
 """
 
 from __future__ import annotations
@@ -14,23 +14,23 @@ from typing import Final, Literal
 from splitbrain.interfaces.protocols import Option
 
 UPGRADE_TO: Final = Option(
-    name="upgrade_to", default="", help="replace node after node by this version during the run", metavar="VERSION"
+    name="upgrade_to", default="", help="perform a rolling upgrade to this version during the run", metavar="VERSION"
 )
 Numbers = tuple[int, ...]
 
 
 @dataclass(frozen=True, kw_only=True)
 class Upgrades:
-    """The versions to which a running cluster may be upgraded, node after node. A downgrade is never among them.
+    """The versions to which a running cluster may be upgraded, one node at a time. A downgrade is never among them.
 
     Attributes:
         reach: How far one upgrade may go. From 3.5.1, "same-minor" reaches 3.5.x, "next-minor" also 3.6.x,
             "same-major" all of 3.x, and "any" every newer version.
         needs: By series, the oldest version from which it may be reached: {"3.7": "3.6.11"}.
-        jumps: By series, one beyond `reach` to which it may be upgraded all the same: {"8.0": "8.4"}.
+        jumps: By series, one beyond `reach` to which it may be upgraded nevertheless: {"8.0": "8.4"}.
         lacks: The step that a further upgrade needs and that splitbrain does not take, such as "pg_upgrade".
         version_command: Prints the version of the programs in an image. Without it, the version of `--upgrade-image`
-            is known only once a server answers, so an old one that rejects newer files looks like a crash.
+            is known only once a server responds, so an old one that rejects newer files looks like a crash.
     """
 
     reach: Literal["same-minor", "next-minor", "same-major", "any"] = "any"
@@ -40,7 +40,7 @@ class Upgrades:
     version_command: Sequence[str] = ()
 
     def find_objection(self, old_version: str, new_version: str) -> str:
-        """Say in a clause why this upgrade is not supported; "" if it is, or if a version has no numbers to go by."""
+        """Return a clause on why this upgrade is not supported; "" if it is, or if a version is not numeric."""
         old = parse_version(old_version)
         new = parse_version(new_version)
         if not old or not new:
@@ -48,7 +48,7 @@ class Upgrades:
         if old == new:
             return "that is the same version"
         if _begins_with(old, new) or _begins_with(new, old):
-            return "they may be the same version, so name both in full"
+            return "they may be the same version, so specify both in full"
         if new < old:
             return "that is a downgrade"
         for source, target in self.jumps.items():
@@ -59,12 +59,12 @@ class Upgrades:
         if self.reach == "same-major" and new[0] != old[0]:
             return self._describe_limit("one major version")
         if self.reach == "next-minor" and not _is_within_one_minor(old, new):
-            return "its makers support only one minor version at a time"
+            return "upstream supports only one minor version at a time"
         for series, oldest in self.needs.items():
             enters_series = _begins_with(new, parse_version(series)) and not _begins_with(old, parse_version(series))
             # "3.6" stands for its newest patch release, so compare only the parts that are given.
             if enters_series and old < parse_version(oldest)[: len(old)]:
-                return f"its makers support an upgrade to {series} only from {oldest} or later"
+                return f"upstream supports an upgrade to {series} only from {oldest} or later"
         return ""
 
     def _describe_limit(self, span: str) -> str:

@@ -29,12 +29,12 @@ FLAGS: Final = {
 
 
 THRESHOLDS: Final = {
-    "recovery_s_max": ("--recovery-max", "longest time for reads and for writes to recover after a fault"),
+    "recovery_s_max": ("--recovery-max", "maximum time for reads and writes to recover after a fault"),
     "unavailable_s_max": (
         "--unavailable-max",
-        "longest time without a successful read, or write, while clients send them",
+        "maximum time without a successful read or write under load",
     ),
-    "success_share_min": ("--success-min", "smallest share of operations that must succeed, such as 0.5"),
+    "success_share_min": ("--success-min", "minimum fraction of operations that must succeed, such as 0.5"),
 }
 """For each field of `Thresholds`: its flag and its help text."""
 

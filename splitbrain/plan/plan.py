@@ -1,4 +1,4 @@
-"""The plan describes a whole test as plain data, so that it can be stored, hashed and run again.
+"""The plan describes a whole test as plain data, so that it can be stored, hashed and reproduced.
 
 >>> Plan(nodes=3).nodes
 3
@@ -40,7 +40,7 @@ RENAMED_FIELDS: Final = {
 }
 """Former fields, for "Did you mean". They are not aliases."""
 UPGRADE_OPTIONS: Final = ("upgrade_to", "upgrade_server", "upgrade_image")
-"""The options that ask for a rolling upgrade."""
+"""The options that request a rolling upgrade."""
 
 
 class Thresholds(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
@@ -49,7 +49,7 @@ class Thresholds(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_onl
     Attributes:
         recovery_s_max: The longest time from healing a fault until reads, and writes, are back at their success rate.
         unavailable_s_max: The longest time without a successful read, or write, while clients were sending them.
-        success_share_min: The smallest share of operations that must succeed.
+        success_share_min: The minimum fraction of operations that must succeed.
     """
 
     recovery_s_max: float | None = None
@@ -62,7 +62,7 @@ class Service(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=T
 
     Attributes:
         is_called: Whether clients send their operations to it.
-        is_hit: Whether faults aim at it. A cut has two ends, and the other one may be any node.
+        is_hit: Whether faults target it. The other side of a partition may be any node.
     """
 
     name: str
@@ -76,9 +76,9 @@ class CustomFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
     Attributes:
         inject, heal: The commands. They run on this machine, and may have placeholders such as {node}.
         prove: A command that succeeds while the fault is in force, and only then; "" if there is none.
-        target: The nodes that it always hits, whatever the plan's target is; "" for none.
+        target: The nodes that it always targets, regardless of the plan's target; "" for none.
         effect, summary: As in `FaultFacts`.
-        timeout_s: How long `inject` or `heal` may take, together with the proof.
+        timeout_s: How long `inject` or `heal` may take, including verification.
     """
 
     inject: str
@@ -100,7 +100,7 @@ class CustomFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
 
 
 class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """Everything that decides a run. Times are in seconds.
+    """The complete configuration of a run. Times are in seconds.
 
     Attributes:
         system, workload, on: Registered names; `on` is the environment.
@@ -108,18 +108,18 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         concurrency: The number of client workers.
         rate: Operations per second, over all workers together.
         time_limit_s: The length of the main phase.
-        op_timeout_s: A patient client's deadline for one operation.
+        op_timeout_s: The timeout of one operation. Impatient clients use a shorter one (`workloads/roles.py`).
         seed: Decides every random choice. On `sim`, it decides the whole run.
         nemesis: The fault types to inject; each happens at least once. Empty for a run without faults.
-        target: The nodes that faults aim at: one, minority, majority, leader, followers, all, none, random, or n1,n2.
-            With a suffix, as in leader:sentinel, process faults hit only that program of these nodes.
+        target: The nodes that faults target: one, minority, majority, leader, followers, all, none, random, or n1,n2.
+            With a suffix, as in leader:sentinel, process faults affect only that program of these nodes.
         partition: The shape of partitions: halves, random-halves, isolate, blocks, majorities-ring, bridge, one-way,
-            mute or deaf. auto isolates the target, or draws random halves if the target is random.
+            mute or deaf. auto isolates the target, or picks random halves if the target is random.
         interval_s: The mean pause between faults.
-        duration_s: The mean length of one fault. A run that is too short for one fault of each kind shortens both.
-        combine: Whether faults of different kinds may overlap.
-        scenarios: The scenarios to draw faults from (`faults/schedule/scenarios.py`), if `nemesis` has their kinds.
-            They replace the five fields above. A plan that says nothing about faults gets the default scenarios.
+        duration_s: The mean length of one fault. A run that is too short for one fault of each type shortens both.
+        combine: Whether faults of different types may overlap.
+        scenarios: The fault scenarios to sample from (`faults/schedule/scenarios.py`), if `nemesis` has their fault
+            types. They replace the five fields above. A plan that specifies no faults gets the default scenarios.
         quiet_s: The pause between the final heal and the final reads. `runs/probes.py` adapts it to the cluster.
         options: The options of the system, the workload and the environment, by name.
         check_timeout_s: The deadline for all checkers together.
@@ -127,13 +127,13 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
             what is checked, unless it has a guarantee table.
         level: The isolation level at which transactions are checked. `resolve` derives it from `check`, or else from
             the system's guarantee table. Empty for strict serializability.
-        faults: An explicit list of faults, instead of random ones. It overwrites `nemesis` with their kinds.
-        custom_faults: Fault types that the user's commands inject, by name. Unset, it is no part of the digest.
+        faults: An explicit list of faults, instead of random ones. It overwrites `nemesis` with their types.
+        custom_faults: Fault types that the user's commands inject, by name. If unset, it does not affect the digest.
         operations: An explicit list of client operations, including final reads, instead of the workload's.
         stop_on_violation: Whether the main phase ends when a checker finds a violation in the history so far.
         watch_files: Whether to count the servers' file calls by phase, even without crash points.
         thresholds: The required availability.
-        world: On `sim`, the simulation settings that differ from the defaults (docs/reference/simulation-world.md).
+        world: On `sim`, the simulation settings that differ from the defaults (docs/reference/environments.md).
         services: The service of each node, if they have roles. `resolve` gets them from the environment.
     """
 
@@ -176,13 +176,13 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
 
     @property
     def traces_files(self) -> bool:
-        """Whether the file calls of the servers are followed: to count them, or for a crash point."""
+        """Whether the file calls of the servers are traced: to count them, or for a crash point."""
         triggers = [fault.after for fault in self.faults or () if fault.after is not None]
         return self.watch_files or any(trigger.is_file_call for trigger in triggers)
 
     @property
     def upgrade_options(self) -> tuple[str, ...]:
-        """The options with which it asks for a rolling upgrade; () if it asks for none."""
+        """The options that request a rolling upgrade; () if there is none."""
         return tuple(name for name in UPGRADE_OPTIONS if self.options.get(name))
 
     def list_custom_faults(self) -> dict[str, CustomFault]:
@@ -190,7 +190,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         return {} if self.custom_faults is msgspec.UNSET else self.custom_faults
 
     def list_fault_commands(self) -> list[str]:
-        """Return the commands of all its own faults."""
+        """Return the commands of all its custom faults."""
         return [command for own in self.list_custom_faults().values() for command in own.list_commands().values()]
 
     def find_fault_passwords(self) -> list[str]:
@@ -207,7 +207,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
 
     @property
     def has_roles(self) -> bool:
-        """Whether clients call only some nodes. The nodes are then no replicas of one another, and have no majority."""
+        """Whether clients call only some nodes. The nodes are then not replicas, and have no majority."""
         return len(self.called_nodes()) < self.nodes
 
     def called_nodes(self) -> tuple[str, ...]:
@@ -215,7 +215,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         return tuple(node for node, service in self.find_services().items() if service.is_called) or self.node_names()
 
     def hit_nodes(self) -> tuple[str, ...]:
-        """Return the nodes that faults aim at, unless a target names others."""
+        """Return the nodes that faults apply to, unless a target names others."""
         return tuple(node for node, service in self.find_services().items() if service.is_hit) or self.node_names()
 
     def find_passwords(self) -> dict[str, list[str]]:
@@ -329,15 +329,15 @@ def read_fields(path: Path) -> dict[str, Any]:
 
 
 def _reject_lists_in_options(fields: Fields, path: Path) -> None:
-    """Name an option that is no single value. Usually it is a field that was added at the end of the file."""
+    """Reject an option that is not a scalar. Usually it is a field that was added at the end of the file."""
     options = fields.get("options")
     if not isinstance(options, dict):
         return
     for name, value in options.items():
         if isinstance(value, list) and name in Plan.__struct_fields__:
-            raise PlanError(f"{path}: {name!r} is no option. {MOVE_FIELD}")
+            raise PlanError(f"{path}: {name!r} is not an option. {MOVE_FIELD}")
         if isinstance(value, list):
-            raise PlanError(f"{path}: the option {name!r} cannot be a list. Write one string, with commas.")
+            raise PlanError(f"{path}: the option {name!r} cannot be a list. Use one comma-separated string.")
 
 
 def find_compose_file(named: Path = Path(COMPOSE_FILES[0])) -> Path | None:
@@ -347,7 +347,7 @@ def find_compose_file(named: Path = Path(COMPOSE_FILES[0])) -> Path | None:
 
 
 def read_plan(path: Path) -> Plan:
-    """Read a plan that splitbrain has written. A user's file leaves fields out, so it goes through `read_fields`."""
+    """Read a plan that splitbrain has written. A user's file omits fields, so it goes through `read_fields`."""
     return build_plan(read_fields(path))
 
 
@@ -357,7 +357,7 @@ def _describe_error(error: str) -> str:
     if wrong_type is not None:
         expected, actual, field = wrong_type.groups()
         if actual == "str" and re.fullmatch(r"faults(\[\d+\])?", field):  # as in `--nemesis kill`
-            return "the field 'faults' lists single faults with their times. Name fault types in 'nemesis'."
+            return "the field 'faults' lists individual faults with their times. List fault types in 'nemesis'."
         return f"the field {field!r} must be {expected}, not {actual}."
     own_field = re.fullmatch(
         r"Object (contains unknown|missing required) field `(.+?)` - at `\$\.custom_faults.*`", error

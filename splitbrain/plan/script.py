@@ -4,7 +4,7 @@
     kind = "partition"
     at_s = 1.25                      # from the beginning of the main phase; or, instead:
     after = {event = "acknowledged", node = "leader", count = 2, delay_s = 0.05}
-    duration_s = 0.3                 # from when it took effect; left out: until the final heal
+    duration_s = 0.3                 # from when it took effect; if omitted, until the final heal
     target = "leader"                # resolved when it fires; or names: "n1,n2"; or one program: "leader:sentinel"
 
     [[operations]]
@@ -27,21 +27,22 @@ At a disk or message event, a kill, a power loss or a partition with explicit cu
 A fault at one of FILE_CALLS is a crash point. These work on real servers, too:
 
     after = {event = "rename", file = "snapshot-#", when = "after"}
-    after = {event = "create", phase = "start"}   # only while a server starts again; another fault must cause that
+    after = {event = "create", phase = "start"}   # only while a server restarts; another fault must cause that
 
-Faults that follow each other in the list and name the same `scenario` keep the pace of the system, not of the clock:
+Faults that follow each other in the list and name the same `scenario` are timed by the system's progress, not by the
+clock:
 
     [[faults]]
-    scenario = "cut, then kill"       # begins when the scenario before it is over, and the cluster serves again
+    scenario = "partition, then kill"  # begins when the scenario before it is over, and the cluster serves again
     kind = "partition"
     target = "leader"
     until = "served"                 # lasts until a successor has acknowledged a write, and then duration_s more
     duration_s = 0.5
 
     [[faults]]
-    scenario = "cut, then kill"
+    scenario = "partition, then kill"
     kind = "kill"
-    target = "there"                 # the node that the fault before it hit
+    target = "there"                 # the node that the previous fault targeted
     cue = "healed"                   # at_s counts from the end of the fault before it, not from its start
     at_s = 0.1
     duration_s = 0.2
@@ -82,13 +83,13 @@ START: Final = "start"
 SERVING: Final = "serving"
 CATCH_UP: Final = "catch-up"
 PHASES: Final = {START: "during a start", SERVING: "while serving", CATCH_UP: "during catch-up"}
-"""The phases of every node, each with its words for messages. Some faults add one (`faults/phases.py`)."""
+"""The phases of every node, each with its wording for messages. Some faults add one (`faults/phases.py`)."""
 SEND: Final = "send"
 SENT: Final = "sent"
 EFFECTS: Final = (*DISK_EVENTS, SEND, SENT)
 """The disk and message events, at which a fault can take effect immediately."""
 THERE: Final = "there"
-"""As a fault's target: the node at which its trigger happened; in a scenario, the one that the fault before it hit."""
+"""As a fault's target: the node at which its trigger happened; in a scenario, the previous fault's target."""
 Cue = Literal["started", "healed", "replaced", "lagged"]
 Until = Literal["", "elected", "served", "last", "lagged"]
 
@@ -119,7 +120,7 @@ def _make_glob(file: str) -> str:
 
 
 def describe_phase(phase: str) -> str:
-    """Return the words for when something happens, such as "during stop"."""
+    """Describe a phase, such as "during stop"."""
     return PHASES.get(phase, f"during {phase}")
 
 
@@ -137,7 +138,7 @@ def _intern_defaults(struct: Any) -> None:
 
 
 class Trigger(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """A moment that is defined by an event instead of a time.
+    """An event that triggers a fault, instead of a fixed time.
 
     Attributes:
         event: See the module docstring.
@@ -146,7 +147,7 @@ class Trigger(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fi
         delay_s: Seconds between that event and the fault.
         file: For a disk event: the file, relative to the data directory; "" for any. "#" stands for a number, and "*"
             for any text. For a rename, this is the new name.
-        when: For a disk event: whether the fault strikes before or after the call.
+        when: For a disk event: whether the fault is injected before or after the call.
         phase: Only events of a node in this phase count: "start", "serving", "catch-up", or the kind of a fault that is
             a phase, such as "stop" or "etcd-defragment". "" for any. Another fault of the plan must cause it.
         only_new: For a disk event: whether only a node's first such call on each name counts, ignoring numbers.
@@ -192,7 +193,7 @@ class Trigger(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fi
         return self.phase in ("", phase)
 
     def describe(self) -> str:
-        """Name the moment in words.
+        """Describe the trigger.
 
         >>> Trigger("rename", file="dump", when="after").describe(), Trigger("elected", delay_s=0.5).describe()
         ('just after `dump` is renamed', '0.5 s after the event "elected"')
@@ -235,19 +236,19 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
         partition: The shape, as in a plan.
         cuts: The one-way cuts of a partition, reset or port fault, instead of target and shape. Each end is a node, or
             a role that is resolved when the fault fires ("leader", "follower-2"). If faults may overlap, these three
-            kinds can be active at once on different links.
-        offset_ms: How far a clock jumps; None for a random distance.
+            types can be active concurrently on different links.
+        offset_ms: How far a clock jumps; None for a random offset.
         draw: The seed of the fault's remaining random choices.
         scenario: The scenario that it belongs to; "" for none.
-        cue: What must have happened to the fault before it: it "started", it was "healed", or the leader that it hit
-            was "replaced" by one that serves. If no successor is seen, this fault is given up. Or its node
+        cue: What must have happened to the fault before it: it "started", it was "healed", or the leader that it
+            targeted was "replaced" by one that serves. If no successor is seen, this fault is skipped. Or its node
             has "lagged" by its `writes`.
         until: In a scenario, `duration_s` counts from when another leader is "elected", or has "served" a write. The
             wait is bounded (`faults/schedule/pacing.py`). With "last", it counts from the start of the last fault.
             With "lagged", it counts from when its node lags by `writes`.
         writes: In a scenario, its node has lagged once this many writes were acknowledged without it. The wait is
             bounded. When the fault is healed, the node is in the phase "catch-up".
-        hit: The nodes that it hit in the recorded run; informational only.
+        hit: The nodes that it affected in the recorded run; informational only.
     """
 
     kind: str
@@ -270,7 +271,7 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
 
     @property
     def is_timed(self) -> bool:
-        """Whether `at_s` alone says when it begins."""
+        """Whether `at_s` alone determines when it starts."""
         return self.after is None and not self.scenario
 
 

@@ -1,29 +1,29 @@
 """Named random streams from one seed.
 
-Each concern (network, disk, clocks, generator, faults, ...) draws from a stream of its own, whose seed is a hash of
+Each concern (network, disk, clocks, generator, faults, ...) draws from its own stream, whose seed is a hash of
 the run's seed and the stream's name. Adding a stream, or drawing more from one, never shifts another: that is what lets
 a fault be removed from a run without reshuffling the rest.
 
     >>> Streams(7).stream("network").random() == Streams(7).stream("network").random()
     True
 
-Draws can be keyed by time, for the shrinker (`moments.py`). That module is imported on demand: this file is also copied
-into containers, where it may use only the standard library.
+Draws can be keyed by time, for the shrinker (`timed_draws.py`). That module is imported on demand: this file is also
+copied into containers, where it may use only the standard library.
 """
 
 from __future__ import annotations
 
 import hashlib
-import random  # the one place that makes generators
+import random  # the only place that creates generators
 from random import Random
 from typing import TYPE_CHECKING
 
-from splitbrain.randomness.moments import InTurnRandom, MomentRandom
+from splitbrain.randomness.timed_draws import SequentialRandom, TimeKeyedRandom
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from splitbrain.randomness.moments import Draws, Memory
+    from splitbrain.randomness.timed_draws import Draws, Memory
 
 __all__ = ["Random", "Streams"]
 
@@ -44,7 +44,7 @@ class Streams:
         self._now_ns: Callable[[], int] | None = None
         self._remembered: Memory | None = None
 
-    def by_moment(self, now_ns: Callable[[], int], remembered: Memory) -> None:
+    def key_by_time(self, now_ns: Callable[[], int], remembered: Memory) -> None:
         """Make new streams key their draws by time, and replay `remembered`."""
         self._now_ns = now_ns
         self._remembered = remembered
@@ -54,7 +54,7 @@ class Streams:
         self._now_ns = now_ns
 
     def memory(self) -> Memory:
-        """Return the draws that were recorded since `remember` or `by_moment`."""
+        """Return the draws that were recorded since `remember` or `key_by_time`."""
         memory: dict[str, Draws] = {}
         for name, stream in self._streams.items():
             drawn = getattr(stream, "drawn", None)
@@ -75,8 +75,8 @@ class Streams:
         if self._now_ns is None:
             return random.Random(seed)
         if self._remembered is None:
-            return InTurnRandom(seed, self._now_ns)
-        return MomentRandom(seed, self._now_ns, self._remembered.get(name, {}))
+            return SequentialRandom(seed, self._now_ns)
+        return TimeKeyedRandom(seed, self._now_ns, self._remembered.get(name, {}))
 
     def _derive_seed(self, name: str) -> int:
         digest = hashlib.sha256(f"{self.seed}/{name}".encode()).digest()

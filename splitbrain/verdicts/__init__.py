@@ -1,1 +1,1 @@
-"""The records of what was decided: a verdict, the result of a run or a hunt, and which guarantee implies which."""
+"""Verdicts, the results of runs and hunts, and the hierarchy of guarantees."""

@@ -1,4 +1,4 @@
-"""Lists the anomalies in the verdicts of a run, and counts them by kind."""
+"""Lists the anomalies in the verdicts of a run, and counts them by type."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def count_anomalies(verdict: Verdict) -> int:
 
 
 def describe_count_limit(verdict: Verdict) -> str:
-    """Say why the history may have more anomalies than the verdict locates, as a clause; "" if it has all."""
+    """Explain why the history may have more anomalies than the verdict locates, as a clause; "" if it has all."""
     if verdict.per_key:
         return "the checker stops at the first violation of each key"
     if _is_incomplete(verdict):
@@ -85,7 +85,7 @@ def _is_incomplete(verdict: Verdict) -> bool:
 
 
 def find_kind(name: str, guarantee: str = "", verdicts: Iterable[Verdict] = ()) -> AnomalyKind:
-    """Look a kind up in the verdicts. If none describes it, make up phrases from its name and its guarantee."""
+    """Look up an anomaly type in the verdicts. If none describes it, derive it from its name and guarantee."""
     for verdict in flatten_verdicts(verdicts):
         for kind in verdict.kinds:
             if kind.name == name:
@@ -94,14 +94,14 @@ def find_kind(name: str, guarantee: str = "", verdicts: Iterable[Verdict] = ()) 
     words = name.replace("-", " ")
     return AnomalyKind(
         name=name,
-        headline=f"{subject[:1].upper()}{subject[1:]} was broken",
+        headline=f"{subject[:1].upper()}{subject[1:]} violated",
         one=f"case of {words}",
         many=f"cases of {words}",
     )
 
 
 def count_findings(verdicts: Sequence[Verdict], selects: Callable[[Anomaly], bool] = lambda _: True) -> list[Finding]:
-    """Return a finding for each kind of the selected anomalies, the most severe first. None says yet if it is a bug."""
+    """Return a finding per selected anomaly type, the most severe first, not yet classified as bug or expected."""
     by_kind_and_checker: dict[str, dict[str, list[Anomaly]]] = {}
     by_name: dict[str, Verdict] = {}
     for numbered in number_anomalies(verdicts):
@@ -121,7 +121,7 @@ def count_findings(verdicts: Sequence[Verdict], selects: Callable[[Anomaly], boo
 
 
 def explain_unclear(verdict: Verdict, findings: Iterable[Finding]) -> str:
-    """Say why an invalid verdict shows no violation, if all its anomalies are unclear; else ""."""
+    """Explain why an invalid verdict shows no violation, if all its anomalies are unclear; else ""."""
     reasons = {finding.kind.name: finding.reason for finding in findings if finding.is_unclear}
     names = [anomaly.name for _, anomaly in _list_stored(verdict)]
     return reasons[names[0]] if names and reasons.keys() >= set(names) else ""
@@ -134,7 +134,7 @@ def list_symptoms(verdicts: Iterable[Verdict]) -> list[tuple[Verdict, Symptom]]:
 
 
 def count_symptoms(verdicts: Iterable[Verdict], findings: Sequence[Finding]) -> list[Finding]:
-    """Describe each symptom as a finding. None says yet whether it is a bug.
+    """Describe each symptom as a finding, not yet classified as bug or expected.
 
     Args:
         findings: Those of the verdicts. A symptom breaks the same guarantees as the anomalies that it stands for.
@@ -190,7 +190,7 @@ def merge_symptoms(result: Result) -> list[Finding]:
 
 
 def rank_by_guarantee(finding: Finding) -> int:
-    """Sort bugs first, then what the system says nothing about, then unclear anomalies, and expected ones last."""
+    """Sort bugs first, then anomalies with no declared guarantee, then unclear anomalies, and expected ones last."""
     return 2 if finding.is_unclear else {True: 0, None: 1, False: 3}[finding.guaranteed]
 
 

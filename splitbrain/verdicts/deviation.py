@@ -1,4 +1,4 @@
-"""The smallest explanation of a violation: one thing that a system may have done wrong.
+"""The smallest explanation of a violation: a single misbehaviour that accounts for it.
 
 `harness/analysis/deviations.py` finds it, and a counterexample names it.
 """
@@ -9,15 +9,15 @@ from typing import Literal, NamedTuple
 
 
 class Deviation(NamedTuple):
-    """A single deviation with which the operations of one key are right. Operations are named by their invocations.
+    """A single deviation that explains the operations on one key. Operations are named by their invocations.
 
     Attributes:
         form: "repeated write": `source` took effect a second time. "stale node": the reads of `node` are wrong.
             "lost writes": the changes in `missed` were undone.
-        culprit: The first operation whose answer is wrong without the deviation.
+        culprit: The first operation whose result is wrong without the deviation.
         source: The change that left the value which the culprit saw; None if there is no single one.
-        missed: The acknowledged changes that the culprit should have seen, in the order of their answers.
-        node: The node that answered the culprit, or the stale one; "" if that is unknown.
+        missed: The acknowledged changes that the culprit should have seen, in completion order.
+        node: The node that served the culprit, or the stale one; "" if that is unknown.
     """
 
     form: Literal["repeated write", "stale node", "lost writes"]

@@ -1,11 +1,11 @@
-"""What a fault type does, as far as checkers and reports need to know it. They know no fault by its name.
+"""What a fault type does, for checkers and reports, which never depend on a fault's name.
 
-A `FaultKind` declares these facts. A run writes those of its kinds to `faults.json`, so that it can be checked and
-shown where its plugins are missing:
+A `FaultKind` declares these facts. A run writes those of its fault types to `faults.json`, so that it can be checked
+and shown where its plugins are missing:
 
     {"bitrot": {"summary": "flip bits in files", "effect": "kills", "damage": "permanent"}}
 
-A history that is read from a run directory has them in `Header.fault_kinds`. The facts of any other kind come from the
+A history that is read from a run directory has them in `Header.fault_kinds`. The facts of any other type come from the
 registry.
 """
 
@@ -43,7 +43,7 @@ Damage = Literal["none", "while active", "while recovering", "until restarted", 
 
 
 class Verbs(msgspec.Struct, frozen=True):
-    """What a counterexample says about the nodes of a fault.
+    """The verb phrases that describe a fault's nodes in a counterexample.
 
     Attributes:
         start: When it begins, for one node and for several, as in ("is killed", "are killed").
@@ -56,11 +56,11 @@ class Verbs(msgspec.Struct, frozen=True):
 
 STARTS_AGAIN: Final = ("starts again", "start again")
 RESUMES: Final = ("resumes", "resume")
-HAS_THE_RIGHT_TIME: Final = ("has the right time again", "have the right time again")
+CLOCK_IS_RESET: Final = ("has its clock reset", "have their clocks reset")
 USUAL_VERBS: Final[Mapping[Effect, Verbs]] = {
     "kills": Verbs(start=("is killed", "are killed"), end=STARTS_AGAIN),
     "pauses": Verbs(start=("is paused", "are paused"), end=RESUMES),
-    "shifts clocks": Verbs(start=("has its clock changed", "have their clocks changed"), end=HAS_THE_RIGHT_TIME),
+    "shifts clocks": Verbs(start=("has its clock skewed", "have their clocks skewed"), end=CLOCK_IS_RESET),
 }
 
 
@@ -68,19 +68,20 @@ class FaultFacts(msgspec.Struct, frozen=True, omit_defaults=True):
     """What a fault type does.
 
     Attributes:
-        summary: The same in a few words.
+        summary: A description in a few words.
         effect: "cuts": nodes cannot talk to each other. "degrades": links are slow or unreliable. "kills": servers are
-            down until it is healed. "restarts": servers end and start again while it lasts. "pauses": servers stand
-            still until it is healed. "shifts clocks": wall clocks are wrong. "fails over": another node is promoted.
-            "disturbs clients": messages between clients and servers are lost or late.
-        damage: When a server that it hit may exit. "none": never. "while active": if it ran during the fault. "while
+            down until it is healed. "restarts": servers exit and restart while it lasts. "pauses": servers are
+            suspended until it is healed. "shifts clocks": wall clocks are wrong. "fails over": another node is
+            promoted. "disturbs clients": messages between clients and servers are lost or late.
+        damage: When an affected server may exit. "none": never. "while active": if it ran during the fault. "while
             recovering": also if it was started just after the fault. "until restarted": if it ran during the fault,
-            at any time until its next start; it may also reject to serve. "permanent": at any later time, and for good.
-        voids_guarantees: Whether no system guarantees anything once it has struck. What goes wrong from then on, on any
-            node, is reported as not guaranteed.
+            at any time until its next start; it may also refuse to serve. "permanent": at any later time, without
+            recovering.
+        voids_guarantees: Whether it is outside every system's fault model. Any later anomaly, on any node, is reported
+            as expected.
         loses_unsynced: Whether its nodes lose power, and with it all data that they have not synced.
-        noun: What one such fault is called, such as "power failure". Its plural ends in "s". Empty for "NAME fault".
-        verbs: What a counterexample says about its nodes; null for the usual words of its effect.
+        noun: What one such fault is called, such as "power loss". Its plural is regular. Empty for "NAME fault".
+        verbs: The wording for its nodes in a counterexample; null for the default of its effect.
         family: How timelines draw it; null if that follows from its effect.
     """
 
@@ -109,7 +110,7 @@ class FaultFacts(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def silences(self) -> bool:
-        """Whether servers answer nothing until it is healed."""
+        """Whether servers are unresponsive until it is healed."""
         return self.effect in ("kills", "pauses")
 
     @property
@@ -118,17 +119,17 @@ class FaultFacts(msgspec.Struct, frozen=True, omit_defaults=True):
         return self.crashes or self.silences
 
     def acts_like(self, other: FaultFacts) -> bool:
-        """Whether both are known to do the same to a system, whatever they are called."""
+        """Whether both are known to have the same effect, regardless of their names."""
         if self.effect == "other" or self.effect != other.effect:
             return False
         return self.damage == other.damage and self.loses_unsynced == other.loses_unsynced
 
     def can_amount_to(self, other: FaultFacts) -> bool:
-        """Whether a system may be unable to tell this fault from the other, plainer one.
+        """Whether a system may be unable to distinguish this fault from the other, more basic one.
 
-        Lost packets can cut a node off, a slow machine stands still at times, and a server that exits is as good as
-        killed. A disk that fails can lose what was not synced. A client whose messages are lost or late is like one
-        that is cut off or paused: its lease may run out.
+        Lost packets can isolate a node, a slow machine resembles a paused one, and a server that exits resembles a
+        killed one. A disk that fails can lose what was not synced. A client whose messages are lost or late is like one
+        that is partitioned or paused: its lease may expire.
         """
         if self is UNKNOWN or other.damage != "none":
             return False
@@ -144,7 +145,7 @@ class FaultFacts(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 UNKNOWN: Final = FaultFacts()
-"""The facts of a kind that nobody has declared. It excuses nothing."""
+"""The facts of an undeclared fault type. It exempts no anomaly."""
 NO_KINDS: Final[Mapping[str, FaultFacts]] = MappingProxyType({})
 
 
@@ -162,7 +163,7 @@ def find_facts(kind: str, stored: Mapping[str, FaultFacts] = NO_KINDS) -> FaultF
 
 
 def name_fault(kind: str, stored: Mapping[str, FaultFacts] = NO_KINDS) -> str:
-    """Return the noun for one fault of a kind. Its plural ends in "s".
+    """Return the noun for one fault of a kind. Its plural is regular.
 
     >>> [name_fault(kind) for kind in ("kill", "clock-skew", "latency")]
     ['kill', 'clock skew', 'latency fault']
@@ -187,7 +188,7 @@ def read_facts(directory: Path) -> dict[str, FaultFacts]:
 
 
 def require_facts(directory: Path, kinds: Iterable[str]) -> None:
-    """Reject to check a run without the facts of its faults. What they excuse would count as a violation.
+    """Reject a run whose fault facts are missing: anomalies that they exempt would be false positives.
 
     Raises:
         UsageError: Neither the run directory nor the registry has the facts of one of these kinds.

@@ -1,14 +1,14 @@
-"""Says which guarantee implies which: the isolation levels of transactions, and the guarantees of single objects.
+"""The hierarchy of guarantees: transactional isolation levels and single-object consistency models.
 
 An isolation level is a strength (which anomalies it rules out) and an order that it must also respect: none, the
-order of each session, or real time. One level implies another if it is at least as strong and keeps at least as much
-order. Strongest first, the strengths are:
+order of each session, or real time. One level implies another if it is at least as strong and respects at least as
+strict an order. Strongest first, the strengths are:
 
     serializable → snapshot-isolation → parallel-snapshot-isolation → causal-cerone → read-atomic
                  → monotonic-atomic-view → read-committed → read-uncommitted
 
 These are Elle's names, for the levels of Adya (2000), Bailis et al. (VLDB 2014), and Cerone, Bernardi and Gotsman
-(CONCUR 2015). None of them keeps an order: even a `serializable` system may forget what a session did before.
+(CONCUR 2015). None of them implies an order: even a `serializable` system may forget what a session did before.
 The prefix `strong-session-` adds the order of sessions, and `strong-` adds real time.
 
 Biswas and Enea (OOPSLA 2019), and after them dbcop and AWDIT, make sessions a part of every level. Their read committed
@@ -25,7 +25,7 @@ from dataclasses import dataclass
 from typing import Final
 
 TRANSACTIONS: Final = "transactions"
-"""The guarantee that transactions keep the isolation level that was asked for."""
+"""The guarantee that transactions satisfy the requested isolation level."""
 EVENTUAL: Final = "eventual"
 AT_LEAST_ONCE: Final = "at-least-once"
 """The guarantee that a queue delivers every acknowledged element, perhaps several times and in any order."""
@@ -161,7 +161,7 @@ def select_weakest(levels: Iterable[Level]) -> list[Level]:
 
 
 def name_isolation_level(broken: Sequence[str]) -> str:
-    """Name the isolation level among the guarantees that an anomaly of transactions breaks; else TRANSACTIONS."""
+    """Name the isolation level among the guarantees that a transactional anomaly violates; else TRANSACTIONS."""
     if not OF_SNAPSHOTS.isdisjoint(broken):
         return "snapshot-isolation"
     if broken[0] == "causal":
@@ -261,7 +261,7 @@ def _follows_from_linearizability(name: str) -> bool:
 
 
 def is_only_presumed(guarantee: str, broken: Sequence[str]) -> bool:
-    """Whether the `broken` guarantees need `guarantee` and more, so that they may break although it holds.
+    """Whether the `broken` guarantees need `guarantee` and more, so that they may be violated although it holds.
 
     A lock needs linearizability, but also leases and tokens.
     """
@@ -273,7 +273,7 @@ def find_tested(checked: Iterable[str], level: Level) -> tuple[set[str], set[str
 
     Args:
         checked: The guarantees of its checkers.
-        level: The one by which it checks transactions.
+        level: The isolation level at which it checks transactions.
     """
     guarantees: set[str] = set()
     levels: set[str] = set()

@@ -1,4 +1,4 @@
-"""Defines what a hunt found and tried: the content of `hunt.json`, from which its summary and its page are made."""
+"""The result of a hunt, as stored in `hunt.json`. Its terminal summary and its HTML report are built from this."""
 
 from __future__ import annotations
 
@@ -14,35 +14,32 @@ from splitbrain.verdicts.verdict import FAILED, are_enough_decided, name_finding
 
 NOT_GUARANTEED: Final = "not guaranteed"
 NOT_RECOVERED: Final = "not recovered"
-"""The outcomes that only the rounds of a hunt have; see `HuntReport.outcomes`."""
-MUCH_LEFT: Final = 0.25
-"""If more than this share of the faults has hardly had its turn, the report suggests a longer hunt."""
-SMALL_SHARE: Final = 0.015
-"""A part of the rounds that takes less than this share of their time is not named."""
+"""The outcomes that only the runs of a hunt have; see `HuntReport.outcomes`."""
+LOW_COVERAGE: Final = 0.25
+"""Coverage is low if more than this fraction of the faults is still untried."""
+SMALL_FRACTION: Final = 0.015
+"""Phases that take less than this fraction of the total time are not reported."""
 REPEATS: Final = 1.5
-"""A hunt repeats some faults before it has tried the last ones, which takes about this much longer."""
-BRIEF_NAMES: Final = 3
-BRIEF_BLIND_SPOTS: Final = 2
-"""How many names of each list, and how many blind spots, the brief form of the gaps has."""
+"""A hunt repeats some faults before it has tried them all, which takes about this much longer."""
 RowGroup = Literal["faults", "condition", "crash point"]
 
 
 class HuntFinding(msgspec.Struct, frozen=True, kw_only=True):
-    """One kind of anomaly with one signature, as the first round with it showed it. A round can give several.
+    """One anomaly type with one signature, from the first run that showed it. A run can have several.
 
     Attributes:
         anomaly, signature, guarantee, sentence: As in `Anomaly`. A hunt may add a signature of its own.
-        headline: What reports call the kind.
-        counterexample_headline: The headline of that round's counterexample.
-        guaranteed: True if it breaks a declared guarantee; None if the system does not say.
-        round: The number of that round, from 1.
-        found_s: Seconds from the beginning of the hunt until that round was checked.
-        means: The faults that took effect in that round, and its unusual values, in words.
-        rounds: How many rounds showed it.
-        run: The directory of that round.
-        plan: A plan for `splitbrain run`: the reduced one, if there is one.
-        reduced: The directory of the reduced run; "" without one.
-        tried: What the repetitions showed, as sentences.
+        headline: The name of the type in reports.
+        counterexample_headline: The headline of that run's counterexample.
+        guaranteed: True if it breaks a declared guarantee; None if the system declares none.
+        run_number: The number of that run, from 1.
+        found_s: Seconds from the beginning of the hunt until that run was checked.
+        means: The faults that took effect in that run, and its unusual values, in words.
+        runs: How many runs showed it.
+        run: The directory of that run.
+        plan: A plan for `splitbrain run`: the shrunk one, if there is one.
+        reduced: The directory of the shrunk run; "" without one.
+        tried: What the reruns showed, as sentences.
     """
 
     anomaly: str
@@ -52,10 +49,10 @@ class HuntFinding(msgspec.Struct, frozen=True, kw_only=True):
     counterexample_headline: str
     sentence: str
     guaranteed: bool | None
-    round: int
+    run_number: int
     found_s: float
     means: str
-    rounds: int = 1
+    runs: int = 1
     run: str
     plan: str
     reduced: str = ""
@@ -63,14 +60,14 @@ class HuntFinding(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class HuntCell(msgspec.Struct, kw_only=True):
-    """Counts the decided rounds in which a row's faults took effect under a column's value, and those with findings."""
+    """Counts the decided runs in which a row's faults took effect under a column's value, and those with findings."""
 
-    rounds: int = 0
+    runs: int = 0
     findings: int = 0
 
 
 class Column(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One value of something that rounds draw: the "workload" "counter", or the "snapshot-every" "20".
+    """One value of a sampled parameter: the "workload" "counter", or the "snapshot-every" "20".
 
     Attributes:
         workload: The workload whose option it is; "" for anything else.
@@ -88,16 +85,16 @@ class Column(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class HuntValue(msgspec.Struct, kw_only=True):
-    """Counts the finished rounds that had drawn a value, the decided ones among them, and those with findings."""
+    """Counts the finished runs that sampled a value, the decided ones among them, and those with findings."""
 
     column: Column
-    drawn: int = 0
+    sampled: int = 0
     decided: int = 0
     findings: int = 0
 
     def count(self, is_decided: bool, has_finding: bool) -> None:
-        """Count one more round."""
-        self.drawn += 1
+        """Count one more run."""
+        self.sampled += 1
         self.decided += is_decided
         self.findings += has_finding
 
@@ -109,8 +106,8 @@ class HuntRow(msgspec.Struct, frozen=True, kw_only=True):
         name: As plans name it.
         label: As reports show it: "single kill" for the scenario "kill".
         summary: What happens, in one sentence; "" if the name says it.
-        drawn: How many of the finished rounds had drawn it.
-        total: The rounds in which it took effect.
+        sampled: How many of the finished runs sampled it.
+        total: The runs in which it took effect.
         cells: The same for each column.
     """
 
@@ -118,23 +115,23 @@ class HuntRow(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     label: str
     summary: str = ""
-    drawn: int
+    sampled: int
     total: HuntCell
     cells: tuple[HuntCell, ...]
 
 
 class HuntProblem(msgspec.Struct, frozen=True, kw_only=True):
-    """A number of `rounds` that proved nothing for the same reason.
+    """A number of `runs` that reached no verdict for the same reason.
 
     Attributes:
-        round: The number of the first of them.
-        run: Its directory; "" if it was not kept.
+        run_number: The number of the first of them.
+        run: Its directory; "" if it was not saved.
     """
 
-    round: int
+    run_number: int
     outcome: str
     reason: str
-    rounds: int = 1
+    runs: int = 1
     run: str = ""
 
 
@@ -143,39 +140,43 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         title: "etcd on docker".
-        server: The command of the user's own server, without passwords; "" for any other system.
-        outcome: "violation" with a finding; else "harness" if a round failed; else "valid" if half are decided and
+        server: The command of a custom server, without passwords; "" for any other system.
+        outcome: "violation" with a finding; else "harness" if a run failed; else "valid" if half are decided and
             every cluster recovered.
-        seed: The seed of the first round; each further round has the next one.
-        seconds: How long the search took, without reducing its findings.
+        seed: The seed of the first run; each further run has the next one.
+        seconds: How long the search took, without shrinking its findings.
         ending: Why it ended, as a sentence; "" if it simply reached its limit.
+        is_complete: False if an interrupt or an error stopped it.
         ended_at_finding: Whether a finding ended it. What it had not tried yet is then of no interest.
-        rounds, decided: How many rounds ended, and how many of them are evidence.
-        outcomes: The rounds by outcome. Anomalies that the settings allow are set aside first. A round that went wrong
-            only in ways that an exemption makes unclear counts as "not guaranteed".
-            A round without a finding whose cluster did not serve again after its faults counts as "not recovered".
-        operations, faults: Client operations, and faults that took effect, in all rounds.
+        runs, decided: How many runs ended, and how many of them reached a verdict.
+        outcomes: The runs by outcome. Anomalies that the settings allow are ignored. A run whose only anomalies may be
+            covered by an exemption counts as "not guaranteed". A run without a finding whose cluster did not serve
+            again after its faults counts as "not recovered".
+        operations, faults: Client operations, and faults that took effect, in all runs.
         first_finding_s: The `found_s` of the first finding; None without one.
         learned: What the hunt found out about the system, as sentences.
         columns, rows: The grid of what was tried.
-        values: Everything but faults that rounds could draw, including the columns.
-        faults_noun: What the rows of faults are: "scenarios" or "fault types"; "" if there is no list to try.
-        blind_spots: The classes of bugs that it could not show, and how to get them, as sentences.
-        problems: Why rounds proved nothing.
-        repeated: How many simulated rounds ran twice, to check that they are deterministic.
-        time_use: The seconds of each part of its rounds, added up over the rounds; empty in the simulation.
-        page: The path of its page.
+        values: Everything but faults that runs could sample, including the columns.
+        faults_noun: What the rows of faults are: "fault scenarios" or "fault types"; "" if there is no list to try.
+        blind_spots: The classes of bugs that it could not detect, and how to change that, as sentences.
+        not_tested: The main `blind_spots`, in a few words each.
+        common_gaps: The coverage gaps that every valid run had, as sentences.
+        problems: Why runs reached no verdict.
+        repeated: How many simulated runs ran twice, to check that they are deterministic.
+        time_use: The seconds of each part of its runs, added up over the runs; empty in the simulation.
+        page: The path of its HTML report.
     """
 
-    schema: int = 2
+    schema: int = 3
     title: str
     server: str = ""
     outcome: Literal["valid", "violation", "untested", "harness"]
     seed: int
     seconds: float
     ending: str = ""
+    is_complete: bool = True
     ended_at_finding: bool = False
-    rounds: int
+    runs: int
     decided: int
     outcomes: dict[str, int]
     operations: int
@@ -188,6 +189,8 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
     values: tuple[HuntValue, ...] = ()
     faults_noun: str = ""
     blind_spots: tuple[str, ...]
+    not_tested: tuple[str, ...] = ()
+    common_gaps: tuple[str, ...] = ()
     problems: tuple[HuntProblem, ...]
     repeated: int
     time_use: dict[str, float] = {}
@@ -198,26 +201,22 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
         """The result in a few words."""
         if self.findings:
             return self.findings[0].counterexample_headline
-        if not self.rounds:
-            return "No round ended, so nothing was tested"
+        if not self.runs:
+            return "No run finished, so nothing was tested"
         if self.outcome == "harness":
             failed = sum(self.outcomes.get(outcome, 0) for outcome in FAILED)
-            rest = f"; nothing found in {format_number(self.decided)} with a verdict" if self.decided else ""
-            return f"{format_number(failed)} of {format_count(self.rounds, 'round')} failed{rest}"
+            rest = f"; no violations in {format_number(self.decided)} with a verdict" if self.decided else ""
+            return f"{format_number(failed)} of {format_count(self.runs, 'run')} failed{rest}"
         if unrecovered := self.outcomes.get(NOT_RECOVERED):
-            return (
-                f"The cluster did not recover in {format_number(unrecovered)} of {format_count(self.rounds, 'round')}"
-            )
+            return f"The cluster did not recover in {format_number(unrecovered)} of {format_count(self.runs, 'run')}"
         if not self.decided:
-            return "No round reached a verdict"
-        if self.outcome == "untested" and not self.faults and are_enough_decided(self.decided, self.rounds):
+            return "No run reached a verdict"
+        if self.outcome == "untested" and not self.faults and are_enough_decided(self.decided, self.runs):
             return "No fault took effect"
         if self.outcome == "untested":
-            return f"Only {self.decided} of {format_count(self.rounds, 'round')} reached a verdict"
-        nothing = f"Nothing found in {format_count(self.decided, 'round')}"
-        if self.decided < self.rounds:
-            nothing += f"; {format_number(self.rounds - self.decided)} more reached no verdict"
-        return f"{nothing}; {self.describe_reach()}" if self.faults_noun else nothing
+            return f"Only {self.decided} of {format_count(self.runs, 'run')} reached a verdict"
+        result = "Low coverage:" if self.has_low_coverage else "No violations in"
+        return f"{result} {format_count(self.decided, 'run')} of {self.title}"
 
     @property
     def fault_rows(self) -> list[HuntRow]:
@@ -226,112 +225,106 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def tried(self) -> int:
-        """How many of the `fault_rows` took effect in a decided round."""
-        return sum(row.total.rounds > 0 for row in self.fault_rows)
+        """How many of the `fault_rows` took effect in a decided run."""
+        return sum(row.total.runs > 0 for row in self.fault_rows)
 
-    def describe_reach(self) -> str:
-        """Say how far it got: "tried 4 of 33 scenarios"."""
-        return f"tried {self.tried} of {len(self.fault_rows)} {self.faults_noun}"
-
-    def advise(self) -> str:
-        """Suggest a time limit if nothing was found and much is left; else ""."""
+    @property
+    def has_low_coverage(self) -> bool:
+        """Whether the hunt is valid, but a longer one would try many more faults."""
         rows = self.fault_rows
-        # More time does not help a fault that was drawn again and again, and never took effect.
-        left = [row for row in rows if not row.total.rounds and row.drawn <= 1]
-        if self.outcome != "valid" or not self.faults_noun or len(left) <= MUCH_LEFT * len(rows):
+        # More time does not help a fault that was sampled repeatedly and never took effect.
+        untried = [row for row in rows if not row.total.runs and row.sampled <= 1]
+        return self.outcome == "valid" and bool(self.faults_noun) and len(untried) > LOW_COVERAGE * len(rows)
+
+    def suggest_time_limit(self) -> str:
+        """Estimate the --time-limit that covers most faults, such as "7m"; "" unless coverage is low."""
+        if not self.has_low_coverage:
             return ""
-        needed_s = REPEATS * self.seconds * len(rows) / max(1, self.tried)
-        minutes = max(1, math.ceil(needed_s / 60))
-        return f"That is weak evidence. To try most of the others, give it about --time-limit {minutes}m."
+        needed_s = REPEATS * self.seconds * len(self.fault_rows) / max(1, self.tried)
+        return f"{max(1, math.ceil(needed_s / 60))}m"
+
+    def describe_fault_coverage(self) -> str:
+        """Return text such as "4/48 fault scenarios"."""
+        return f"{self.tried}/{len(self.fault_rows)} {self.faults_noun}"
+
+    def describe_coverage(self) -> str:
+        """Return text such as "4/48 fault scenarios, 1/12 workloads, 0/14 crash points"."""
+        parts = [self.describe_fault_coverage() if self.faults_noun else format_count(self.faults, "fault")]
+        workloads = [value for value in self.values if value.column.name == "workload"]
+        if len(workloads) == 1:
+            parts.append(f"{workloads[0].column.value} workload")
+        elif workloads:
+            parts.append(f"{sum(value.decided > 0 for value in workloads)}/{len(workloads)} workloads")
+        if points := [row for row in self.rows if row.group == "crash point"]:
+            parts.append(f"{sum(row.total.runs > 0 for row in points)}/{len(points)} crash points")
+        return ", ".join(parts)
 
     def group_findings(self) -> list[list[HuntFinding]]:
-        """Group the findings by their round. The findings of one round are usually one bug."""
-        return [list(findings) for _, findings in groupby(self.findings, key=lambda finding: finding.round)]
+        """Group the findings by their run. The findings of one run are usually one bug."""
+        return [list(findings) for _, findings in groupby(self.findings, key=lambda finding: finding.run_number)]
 
     def describe_effort(self) -> str:
-        """Say how much was done: "12 rounds in 95 s (1 untested, 11 valid): 24,000 operations, 70 faults"."""
+        """Return text such as "12 runs in 95 s (1 untested, 11 valid): 24,000 operations, 70 faults"."""
         outcomes = ", ".join(f"{format_number(count)} {outcome}" for outcome, count in self.outcomes.items())
-        rounds = f"{format_count(self.rounds, 'round')} in {self.seconds:,.0f} s"
-        if not self.rounds:
-            return rounds
+        runs = f"{format_count(self.runs, 'run')} in {self.seconds:,.0f} s"
+        if not self.runs:
+            return runs
         work = f"{format_count(self.operations, 'operation')}, {format_count(self.faults, 'fault')}"
-        return f"{rounds} ({outcomes}): {work}"
+        return f"{runs} ({outcomes}): {work}"
 
     def describe_time_use(self) -> list[str]:
-        """Say how fast faults came, and where the seconds of the rounds went, the largest share first."""
+        """Describe the fault rate, and the time spent in each phase, the longest first."""
         total_s = sum(self.time_use.values())
         if not total_s or not self.seconds or not (self.operations or self.faults):
             return []
-        pace = f"{60 * self.faults / self.seconds:.1f} faults a minute"
-        rounds_at_once = round(total_s / self.seconds, 1)
-        if rounds_at_once > 1:
-            pace += f", with {rounds_at_once} rounds at once on average"
+        pace = f"{60 * self.faults / self.seconds:.1f} faults per minute"
+        concurrency = round(total_s / self.seconds, 1)
+        if concurrency > 1:
+            pace += f", with {concurrency} concurrent runs on average"
         parts = sorted(self.time_use.items(), key=lambda item: item[1], reverse=True)
-        shares = [f"{part} {part_s / total_s:.0%}" for part, part_s in parts if part_s >= SMALL_SHARE * total_s]
-        return [f"{pace}.", f"The time of the rounds: {', '.join(shares)}."]
+        shares = [f"{part} {part_s / total_s:.0%}" for part, part_s in parts if part_s >= SMALL_FRACTION * total_s]
+        return [f"{pace}.", f"Time spent: {', '.join(shares)}."]
 
-    def describe_gaps(self, *, briefly: bool = False) -> list[str]:
-        """Say what no decided round tested, and what no round could have shown.
-
-        With `briefly`, each list names its first few entries and counts the others.
-        """
+    def describe_gaps(self) -> list[str]:
+        """List the coverage gaps: what no run with a verdict tested, and what no run could have detected."""
         if self.ended_at_finding or not self.operations:  # then only the finding or the error matters
             return []
         if not self.decided:  # the headline says that nothing was tested
             return list(self.blind_spots)
         rows = [row for row in self.rows if row.group != "crash point"]
-        undrawn = [row.label for row in self.fault_rows if not row.drawn]
-        undrawn_conditions = [row.name for row in rows if row.group == "condition" and not row.drawn]
-        idle = [row.label for row in rows if row.drawn and not row.total.rounds]
+        unsampled = [row.label for row in self.fault_rows if not row.sampled]
+        unsampled_conditions = [row.name for row in rows if row.group == "condition" and not row.sampled]
+        idle = [row.label for row in rows if row.sampled and not row.total.runs]
         points = [row for row in self.rows if row.group == "crash point"]
-        missed_points = sum(not row.total.rounds for row in points)
+        missed_points = sum(not row.total.runs for row in points)
 
-        join = _join_first if briefly else ", ".join
-        describe_values = _count_values if briefly else _describe_values
         sentences = []
-        if undrawn:
-            sentences.append(f"{(self.faults_noun or 'faults').capitalize()} never drawn: {join(undrawn)}.")
-        if undrawn_conditions:
-            sentences.append(f"Background faults never drawn: {join(undrawn_conditions)}.")
-        sentences += describe_values("Never drawn", [value.column for value in self.values if not value.drawn])
+        if unsampled:
+            sentences.append(f"Untried {self.faults_noun or 'faults'}: {', '.join(unsampled)}.")
+        if unsampled_conditions:
+            sentences.append(f"Untried background faults: {', '.join(unsampled_conditions)}.")
+        sentences += _describe_values("Untried", [value.column for value in self.values if not value.sampled])
         if idle:
-            sentences.append(f"Drawn, but never took effect in a round with a verdict: {join(idle)}.")
-        undecided = [value.column for value in self.values if value.drawn and not value.decided]
-        sentences += describe_values("Drawn only in rounds without a verdict", undecided)
+            sentences.append(f"Scheduled, but never took effect in a run with a verdict: {', '.join(idle)}.")
+        undecided = [value.column for value in self.values if value.sampled and not value.decided]
+        sentences += _describe_values("Tried only in runs without a verdict", undecided)
         if missed_points:
-            sentences.append(f"No crash yet at {missed_points} of {format_count(len(points), 'crash point')}.")
-        return [*sentences, *self.blind_spots[: BRIEF_BLIND_SPOTS if briefly else None]]
+            sentences.append(f"Untried crash points: {missed_points} of {len(points)}.")
+        if self.common_gaps:
+            sentences.append(f"In every valid run: {' '.join(self.common_gaps)}")
+        return [*sentences, *self.blind_spots]
 
     def group_values(self) -> dict[str, dict[str, list[HuntValue]]]:
         """Group the values by their workload, which is "" for most, and then by their name.
 
-        The options of a workload that was never drawn are left out.
+        The options of a workload that was never sampled are left out.
         """
-        drawn_workloads = {value.column.workload for value in self.values if value.drawn}
+        sampled_workloads = {value.column.workload for value in self.values if value.sampled}
         groups: dict[str, dict[str, list[HuntValue]]] = {}
         for value in self.values:
-            if not value.column.workload or value.column.workload in drawn_workloads:
+            if not value.column.workload or value.column.workload in sampled_workloads:
                 groups.setdefault(value.column.workload, {}).setdefault(value.column.name, []).append(value)
         return groups
-
-
-def _join_first(names: Sequence[str]) -> str:
-    """Return text such as "kill, pause, power and 9 more"."""
-    if len(names) <= BRIEF_NAMES + 1:
-        return ", ".join(names)
-    return f"{', '.join(names[:BRIEF_NAMES])} and {len(names) - BRIEF_NAMES} more"
-
-
-def _count_values(lead: str, columns: Sequence[Column]) -> list[str]:
-    """Name the first few workloads, and the first few settings that have any of the other values, in one sentence."""
-    workloads = [column.value for column in columns if column.name == "workload"]
-    settings = [column.name for column in columns if column.name != "workload" and column.workload not in workloads]
-    parts = []
-    if workloads:
-        parts.append(f"workload {_join_first(workloads)}")
-    if settings:
-        parts.append(f"{format_count(len(settings), 'value')} of {_join_first(list(dict.fromkeys(settings)))}")
-    return [f"{lead}: {'; '.join(parts)}."] if parts else []
 
 
 def _describe_values(lead: str, columns: Sequence[Column]) -> list[str]:
@@ -355,9 +348,9 @@ def _list_values(columns: Iterable[Column]) -> str:
 
 
 def name_anomalies(findings: list[HuntFinding]) -> str:
-    """List the kinds of anomalies: "lost-write (in 3 rounds), stale-read"."""
+    """List the anomaly types: "lost-write (in 3 runs), stale-read"."""
     names = []
     for finding in findings:
-        often = f" (in {format_count(finding.rounds, 'round')})" if finding.rounds > 1 else ""
+        often = f" (in {format_count(finding.runs, 'run')})" if finding.runs > 1 else ""
         names.append(f"{name_finding(finding.anomaly, finding.signature)}{often}")
     return ", ".join(names)

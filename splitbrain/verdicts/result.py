@@ -20,8 +20,8 @@ class FaultEvidence(msgspec.Struct, frozen=True):
     Attributes:
         fault: Its id, such as "partition-3".
         kind: Its kind, such as "partition" or "kill".
-        nodes: The nodes that it hit.
-        detail: A description for people, such as the shape of a partition.
+        nodes: The nodes that it affected.
+        detail: A human-readable description, such as the shape of a partition.
         start_ns: When it was injected, from the start of the run.
         stop_ns: When it was healed; null if it never was.
         proven: Whether there is evidence for both its injection and its healing, and none that the servers missed it.
@@ -32,11 +32,11 @@ class FaultEvidence(msgspec.Struct, frozen=True):
         recovery_s: The time from its healing until reads and writes were back at their baseline; in a history file,
             until the first success. Null if that was not seen.
         unavailable_s: The longest time without a success that overlaps it.
-        dip: The share by which successes per second dropped during the fault, compared with before.
+        dip: The fraction by which successes per second dropped during the fault, compared with before.
         sides: The groups of nodes that a complete partition separates; empty for any other fault or shape.
-        program: The only program of its nodes that it hit; empty if it hit whole nodes.
+        program: The only program of its nodes that it affected; empty if it affected whole nodes.
         crash_point: The file call that it waited for, as in "just after `dump` is renamed"; else empty.
-        file_damage: Each node and what a power failure undid or tore there, as in ["n1", "log is torn"].
+        file_damage: Each node and what a power loss rolled back or tore there, as in ["n1", "log is torn"].
         killed_to_heal: The nodes whose servers had to be killed to heal it.
         offset_ms: The largest clock offset that was measured on its nodes, without a sign; 0 if none was.
         facts: What its kind does.
@@ -66,7 +66,7 @@ class FaultEvidence(msgspec.Struct, frozen=True):
 
 
 class FaultHits(msgspec.Struct, frozen=True):
-    """How many proven faults of a kind hit a node of a role in a phase; see `splitbrain.history.circumstances`.
+    """The number of verified faults per fault type, node role and phase; see `splitbrain.history.circumstances`.
 
     Attributes:
         kind, role, phase: The circumstance.
@@ -89,13 +89,13 @@ class Counts(msgspec.Struct, frozen=True):
     running: int = 0
 
 
-class Gap(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Evidence that a claim about a run lacks; see `harness/health/evidence.py`.
+class CoverageGap(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A coverage gap: missing evidence for a coverage requirement; see `harness/health/evidence.py`.
 
     Attributes:
-        detail: A sentence about what is not shown.
+        detail: A sentence about what was not tested.
         advice: A sentence about what to change.
-        is_tolerated: Whether the run can be valid all the same.
+        is_tolerated: Whether the run can still be valid.
         caveat: For a tolerated gap that belongs in the headline, a clause such as "no change of leader was tested".
         guarantees: The guarantees that it leaves untested, if it concerns only some.
         rule: The name of the rule that found it, such as "final_reads". It is the same in every run.
@@ -109,18 +109,18 @@ class Gap(msgspec.Struct, frozen=True, omit_defaults=True):
     rule: str = ""
 
 
-class Claim(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Something that a run is meant to show, besides the guarantees.
+class RequirementResult(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A coverage requirement: something that a run must exercise for its verdict to be meaningful.
 
     Attributes:
         name: What it is about, such as "faults", "recovery", or the guarantee that it is evidence for.
-        shown: The claim in words, with its figures; "" if it is not shown.
-        gaps: What it lacks; empty if it is shown.
+        shown: How it was met, with figures; "" if it was not.
+        gaps: Its coverage gaps; empty if it was met.
     """
 
     name: str
     shown: str = ""
-    gaps: tuple[Gap, ...] = ()
+    gaps: tuple[CoverageGap, ...] = ()
 
 
 class ErrorCount(msgspec.Struct, frozen=True):
@@ -139,7 +139,7 @@ class ErrorCount(msgspec.Struct, frozen=True):
 
 
 class Finding(msgspec.Struct, frozen=True, kw_only=True):
-    """All anomalies of one kind in a run, and whether they are a bug.
+    """All anomalies of one type in a run, and whether they are a bug.
 
     Attributes:
         kind: What they have in common.
@@ -147,11 +147,11 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
         at_least: Whether there may be more.
         out_of: The total, as in "3 of 100 writes are gone"; 0 if there is none.
         checker: The checker that found most of them.
-        guarantees: The guarantees that they break, the most exact first.
+        guarantees: The guarantees that they violate, the most specific first.
         guaranteed: True if the system guarantees that this does not happen, so that it is a bug. False if exemptions
-            cover all of them. Null if the system does not say.
+            cover all of them. Null if the system declares no guarantee.
         is_unclear: Whether an exemption makes it neither a bug nor expected.
-        reason: Why it is guaranteed or exempted; "" if the system does not say.
+        reason: Why it is guaranteed or exempted; "" if the system declares no guarantee.
         option: The setting that allows it, such as "--replication async"; "" if no single one does.
         remedy: What to use instead of that setting, such as "--replication quorum".
     """
@@ -170,7 +170,7 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def headline(self) -> str:
-        """Such as "Acknowledged writes were lost"."""
+        """Such as "Lost writes"."""
         return self.kind.choose_headline(self.count)
 
     @property
@@ -191,7 +191,7 @@ class ExplainedOutcome(msgspec.Struct, frozen=True):
 
 
 class Result(msgspec.Struct, frozen=True):
-    """The judgement of one run or of one history file.
+    """The result of analyzing one run or one history file.
 
     Attributes:
         schema: Version of this layout.
@@ -203,20 +203,21 @@ class Result(msgspec.Struct, frozen=True):
         title: "leader-follower / register" or the file's name.
         plan: The plan as JSON data; empty for a foreign history.
         duration_ns: Time of the last event.
-        repeat: The command that runs the same plan again; "" for a foreign history.
+        repeat: The command that reproduces the run; "" for a foreign history.
         faults: Every fault with its evidence, in order.
-        coverage: Every circumstance in which the plan's faults, or those that were injected, can hit; empty if there
-            were none, or if the circumstances are unknown.
-        claims: What the run has and has not shown, which is how strong the result is; empty for a foreign history.
-        unchecked: The guarantees that the workload usually checks, and that the plan left out.
-        blind_spots: The classes of bugs that the run's environment could not show, and how to get them, as sentences.
+        coverage: The fault count for every combination of fault type (planned or injected), role and phase; empty if
+            there were none, or if the circumstances are unknown.
+        claims: The coverage requirements, met or not; empty for a foreign history.
+        unchecked: The guarantees that the workload usually checks, and that the plan omitted.
+        blind_spots: The classes of bugs that the run's environment cannot detect, and how to test for them, as
+            sentences.
         errors: For an untested run, the three commonest errors of its operations.
-        verdicts: One per checker, in the order they were asked.
-        findings: One for each kind of anomaly: bugs first, and then the most severe first.
+        verdicts: One per checker, in the requested order.
+        findings: One for each anomaly type: bugs first, and then the most severe first.
         symptoms: Like `findings`, for the symptoms in the verdicts, which reports and records name first.
-        interrupted: Whether a user ended the run early.
-        truncated: A sentence when the history was cut off, the run was interrupted, or the system didn't recover before
-            the final reads; else "".
+        interrupted: Whether the user interrupted the run.
+        truncated: A sentence when the history was truncated, the run was interrupted, or the system didn't recover
+            before the final reads; else "".
         notes: Sentences on how a file was read: its ignored fields, or the verdict and the settings of its run
             directory.
     """
@@ -235,7 +236,7 @@ class Result(msgspec.Struct, frozen=True):
     repeat: str = ""
     faults: tuple[FaultEvidence, ...] = ()
     coverage: tuple[FaultHits, ...] = ()
-    claims: tuple[Claim, ...] = ()
+    claims: tuple[RequirementResult, ...] = ()
     unchecked: tuple[str, ...] = ()
     blind_spots: tuple[str, ...] = ()
     errors: tuple[ErrorCount, ...] = ()
@@ -247,7 +248,7 @@ class Result(msgspec.Struct, frozen=True):
 
     @property
     def for_campaigns(self) -> ExplainedOutcome:
-        """The outcome that hunts and nightly runs go by: expected anomalies are no violation there."""
+        """The outcome that hunts and nightly runs use: expected anomalies do not count as violations."""
         return self.without_expected or ExplainedOutcome(self.outcome, self.reason)
 
     @property
@@ -258,8 +259,8 @@ class Result(msgspec.Struct, frozen=True):
         return EXIT_CODES[self.outcome]
 
     @property
-    def gaps(self) -> list[Gap]:
-        """What the claims lack, tolerated or not."""
+    def gaps(self) -> list[CoverageGap]:
+        """All coverage gaps, tolerated or not."""
         return [gap for claim in self.claims for gap in claim.gaps]
 
     def to_json(self) -> bytes:

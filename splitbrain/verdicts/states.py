@@ -1,8 +1,8 @@
-"""Works out which guarantees a run kept, which it broke, and which were not checked.
+"""Determines which guarantees a run satisfied, which it violated, and which were not checked.
 
-The guarantees form two lattices, one for single objects and one for transactions. Keeping one implies keeping the
-weaker ones, and breaking one breaks the stronger ones. So a few verdicts decide many of them, and `find_undecided`
-names those that are still worth checking.
+The guarantees form two lattices, one for single objects and one for transactions. Satisfying one satisfies the weaker
+ones, and violating one violates the stronger ones. So a few verdicts decide many of them, and `find_undecided` names
+those that are still worth checking.
 
     states = find_level_states(result.verdicts)
     states["causal-convergent"]      # LevelState("broken", "broken below")
@@ -82,7 +82,7 @@ def find_weakest_broken(verdicts: Sequence[Verdict]) -> list[str]:
 
 
 def find_undecided(states: Mapping[str, LevelState]) -> Iterator[str]:
-    """Yield the levels of objects that a checker of their own could still decide, the weakest first."""
+    """Yield the levels of objects that a dedicated checker could still decide, the weakest first."""
     for name in reversed(_BELOW_LINEARIZABILITY):
         if name in states and states[name].state == "unknown":
             yield name
@@ -91,15 +91,15 @@ def find_undecided(states: Mapping[str, LevelState]) -> Iterator[str]:
 def _find_broken_by_shared_order(verdicts: Sequence[Verdict]) -> set[str]:
     """Return the session guarantees that were checked by one order of writes for all sessions, in a check that failed.
 
-    The levels above ask less of that order, and may still hold. If p0 writes 1, then p1 writes 2, and p2 reads 2 and 1,
-    reads are not monotonic in real time, yet the history is sequentially consistent.
+    The levels above constrain that order less, and may still hold. If p0 writes 1, then p1 writes 2, and p2 reads 2 and
+    1, reads are not monotonic in real time, yet the history is sequentially consistent.
     """
     failed = [verdict for verdict in flatten_verdicts(verdicts) if verdict.answer == "invalid" and verdict.shared_order]
     return set(answers_by_guarantee(failed)) - {"causal-convergent"}
 
 
 def _list_object_states(verdicts: Sequence[Verdict]) -> Iterator[tuple[str, LevelState]]:
-    """Yield the state of each level that has a verdict of its own. If it has several, the last one yielded counts."""
+    """Yield the state of each level that has its own verdict. If it has several, the last one yielded counts."""
     for verdict in flatten_verdicts(verdicts[::-1]):
         for guarantee, answer in verdict.guarantees.items():
             if answer == "unknown":
@@ -111,7 +111,7 @@ def _list_object_states(verdicts: Sequence[Verdict]) -> Iterator[tuple[str, Leve
 
 
 def _describe_damage(verdict: Verdict) -> str:
-    """Say how badly a level is broken, in a few words that fit into its box."""
+    """Summarize the violations of a level, in a few words that fit into its box."""
     counts = verdict.counts
     if verdict.per_key:
         return f"{counts.get('anomalies', 1)} of {counts.get('keys', 1)} keys"

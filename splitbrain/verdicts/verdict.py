@@ -1,7 +1,7 @@
 """The verdict of a checker about a history.
 
 `valid < unknown < invalid`; merging takes the worst. Every definite verdict carries a certificate, and every invalid
-one names the fewest operations that show it, in a sentence that a newcomer understands.
+one names the fewest operations that show it, with a plain-language explanation.
 
 Sentences and the checker's name are for people. Code reads the other fields, which hold all that the analysis and the
 reports need. So a stored run can be shown where its checker is not installed.
@@ -18,7 +18,7 @@ Answer = Literal["valid", "unknown", "invalid"]
 _ORDER: Final[dict[Answer, int]] = {"valid": 0, "unknown": 1, "invalid": 2}
 
 Role = Literal["guarantee", "advisory", "measure", "coverage"]
-"""What a checker's answer means for the outcome. "invalid" is a violation in every role.
+"""What a checker's result means for the outcome. "invalid" is a violation in every role.
 
     role        valid                        unknown
     guarantee   its guarantees held          the run is inconclusive
@@ -28,13 +28,13 @@ Role = Literal["guarantee", "advisory", "measure", "coverage"]
 """
 UNDECIDED_KEYS_MAX: Final = 100
 USUAL_SEVERITY: Final = 48
-"""Less severe than lost or invented data, and more than a contradiction that has no name of its own."""
+"""Less severe than lost or corrupt data, and more severe than an unclassified anomaly."""
 
 Cause = Literal["stale read", "lost write", "missing at the end", "corruption"]
-"""The least that must go wrong for a kind of anomaly. It decides which weak settings excuse the anomaly.
+"""The mildest failure that can cause an anomaly type. It determines which weak settings make the anomaly expected.
 
-    cause                 excused by a setting that allows          example
-    stale read            stale reads, or lost writes               a read misses a finished write
+    cause                 expected if a setting allows              example
+    stale read            stale reads, or lost writes               a read misses an acknowledged write
     lost write            lost writes                               two updates contradict each other
     missing at the end    lost writes; stale reads leave it open    the last read of a set lacks an element
     corruption            none                                      a value that nobody wrote, a crash
@@ -53,20 +53,20 @@ MISSED_WRITES: Final = "missed_writes"
 
 
 class AnomalyKind(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """What all anomalies of one name have in common: what can cause them, and how reports speak of them.
+    """An anomaly type: what can cause it, and how reports describe it.
 
     Attributes:
         name: As in `Anomaly.name`.
-        headline: Of a run whose worst anomaly is of this kind: "Acknowledged writes were lost".
+        headline: Of a run whose worst anomaly is of this kind: "Lost writes".
         one, many: The phrase after a count, in singular and plural: "acknowledged writes are gone".
         single: The headline if there is exactly one such anomaly; "" for the same.
         severity: From 0 to 100. The most severe kind gives a run its headline.
         counted: The name in `Verdict.counts` of the number of these anomalies; "" if there is none.
         out_of: The name in `Verdict.counts` of the total, as in "3 of 100".
         lower_bound: The name in `Verdict.counts` that is 1 if there may be more of them than were counted.
-        breaks: The guarantee that every such anomaly breaks, whichever checker found it; "" if that varies.
-        cause: The least that must go wrong for it: "stale read", "lost write", "missing at the end", or "corruption",
-            which no setting excuses.
+        breaks: The guarantee that every such anomaly violates, whichever checker found it; "" if that varies.
+        cause: The mildest failure that can cause it: "stale read", "lost write", "missing at the end", or "corruption",
+            which is never expected.
         forbidden_from: The weakest isolation level that forbids it, if that depends neither on sessions nor on real
             time. By default every level forbids a corruption, and any other anomaly names its level as its guarantee.
         witness: "lost change" if its first operation is an acknowledged change that is gone, "missed change" if a read
@@ -111,7 +111,7 @@ class AnomalyKind(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True)
         return self.one if count == 1 else self.many
 
     def describe_count(self, count: int, total: int = 0, *, at_least: bool = False) -> str:
-        """Put a count into words: "at least 8 of 29 writes are gone"."""
+        """Describe a count: "at least 8 of 29 writes are gone"."""
         text = f"{count:,} {self.choose_phrase(count, total)}"
         return f"at least {text}" if at_least else text
 
@@ -121,17 +121,19 @@ class Anomaly(msgspec.Struct, frozen=True, omit_defaults=True):
 
     Attributes:
         name: Its usual name: "non-linearizable", "stale-read", "lost-write", "read-your-writes", ...
-        guarantee: Which guarantee it breaks: "linearizability", "read-your-writes", "monotonic-reads", "durability".
-        sentence: What happened, for a newcomer, naming processes and values.
+        guarantee: The guarantee that it violates: "linearizability", "read-your-writes", "monotonic-reads",
+            "durability".
+        sentence: A plain-language explanation that names the processes and values.
         key: The object, where there are several.
-        ops: Indices (`Op.index`) of the invocations of the operations that show it, in history order, few.
+        ops: Indices (`Op.index`) of the invocations of the operations that demonstrate it: a small set, in history
+            order.
         culprit: Index of the invocation of the operation that exposes it; one of `ops`.
         before: The only states possible when the window opens, in words ("3", "1 or 2"); "" where that means nothing.
         rule: The rule of the certificate, for the checker's verifier, see `checkers.certificates`.
         certificate: JSON data from which that verifier re-derives the violation on raw events.
         other_cause: A sentence that names a second possible cause, such as a client that retries; "" for none.
-        signature: What tells it apart from anomalies of the same name with another cause, in words that are equal in
-            every run: the line with which a server exited, without its numbers. "" if only the name is known.
+        signature: Text that distinguishes it from anomalies of the same name with another cause, and is stable across
+            runs: the line with which a server exited, without its numbers. "" if only the name is known.
         proven_ns: The time by which it is proven, if its proof needs nothing later; null for the end of the history.
             No exemption that begins later covers it.
     """
@@ -172,8 +174,8 @@ class SymptomCase(msgspec.Struct, frozen=True, omit_defaults=True):
     """The few operations that show a symptom once. Each is named by the index of its invocation.
 
     Attributes:
-        culprit: The operation whose answer is wrong.
-        earlier: The operation that this answer contradicts; None if there is none.
+        culprit: The operation whose result is wrong.
+        earlier: The operation that this result contradicts; None if there is none.
         context: One more operation that helps to understand the case; None if there is none.
         key: The object.
         value: The value that `earlier` wrote, if it matters.
@@ -189,7 +191,7 @@ class SymptomCase(msgspec.Struct, frozen=True, omit_defaults=True):
 class Symptom(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     """How a violation looks to the clients, where that is simpler than the anomalies that prove it.
 
-    A checker reports what its algorithm trips over, such as a cycle of transactions. The same history often shows
+    A checker reports what its algorithm finds, such as a cycle of transactions. The same history often shows
     something simpler, such as an appended value that is gone. No verifier checks it, so it decides no verdict.
 
     In its sentences, reports fill in `$client` and `$answer` of the culprit, `$earlier_client`, the `$delay` between
@@ -203,10 +205,10 @@ class Symptom(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         cases: Every case that was found.
         guarantee: If it adds, the guarantee that it breaks.
         out_of: The total, as in "8 of 29 appended values are gone"; 0 if there is none.
-        yields_to: The name of an anomaly that says more than this symptom, and so comes before it.
+        yields_to: The name of an anomaly that is more informative than this symptom, and so comes before it.
         shows_missing_value: Whether the culprit lacks the value that `earlier` wrote.
         summary: One case in words.
-        ending: The end of the sentence about the culprit; "" for its plain answer.
+        ending: The end of the sentence about the culprit; "" for its plain result.
         context_ending: The same for the operation `context`.
     """
 
@@ -226,34 +228,34 @@ class Symptom(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
 class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
     """The verdict of one checker.
 
-    A checker may leave out `role`, `guarantees`, `title`, `per_key` and `kinds`: they are filled in from its info.
+    A checker may omit `role`, `guarantees`, `title`, `per_key` and `kinds`: they are filled in from its info.
 
     Attributes:
         checker: Its registered name.
         answer: "valid", "invalid", or "unknown" if the checker could not decide.
-        summary: One sentence for a person.
+        summary: One human-readable sentence.
         anomalies: Examples, worst first, at most 100; `counts["anomalies"]` has the true number.
         unlisted: The other anomalies, by name. Each is the index of the invocation that shows it, or -1 if none does.
         counts: Named whole numbers (ops checked, keys decided, ...).
         measures: Named real numbers, units in the name (`unavailable_s_max`).
         reason: For "unknown": why, and how much was decided.
         caveat: For "valid": a doubt that belongs in the headline of a run, as a clause that can follow "but".
-        advice: For "invalid": a sentence that names the option to change if the test has asked for too much.
+        advice: For "invalid": a sentence that names the option to change if the check was too strict.
         certificate: For "valid": JSON data that the verifier replays (per key a linearization, ...); may be large.
-        not_rechecked: How much of the certificate was re-checked ("re-checked 12 of 40 keys"), or why nothing was; ""
-            if all of it was, or if there is nothing to re-check.
-        is_refuted: Whether the answer was withdrawn, because the verifier refuted its certificate.
+        not_rechecked: How much of the certificate was verified ("verified 12 of 40 keys"), or why nothing was; ""
+            if all of it was, or if there is nothing to verify.
+        is_refuted: Whether the result was withdrawn, because the verifier refuted its certificate.
         parts: Verdicts of the parts of a composed checker.
-        role: What the answer means for the outcome: "guarantee", "advisory", "measure" or "coverage".
-        guarantees: The answer for each guarantee that was checked, the most general one first.
+        role: What the result means for the outcome: "guarantee", "advisory", "measure" or "coverage".
+        guarantees: The result for each guarantee that was checked, the most general one first.
         title: What was checked, in words; "" if the names of the guarantees say it.
         level: The isolation level that was checked; "" if the verdict is not about one.
         definition: By which definition it was checked, in words, where there are several.
-        shared_order: Whether that definition asks for one order of writes for all sessions.
-        per_key: Whether each key was checked by itself, with at most one anomaly.
+        shared_order: Whether that definition requires one order of writes for all sessions.
+        per_key: Whether each key was checked independently, with at most one anomaly.
         undecided_keys: The keys that could not be decided, at most 100.
         kinds: How reports describe its anomalies, including its parts' anomalies.
-        symptoms: How its violation looks to the clients, the most telling first.
+        symptoms: How its violation looks to the clients, the most informative first.
     """
 
     checker: str
@@ -283,7 +285,7 @@ class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def pick_worst_answer(answers: Iterable[Answer]) -> Answer:
-    """Return the worst answer, or "valid" if there are none."""
+    """Return the worst result, or "valid" if there are none."""
     return max(answers, key=_ORDER.__getitem__, default="valid")
 
 
@@ -295,7 +297,7 @@ def flatten_verdicts(verdicts: Iterable[Verdict]) -> Iterator[Verdict]:
 
 
 def answers_by_guarantee(verdicts: Iterable[Verdict]) -> dict[str, Answer]:
-    """Collect the answer for each guarantee. Where several checkers checked one, the worst answer counts."""
+    """Collect the result for each guarantee. Where several checkers checked one, the worst result counts."""
     answers: dict[str, Answer] = {}
     for verdict in flatten_verdicts(verdicts):
         for guarantee, answer in verdict.guarantees.items():
@@ -304,7 +306,7 @@ def answers_by_guarantee(verdicts: Iterable[Verdict]) -> dict[str, Answer]:
 
 
 def withdraw_answer(verdict: Verdict, reason: str) -> Verdict:
-    """Withdraw the answer of a verdict, for all of its guarantees."""
+    """Withdraw the result of a verdict, for all of its guarantees."""
     guarantees: dict[str, Answer] = dict.fromkeys(verdict.guarantees, "unknown")
     return msgspec.structs.replace(verdict, answer="unknown", reason=reason, guarantees=guarantees, unlisted={})
 
@@ -316,7 +318,7 @@ FAILED: Final = ("infrastructure", "harness")
 
 
 def are_enough_decided(decided: int, runs: int) -> bool:
-    """Whether a series of runs is evidence: at least half of them must be valid or a violation.
+    """Whether a series of runs is conclusive: at least half of them must be valid or a violation.
 
     >>> are_enough_decided(4, 8), are_enough_decided(1, 8), are_enough_decided(0, 0)
     (True, False, False)

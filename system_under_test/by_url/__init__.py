@@ -1,1 +1,1 @@
-"""The clients that `--client URL` names. Each module adapts the client of a product to servers that are not ours."""
+"""The clients for `--client URL`. Each module adapts a product's client to servers that the user runs."""

@@ -1,6 +1,6 @@
 """`--client etcd://USER:PASSWORD@HOST:PORT?cacert=FILE&cert=FILE&key=FILE`. Any of these parameters turns TLS on.
 
-Every key gets a prefix on its way to the gateway, and loses it on its way back. A path in the URL comes before the
+Keys are prefixed in requests, and the prefix is stripped from responses. A path in the URL comes before the
 run's name, for an account that may write only there. Clients never compact, since that would drop the user's history.
 """
 
@@ -26,14 +26,14 @@ from splitbrain.harness.clients.url_tls import (
 )
 from splitbrain.harness.clients.urls import CALL_S, UrlClients
 from splitbrain.interfaces.system import STATUS_S
-from splitbrain.system_under_test.etcd import READ, EtcdStore, ask, encode_range, read_status
+from splitbrain.system_under_test.etcd import READ, EtcdStore, encode_range, read_status, send_request
 from splitbrain.system_under_test.etcd_watch import WatchableEtcd
 
 KEY_FIELDS = ("key", "range_end")
 
 
 def rename_keys(message: Any, rename: Callable[[bytes], bytes]) -> Any:
-    """Return a copy of a request or an answer of the gateway, in which every key is renamed."""
+    """Return a copy of a request or a response of the gateway, in which every key is renamed."""
     if isinstance(message, list):
         return [rename_keys(part, rename) for part in message]
     if not isinstance(message, dict):
@@ -57,7 +57,7 @@ class PrefixedEtcdStore(EtcdStore):
         super().__init__(node, serializable=serializable, deadline_s=deadline_s)
         url = clients.url
         if url.user:
-            token = ask(self.http, "auth/authenticate", name=url.user, password=url.password)["token"]
+            token = send_request(self.http, "auth/authenticate", name=url.user, password=url.password)["token"]
             self._headers["Authorization"] = token
             self.http.close()
             self.http = self.open_http(node, deadline_s)
@@ -68,8 +68,8 @@ class PrefixedEtcdStore(EtcdStore):
     def encode_keys(self, request: Any) -> Any:
         return rename_keys(request, lambda key: self._prefix.encode() + key)
 
-    def decode_keys(self, answer: Any) -> Any:
-        return rename_keys(answer, lambda key: key.removeprefix(self._prefix.encode()))
+    def decode_keys(self, response: Any) -> Any:
+        return rename_keys(response, lambda key: key.removeprefix(self._prefix.encode()))
 
 
 class EtcdByUrl(UrlClients, WatchableEtcd):
@@ -96,7 +96,7 @@ class EtcdByUrl(UrlClients, WatchableEtcd):
         return make_client_context(self.tls_mode, given.get("cacert"), given.get("cert"), given.get("key"))
 
     def prepare(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:
-        """Wait until every member has a majority behind it, and see that the account may write."""
+        """Wait until every member can reach a quorum, and check that the account may write."""
         for node in cluster.nodes:
             with closing(self.connect(node, options, CALL_S)) as store:
                 store.delete("ready")
@@ -110,4 +110,4 @@ class EtcdByUrl(UrlClients, WatchableEtcd):
 
     def remove(self, cluster: sb.Members) -> None:
         with closing(PrefixedEtcdStore(self, cluster.nodes[0], serializable=False, deadline_s=CALL_S)) as store:
-            store.ask("kv/deleterange", **encode_range("", "\U0010ffff"))
+            store.send_request("kv/deleterange", **encode_range("", "\U0010ffff"))

@@ -1,4 +1,4 @@
-"""`--client kafka://USER:PASSWORD@HOST:PORT?security.protocol=SASL_SSL`, with any setting of librdkafka.
+"""`--client kafka://USER:PASSWORD@HOST:PORT?security.protocol=SASL_SSL`, with any librdkafka setting.
 
 The URL only finds the cluster. After that, the driver connects to the addresses that the brokers advertise.
 """

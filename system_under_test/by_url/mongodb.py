@@ -34,7 +34,7 @@ from splitbrain.system_under_test.mongodb import CAUSAL_SESSIONS, READ_CONCERN, 
 from splitbrain.system_under_test.mongodb_client import DATABASE, MongodbStore
 
 IGNORED_PARAMETERS = ("retrywrites", "retryreads", "directconnection", "w", "readpreference", "readconcernlevel")
-"""Parameters that a URL often has, and that are ignored: a test never retries, and has options for the others."""
+"""Parameters that a URL often has, and that are ignored: a test never retries, and flags set the others."""
 
 
 class MongodbByUrl(UrlClients, Mongodb):
@@ -98,10 +98,10 @@ class MongodbByUrl(UrlClients, Mongodb):
     def status(self, node: sb.Node) -> sb.Status:
         with pymongo.timeout(STATUS_S):
             hello = self._client_pools.get(node).admin.command("hello")
-        return sb.Status(leads=hello["isWritablePrimary"])
+        return sb.Status(is_leader=hello["isWritablePrimary"])
 
     def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> MongodbStore:
-        if self._is_standalone:  # it rejects the stronger read concerns, and has no need of them
+        if self._is_standalone:  # it rejects the stronger read concerns, and does not need them
             options = {**options, "read_concern": "local", "causal_sessions": "off"}
         store = super().connect(node, options, deadline_s)
         store.database = self.url.path or DATABASE
@@ -116,9 +116,9 @@ class MongodbByUrl(UrlClients, Mongodb):
             self._find_primary(cluster)[self.url.path or DATABASE].drop_collection(cluster.name)
 
     def _find_primary(self, cluster: sb.Members) -> MongoClient[Any]:
-        """Return the pool of a node that takes writes. Raises OSError if there is none."""
+        """Return the pool of a node that accepts writes. Raises OSError if there is none."""
         pools = [self._client_pools.get(node) for node in cluster.nodes]
         for pool in pools:
             if pool.admin.command("hello")["isWritablePrimary"]:
                 return pool
-        raise OSError("no node takes writes; the nodes must be all members of a replica set that has a primary")
+        raise OSError("no node accepts writes; the nodes must be all members of a replica set that has a primary")

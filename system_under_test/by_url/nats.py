@@ -17,14 +17,14 @@ from splitbrain.system_under_test.nats import READ, REPLICAS_MAX, Nats, dial, tr
 REPLICAS = sb.Option(
     name="replicas",
     default=0,
-    help="how many servers keep the bucket; 0: one for each node",
+    help="how many servers store the bucket; 0: one for each node",
     least=0,
     most=REPLICAS_MAX,
 )
 
 
 class NatsByUrl(UrlClients, Nats):
-    """A key-value bucket of JetStream."""
+    """A JetStream key-value bucket."""
 
     known_parameters = ("token", "creds")
     options = (replace(READ, default="leader"), REPLICAS)

@@ -1,4 +1,4 @@
-"""`--client postgresql://USER:PASSWORD@HOST:PORT/DATABASE?sslmode=require`, with any parameter of libpq."""
+"""`--client postgresql://USER:PASSWORD@HOST:PORT/DATABASE?sslmode=require`, with any libpq parameter."""
 
 from __future__ import annotations
 

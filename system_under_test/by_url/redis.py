@@ -1,7 +1,7 @@
 """`--client redis://USER:PASSWORD@HOST:PORT/NUMBER`, also as `valkey://`, and as `rediss://` for TLS.
 
-The servers may be a primary with replicas, or in cluster mode. There a server that does not own a key answers MOVED or
-ASK and does nothing, so the client may send the command again to the server that it names
+The servers may be a primary with replicas, or in cluster mode. In cluster mode, a server that does not own a key
+returns MOVED or ASK and does nothing, so the client may resend the command to the indicated server
 (https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/#redirection-and-resharding).
 """
 
@@ -36,13 +36,13 @@ FALSE = ("false", "f", "no", "n", "off", "0")
 WAIT_REPLICAS = sb.Option(
     name="wait_replicas",
     default=0,
-    help="how many replicas must confirm a write (WAIT)",
+    help="how many replicas must acknowledge a write (WAIT)",
     least=0,
 )
 
 
 class PrefixedRedisStore(RedisStore):
-    """Keeps to the run's own keys, and finds the primary without a Sentinel."""
+    """Uses only the run's keys, and finds the primary without a Sentinel."""
 
     def __init__(self, clients: RedisByUrl, node: sb.Node, replicas: int, deadline_s: float) -> None:
         super().__init__(node, replicas=replicas, deadline_s=deadline_s)
@@ -54,7 +54,7 @@ class PrefixedRedisStore(RedisStore):
         return f"{self.node.members.name}:{key}"
 
     def connect_to_primary(self) -> Any:
-        """Return a connection to a server that says it is a primary. The client stays with it as long as it does."""
+        """Return a connection to a server that claims to be a primary. The client stays with it as long as it does."""
         problems = []
         others = [node for node in self.node.members.nodes if node is not self.server]
         for node in [self.server, *others]:
@@ -77,7 +77,7 @@ def _is_primary(connection: Any) -> bool:
         return bool(connection.role()[0] == "master")
     except redis.ResponseError as error:
         if find_error_code(error) == "NOPERM" or "unknown command" in str(error).lower():
-            return True  # a proxy or a managed service, which leads to the primary
+            return True  # a proxy or a managed service, which routes to the primary
         raise
 
 
@@ -94,7 +94,7 @@ class ShardedStore(PrefixedRedisStore):
         for _ in range(REDIRECTIONS_MAX):
             connection = self._reach(node, is_asking=is_asking)
             try:
-                answer = command(connection)
+                response = command(connection)
             except redis.RedisError as error:
                 code = find_error_code(error)
                 if code not in ("MOVED", "ASK"):
@@ -102,9 +102,9 @@ class ShardedStore(PrefixedRedisStore):
                 is_asking = code == "ASK"
                 node = self._find_node(address=str(error).split()[-1], sender=node)
                 continue
-            if not is_asking:  # a slot that is on its way still belongs to the old server
+            if not is_asking:  # a slot that is being migrated still belongs to the old server
                 self.owners[key] = node
-            return connection, answer
+            return connection, response
         raise sb.Refused(f"the servers redirected the command {REDIRECTIONS_MAX} times")
 
     def _reach(self, node: sb.Node, *, is_asking: bool) -> Any:
@@ -121,7 +121,7 @@ class ShardedStore(PrefixedRedisStore):
         return connection
 
     def _find_node(self, address: str, sender: sb.Node) -> sb.Node:
-        """Return the server that a redirection names. It need not be one of the run's nodes."""
+        """Return the target of a redirection. It need not be one of the run's nodes."""
         members = self.node.members
         if address in self.clients.announced:
             return members[self.clients.announced[address]]
@@ -183,8 +183,8 @@ class RedisByUrl(UrlClients, sb.KeyValue):
         }
 
     def prepare(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:
-        """Find out whether the servers are in cluster mode, and see that they take a write."""
-        self.announced = _ask_for_announced_addresses(cluster)
+        """Find out whether the servers are in cluster mode, and check that they accept a write."""
+        self.announced = _fetch_announced_addresses(cluster)
         self.used_keys = set()
         with closing(self.connect(cluster.nodes[0], {WAIT_REPLICAS.name: 0}, CALL_S)) as store:
             store.put("ready", "true")
@@ -193,11 +193,11 @@ class RedisByUrl(UrlClients, sb.KeyValue):
         with dial(node, "client", STATUS_S) as server:
             role, *details = server.role()
         if role != "slave":
-            return sb.Status(leads=role == "master")
+            return sb.Status(is_leader=role == "master")
         host, port, *_ = details
         primary = node.members.find(host, int(port))
         name = self.announced.get(f"{host}:{port}", "") if primary is None else primary.name
-        return sb.Status(leads=False, follows=name)
+        return sb.Status(is_leader=False, follows=name)
 
     def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> PrefixedRedisStore:
         store = ShardedStore if self.announced else PrefixedRedisStore
@@ -226,7 +226,7 @@ class RedisByUrl(UrlClients, sb.KeyValue):
 
 def _list_unnamed_shards(cluster: sb.Members) -> list[sb.Node]:
     """In cluster mode, return the primaries that are not among the run's nodes."""
-    named = _ask_for_announced_addresses(cluster)
+    named = _fetch_announced_addresses(cluster)
     if not named:
         return []
     with dial(cluster.nodes[0], "client", CALL_S) as server:
@@ -236,20 +236,20 @@ def _list_unnamed_shards(cluster: sb.Members) -> list[sb.Node]:
     return [Address(name=host, host=host, ports={"client": port}, members=cluster) for host, port in unnamed]
 
 
-def _ask_for_announced_addresses(cluster: sb.Members) -> dict[str, str]:
-    return {address: node.name for node in cluster.nodes if (address := _ask_for_announced_address(node))}
+def _fetch_announced_addresses(cluster: sb.Members) -> dict[str, str]:
+    return {address: node.name for node in cluster.nodes if (address := _fetch_announced_address(node))}
 
 
-def _ask_for_announced_address(node: sb.Node) -> str:
-    """Return the address by which redirections name a server; "" if it is not in cluster mode.
+def _fetch_announced_address(node: sb.Node) -> str:
+    """Return the address that redirections use for a server; "" if it is not in cluster mode.
 
     Raises:
         OSError: It is in cluster mode, and does not serve yet.
     """
     with dial(node, "client", CALL_S) as server, suppress(redis.ResponseError):
-        server.response_callbacks.clear()  # the driver would parse these answers, differently in each version
+        server.response_callbacks.clear()  # the driver would parse these responses, differently in each version
         if "cluster_state:ok" not in server.execute_command("CLUSTER", "INFO"):
-            raise OSError(f"{node.name} says that the cluster is down")
+            raise OSError(f"{node.name} reports that the cluster is down")
         for line in server.execute_command("CLUSTER", "NODES").splitlines():
             _id, address, flags, *_ = line.split()  # the address is like 10.0.0.1:6379@16379
             if "myself" in flags:

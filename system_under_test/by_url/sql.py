@@ -1,4 +1,4 @@
-"""What `postgresql://` and `mysql://` have in common: a table of the run's own, and safe defaults."""
+"""What `postgresql://` and `mysql://` have in common: a separate table for each run, and safe defaults."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ TABLE_NAME = re.compile(r"\bsplitbrain\b")
 
 
 class OwnTable:
-    """A connection on which the statements of the family `Sql` use another table."""
+    """A connection on which the statements of the `Sql` family use another table."""
 
     def __init__(self, connection: Any, table: str) -> None:
         self._connection = connection
@@ -37,7 +37,7 @@ class SqlByUrl(UrlClients, sb.Sql):
 
     Attributes:
         levels: The level by which each value of `--isolation` is checked.
-        is_primary: A query that says whether the server takes writes.
+        is_primary: A query that returns whether the server accepts writes.
     """
 
     options = (replace(READ_OPTION, default="primary"), replace(ISOLATION_OPTION, default="serializable"))
@@ -48,7 +48,7 @@ class SqlByUrl(UrlClients, sb.Sql):
     def status(self, node: sb.Node) -> sb.Status:
         with closing(self.open(node, {}, STATUS_S, writable=False)) as connection:
             [leads] = connection.execute(self.is_primary).fetchone()
-        return sb.Status(leads=bool(leads))
+        return sb.Status(is_leader=bool(leads))
 
     def open(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float, writable: bool) -> Any:
         return OwnTable(super().open(node, options, deadline_s, writable), node.members.name)

@@ -15,7 +15,7 @@ from splitbrain.system_under_test.zookeeper import READ, ZooKeeper, ZooKeeperSto
 
 
 class ZooKeeperByUrl(UrlClients, ZooKeeper):
-    """An ensemble of ZooKeeper."""
+    """A ZooKeeper ensemble."""
 
     options = (replace(READ, default="quorum"),)
     tells_roles = True

@@ -1,9 +1,9 @@
-"""A small replicated key-value store that follows the Leader and Followers pattern. Each guarantee can be switched off.
+"""A small replicated key-value store that follows the Leader and Followers pattern. Each guarantee can be disabled.
 
-One node is the leader. It takes all writes, orders them by appending them to its write-ahead log, and sends that log to
-the followers. They apply it in the same order, and elect a new leader if the old one fails. Options choose how many
-nodes must store a write before the client gets its answer, how leaders are elected, and how reads are served. So the
-store can run with its guarantees kept, or with any of them broken.
+One node is the leader. It accepts all writes, orders them by appending them to its write-ahead log, and sends that log
+to the followers. They apply it in the same order, and elect a new leader if the old one fails. Options choose how many
+nodes must store a write before it is acknowledged, how leaders are elected, and how reads are served. So the
+store can run with all of its guarantees, or without any one of them.
 
 By default the protocol is Raft, whose "term" is called a generation here. Comments cite two sources:
 
@@ -15,8 +15,8 @@ Read `core/` in this order. The first five lines are the pattern, and the others
     messages.py, node.py                     what a node receives and does: `handle(event, now_ns) -> effects`
     log.py, state.py                         the log, and all state of one node
     election.py, leading.py, roles.py        how a node becomes the leader, and how it steps down
-    writes.py, replication.py, answers.py    a write's way from the client into every log, and back
-    reads.py, rounds.py                      how a leader proves that it still leads before it serves a read
+    writes.py, replication.py, responses.py  the write path, from the client to every log and back
+    reads.py, rounds.py                      how a leader confirms its leadership before it serves a read
     store.py, commands.py, objects.py        the state machine to which the log is applied
     sessions.py, forwarding.py, fencing.py   retried writes, writes sent to followers, outdated leaders
     lease.py, transfer.py, paxos.py          reads without messages, planned handover, another way to elect

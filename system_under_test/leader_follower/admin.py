@@ -5,7 +5,7 @@
     python3 -m splitbrain.system_under_test.leader_follower.admin 127.0.0.1:7000 add-node n4
     python3 -m splitbrain.system_under_test.leader_follower.admin 127.0.0.1:7000 remove-node n3
 
-Only the leader accepts the last three; any other node names the leader. The exit status is 0 on success, 1 on
+Only the leader accepts the last three; any other node returns a leader hint. The exit status is 0 on success, 1 on
 rejection, and 2 if the outcome is unknown.
 """
 
@@ -16,7 +16,7 @@ import asyncio
 import sys
 from typing import Any
 
-from .connection import ask_once
+from .connection import request_once
 
 TIMEOUT_S = 5.0
 EXIT_OK = 0
@@ -60,17 +60,17 @@ def _format_followers(followers: dict[str, dict[str, Any]]) -> list[str]:
     return lines
 
 
-def interpret_answer(command: str, answer: dict[str, Any] | None) -> tuple[str, int]:
+def interpret_response(command: str, response: dict[str, Any] | None) -> tuple[str, int]:
     """Return the text to print and the exit status."""
-    if answer is None:
-        return "no answer", EXIT_UNKNOWN
-    if answer["status"] == "ok":
-        text = format_status(answer["value"]) if command == "status" else "done"
+    if response is None:
+        return "no response", EXIT_UNKNOWN
+    if response["status"] == "ok":
+        text = format_status(response["value"]) if command == "status" else "done"
         return text, EXIT_OK
-    text = f"{answer['status']}: {answer['error']}"
-    if answer.get("leader"):
-        text += f"; the leader is {answer['leader']}"
-    if answer["status"] == "indeterminate":
+    text = f"{response['status']}: {response['error']}"
+    if response.get("leader"):
+        text += f"; the leader is {response['leader']}"
+    if response["status"] == "indeterminate":
         return text, EXIT_UNKNOWN
     return text, EXIT_REFUSED
 
@@ -86,15 +86,15 @@ def main() -> int:
     arguments = parser.parse_args()
     host, _, port = arguments.address.rpartition(":")
     if not host or not port.isdigit():
-        parser.error(f"{arguments.address!r} is no address; wanted HOST:PORT")
+        parser.error(f"{arguments.address!r} is not an address; expected HOST:PORT")
     if arguments.command == "status" and arguments.node is not None:
-        parser.error("status wants no node")
+        parser.error("status takes no node")
     if arguments.command != "status" and arguments.node is None:
-        parser.error(f"{arguments.command} wants a node")
+        parser.error(f"{arguments.command} requires a node")
 
     request = {"f": arguments.command, "key": arguments.node}
-    answer = asyncio.run(ask_once((host, int(port)), request, TIMEOUT_S))
-    text, exit_status = interpret_answer(arguments.command, answer)
+    response = asyncio.run(request_once((host, int(port)), request, TIMEOUT_S))
+    text, exit_status = interpret_response(arguments.command, response)
     print(text)  # noqa: T201 - the command's output
     return exit_status
 

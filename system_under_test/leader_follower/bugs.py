@@ -1,19 +1,20 @@
-"""Planted bugs: each is one safeguard of the store that can be switched off by name.
+"""Seeded bugs: each is one safeguard of the store that can be disabled by name.
 
     splitbrain run --bug no-fencing --nemesis partition --target leader
     python benchmarks/runs/planted_bugs.py no-fencing
 
-Planted bugs test the harness itself. Each entry names a safeguard, a real system that lacked it, and a setting in which
-the bug must show. The benchmark checks that every bug is found, and that the correct store passes in the same settings.
+Seeded bugs test the harness itself. Each entry names a safeguard, a real system that lacked it, and a setting in which
+the bug must be detected. The benchmark checks that every bug is found, and that the correct store passes in the same
+settings.
 
-In the code, each bug is a condition such as `if configuration.has_bug("no-fencing")`, which is true only if the option
-`bug` names it. If a second safeguard would mask the bug, both are switched off, and the description says so.
+In the code, each bug is a condition such as `if configuration.has_bug("no-fencing")`, which is true only if the `bug`
+option lists it. If a second safeguard would mask the bug, both are disabled, and the description says so.
 
 >>> BUGS["no-fencing"].setting
-'leader cut off'
+'leader isolated'
 
-Limits: only one known mistake is planted at a time, and only in this store. Finding them all shows that these workloads
-and faults expose such mistakes. It says nothing about other kinds.
+Limits: only one known bug is seeded at a time, and only in this store. Finding them all shows that these workloads
+and faults expose such bugs. It says nothing about other types.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ class BugSetting:
     Attributes:
         options: Options of the store and the workload, as (name, value).
         world: Settings of the simulation, as (name, value).
-        recovery_s_max: The longest that recovery from a fault may take; None if there is no limit.
+        recovery_s_max: The time limit for recovery from a fault; None if there is no limit.
     """
 
     workload: str = "register"
@@ -68,7 +69,7 @@ class BugSetting:
 _FAST_FAILOVER = (("heartbeat_ms", 20), ("election_timeout_ms", 100), ("wait_ms", 300))
 """Failover in a fraction of a second, so that a short run sees several."""
 _LEASE = (("read", "lease"), ("lease", "monotonic"), ("lease_ms", 400))
-"""Leases that are longer than an election takes."""
+"""Leases that outlast an election."""
 _AUTOPILOT = (("autopilot_ms", 60),)
 """Removes a member after three missed heartbeats."""
 _CONTESTED = (("heartbeat_ms", 15), ("election_timeout_ms", 60), ("wait_ms", 300))
@@ -82,8 +83,8 @@ def _rapid_faults(*, options: tuple[tuple[str, str | int | bool], ...] = (), **f
 
 
 SETTINGS: dict[str, BugSetting] = {
-    "leader cut off": _rapid_faults(workload="register", nemesis=("partition",)),
-    "leader cut off, members replaced": _rapid_faults(workload="register", nemesis=("partition",), options=_AUTOPILOT),
+    "leader isolated": _rapid_faults(workload="register", nemesis=("partition",)),
+    "leader isolated, members replaced": _rapid_faults(workload="register", nemesis=("partition",), options=_AUTOPILOT),
     "leader killed, busy": _rapid_faults(
         workload="register",
         nemesis=("kill",),
@@ -92,24 +93,26 @@ SETTINGS: dict[str, BugSetting] = {
         time_limit_s=2.5,
         duration_s=0.2,
     ),
-    "cuts and kills": _rapid_faults(workload="register", nemesis=("partition", "kill"), target="random", combine=True),
+    "partitions and kills": _rapid_faults(
+        workload="register", nemesis=("partition", "kill"), target="random", combine=True
+    ),
     "contested elections": BugSetting(
         nemesis=("kill",), target="all", options=_CONTESTED, interval_s=0.15, duration_s=0.05, time_limit_s=4.0
     ),
-    "power cuts": _rapid_faults(workload="register", nemesis=("power",), target="majority", duration_s=0.1),
+    "power loss": _rapid_faults(workload="register", nemesis=("power",), target="majority", duration_s=0.1),
     "one key, no faults": BugSetting(
         nemesis=(), options=(("keys", 1),), rate=1500.0, concurrency=8, time_limit_s=0.5, quiet_s=0.3
     ),
     "sessions": _rapid_faults(
         workload="session", nemesis=("partition", "kill"), target="random", combine=True, options=(("read", "session"),)
     ),
-    "sessions, leader cut off": _rapid_faults(
+    "sessions, leader isolated": _rapid_faults(
         workload="session", nemesis=("partition",), options=(("read", "session"),)
     ),
     "sessions, halves of five": _rapid_faults(
         workload="session", nemesis=("partition",), nodes=5, partition="halves", options=(("read", "session"),)
     ),
-    "leader cut off, hardly any load": _rapid_faults(
+    "leader isolated, low load": _rapid_faults(
         workload="register",
         nemesis=("partition",),
         options=(("keys", 1),),
@@ -118,8 +121,8 @@ SETTINGS: dict[str, BugSetting] = {
         time_limit_s=20.0,
         rate=30.0,
     ),
-    "leader deaf or mute": _rapid_faults(workload="register", nemesis=("partition",), partition="one-way"),
-    "leader cut off and killed": _rapid_faults(
+    "leader in a one-way partition": _rapid_faults(workload="register", nemesis=("partition",), partition="one-way"),
+    "leader isolated and killed": _rapid_faults(
         workload="register", nemesis=("partition", "kill"), combine=True, concurrency=10
     ),
     "snapshots": _rapid_faults(
@@ -151,7 +154,7 @@ SETTINGS: dict[str, BugSetting] = {
     "counters retried": _rapid_faults(
         workload="counter", nemesis=("kill",), options=(("exactly_once", True),), time_limit_s=4.0
     ),
-    "leader cut off now and then, one client": _rapid_faults(
+    "leader isolated occasionally, one client": _rapid_faults(
         workload="register",
         nemesis=("partition",),
         recovery_s_max=1.5,
@@ -162,7 +165,7 @@ SETTINGS: dict[str, BugSetting] = {
         quiet_s=0.5,
         rate=20.0,
     ),
-    "sets, disks that misread": _rapid_faults(
+    "sets, corrupt reads": _rapid_faults(
         workload="set",
         nemesis=("kill",),
         target="all",
@@ -178,11 +181,11 @@ SETTINGS: dict[str, BugSetting] = {
 
 @dataclass(frozen=True, slots=True)
 class Bug:
-    """One planted bug.
+    """One seeded bug.
 
     Attributes:
         name: The value of `--bug`.
-        safeguard: One sentence that says what the store does wrong.
+        safeguard: One sentence that describes what the store does wrong.
         made_by: A real system that had this bug, and the report that describes it.
         setting: The key of the entry in `SETTINGS` with which the bug must be found.
     """
@@ -196,15 +199,13 @@ class Bug:
 _ALL_BUGS = (
     Bug(
         name="no-fencing",
-        safeguard=(
-            "Followers accept entries from any leader, and a leader stays despite a newer one or a lost majority."
-        ),
+        safeguard=("Followers accept entries from any leader, and a leader ignores a newer one or a lost quorum."),
         made_by="Redis Sentinel: a demoted master kept taking writes beside the new one (Jepsen, Redis, 2013)",
-        setting="leader cut off",
+        setting="leader isolated",
     ),
     Bug(
         name="apply-before-commit",
-        safeguard="A follower applies what it receives, and does not wait until the leader says that it is committed.",
+        safeguard="A follower applies entries when it receives them, before they are committed.",
         made_by="MongoDB: reads showed writes that were later rolled back (Jepsen, MongoDB stale reads, 2015)",
         setting="sessions, halves of five",
     ),
@@ -218,15 +219,15 @@ _ALL_BUGS = (
         name="divergent-tail-kept",
         safeguard="A follower whose log disagrees with the leader's keeps its own entries.",
         made_by="Apache Kafka: replicas diverged after failover, truncating by high watermark only (KIP-101, 2016)",
-        setting="sessions, leader cut off",
+        setting="sessions, leader isolated",
     ),
     Bug(
         name="ack-on-receive",
         safeguard="A follower acknowledges entries when it receives them, before they are on its disk.",
         made_by=(
-            "NATS JetStream: acknowledged before fsync, lost on coordinated power failure (Jepsen, NATS 2.12.1, 2025)"
+            "NATS JetStream: acknowledged before fsync, lost on coordinated power loss (Jepsen, NATS 2.12.1, 2025)"
         ),
-        setting="power cuts",
+        setting="power loss",
     ),
     Bug(
         name="minority-quorum",
@@ -236,9 +237,9 @@ _ALL_BUGS = (
     ),
     Bug(
         name="no-up-to-date-check",
-        safeguard="A voter gives its vote to a candidate whose log lacks entries that its own has.",
+        safeguard="A node votes for a candidate whose log is behind its own.",
         made_by="Apache Kafka: unclean election of a replica that was behind (Jepsen, Kafka, 2013)",
-        setting="cuts and kills",
+        setting="partitions and kills",
     ),
     Bug(
         name="longest-log-wins",
@@ -246,11 +247,11 @@ _ALL_BUGS = (
         made_by=(
             "MongoDB: protocol version 0 elected by newest timestamp, without terms (Jepsen, MongoDB 3.4.0-rc3, 2017)"
         ),
-        setting="leader cut off and killed",
+        setting="leader isolated and killed",
     ),
     Bug(
         name="votes-twice",
-        safeguard="A voter votes for every candidate that asks in a generation.",
+        safeguard="A node votes for more than one candidate in a generation.",
         made_by="Zeebe: two leaders elected in one term (camunda issue 5356, 2020)",
         setting="contested elections",
     ),
@@ -264,35 +265,35 @@ _ALL_BUGS = (
     ),
     Bug(
         name="trial-votes-counted",
-        safeguard="Answers to a trial election (pre-vote) that come late count as votes in the real one.",
+        safeguard="Late pre-vote responses count as votes in the real election.",
         made_by="Canonical raft (dqlite): pre-vote results taken for votes (canonical/raft issue 196, 2021)",
         setting="contested elections",
     ),
     Bug(
         name="old-generation-counted",
         safeguard=(
-            "A leader begins with no entry of its own, and commits an older leader's entries once a majority has them."
+            "A new leader appends no no-op entry, and commits an older leader's entries once a majority has them."
         ),
         made_by="PySyncObj: entries of older terms committed by counting (PySyncObj issue 169, 2022)",
-        setting="leader cut off, hardly any load",
+        setting="leader isolated, low load",
     ),
     Bug(
         name="read-without-confirmation",
         safeguard=(
-            "A leader serves reads locally, without asking a majority, and keeps leading when no majority answers."
+            "A leader serves reads locally, without contacting a majority, and stays the leader without a quorum."
         ),
         made_by="etcd and Consul: stale reads from a replaced leader (Jepsen, etcd and Consul, 2014)",
-        setting="leader cut off",
+        setting="leader isolated",
     ),
     Bug(
         name="read-before-own-entry",
-        safeguard="A new leader serves reads at once, before it has committed an entry of its own generation.",
+        safeguard="A new leader serves reads immediately, before it has committed an entry of its own generation.",
         made_by="Consul: stale consistent reads while a new leader replays its log (consul issue 2644, 2017)",
         setting="leader killed, busy",
     ),
     Bug(
         name="token-ignored",
-        safeguard="A session read is served at once, whatever the session's token says.",
+        safeguard="A session read is served immediately, ignoring the session's token.",
         made_by=(
             "MongoDB: causal sessions below majority concern broke session guarantees (Jepsen, MongoDB 3.6.4, 2018)"
         ),
@@ -301,8 +302,8 @@ _ALL_BUGS = (
     Bug(
         name="token-without-generation",
         safeguard=(
-            "A session read waits only until the node's log is as long as its token says: no generation,"
-            " nothing applied."
+            "A session read waits only until the node's log reaches its token's index, ignoring the generation"
+            " and what has been applied."
         ),
         made_by="Apache Kafka: positions compared by offset, without leader epoch (KIP-320, 2018)",
         setting="sessions",
@@ -310,13 +311,12 @@ _ALL_BUGS = (
     Bug(
         name="stale-hints",
         safeguard=(
-            "A node names the first leader that it followed, whoever leads now,"
-            " and clients follow such hints without end."
+            "A node always redirects to the first leader that it followed, and clients follow such hints indefinitely."
         ),
         made_by=(
             "CockroachDB: hints to a leader that had crashed, followed in an endless loop (cockroach issue 3163, 2015)"
         ),
-        setting="leader cut off now and then, one client",
+        setting="leader isolated occasionally, one client",
     ),
     Bug(
         name="cas-outside-log",
@@ -328,25 +328,25 @@ _ALL_BUGS = (
         name="doubt-told-as-rejection",
         safeguard="A leader that steps down or times out reports a write as failed, although it is in the log.",
         made_by="Redis-Raft: writes reported as failed were seen later (Jepsen, Redis-Raft 1b3fbf6, 2020)",
-        setting="leader deaf or mute",
+        setting="leader in a one-way partition",
     ),
     Bug(
         name="ack-before-fsync",
         safeguard="An entry counts as durable when it is written, before it is synced.",
         made_by="NATS JetStream: synced every two minutes, acknowledged at once (Jepsen, NATS 2.12.1, 2025)",
-        setting="power cuts",
+        setting="power loss",
     ),
     Bug(
         name="torn-tail-accepted",
-        safeguard="A torn frame at the end of the log is not cut away, and new ones are written after it.",
+        safeguard="A torn frame at the end of the log is not truncated, and new ones are written after it.",
         made_by="LevelDB: logs damaged by appends that a crash had torn (Pillai et al., All File Systems, OSDI 2014)",
-        setting="power cuts",
+        setting="power loss",
     ),
     Bug(
         name="checksum-ignored",
-        safeguard="A node that starts does not compare the checksums of its log and its snapshot.",
+        safeguard="A starting node does not verify the checksums of its log and its snapshot.",
         made_by="Redis: damaged append-only files were loaded and sent to replicas (Ganesan et al., FAST 2017)",
-        setting="sets, disks that misread",
+        setting="sets, corrupt reads",
     ),
     Bug(
         name="increment-outside-log",
@@ -362,9 +362,7 @@ _ALL_BUGS = (
     ),
     Bug(
         name="dequeue-outside-log",
-        safeguard=(
-            "The leader hands out the head of a queue when it is asked, before the entry that removes it is committed."
-        ),
+        safeguard=("The leader returns the head of a queue on request, before the entry that removes it is committed."),
         made_by="RabbitMQ: a queue's one message, used as a mutex, held by several (Jepsen, RabbitMQ, 2014)",
         setting="queues",
     ),
@@ -382,7 +380,7 @@ _ALL_BUGS = (
     ),
     Bug(
         name="snapshot-loses-last-entry",
-        safeguard="A snapshot says that it holds one entry more than it does.",
+        safeguard="A snapshot claims to hold one entry more than it does.",
         made_by="Redis-Raft: logs and snapshots that did not fit together (RedisLabs raft issue 49, 2021)",
         setting="snapshots",
     ),
@@ -394,9 +392,9 @@ _ALL_BUGS = (
     ),
     Bug(
         name="changes-overlap",
-        safeguard="A change of the membership is begun while another one is not committed.",
+        safeguard="A membership change starts while another one is uncommitted.",
         made_by="Redis-Raft: several changes of the configuration under way at once (redisraft pull request 20, 2020)",
-        setting="leader cut off, members replaced",
+        setting="leader isolated, members replaced",
     ),
     Bug(
         name="lease-too-long",
@@ -419,11 +417,11 @@ _ALL_BUGS = (
 )
 
 BUGS: dict[str, Bug] = {bug.name: bug for bug in _ALL_BUGS}
-"""Every planted bug by its name."""
+"""Every seeded bug by its name."""
 
 
 def reject_unknown(names: Iterable[str]) -> None:
-    """Raise ValueError for the first name that is not a planted bug."""
+    """Raise ValueError for the first name that is not a seeded bug."""
     for name in sorted(names):
         if name not in BUGS:
-            raise ValueError(f"there is no planted bug {name!r}; there are {', '.join(BUGS)}")
+            raise ValueError(f"there is no seeded bug {name!r}; there are {', '.join(BUGS)}")

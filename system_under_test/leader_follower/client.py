@@ -1,8 +1,8 @@
-"""The harness' client: one per process, which makes it one session.
+"""The harness's client. Each process has one, which is also its session.
 
-By default, it never retries a request that may have arrived. It maps answers to outcomes like this:
+By default, it never retries a request that may have arrived. It maps responses to outcomes like this:
 
-    answer                                       write, cas, …                     read
+    response                                     write, cas, …                     read
     ok                                           ok                                ok
     mismatch: the cas found another value        fail, with that value             -
     failed: "empty", "held", …                   fail                              -
@@ -10,27 +10,27 @@ By default, it never retries a request that may have arrived. It maps answers to
     no connection: nothing was sent              fail                              fail
     indeterminate, or malformed                  info                              fail: it has no effect anyway
     connection lost after sending                info                              fail
-    none for longer than a node may wait         info, at the harness' deadline    fail
+    none for longer than a node may wait         info, at the harness's deadline   fail
 
-If a rejection names the leader, the client follows that hint, at most twice. This is safe because a refused request had
+If a rejection includes a leader hint, the client follows it, at most twice. This is safe because a rejected request had
 no effect. After two hints, or a hint from an outdated generation, it moves on to the next node. With fencing, every
 write carries the newest generation that the client has seen (`fencing.py`).
 
 With `--exactly-once true`, the client retries an indeterminate write. The write carries a session and a sequence
-number, so nodes apply it once and repeat the original answer (`sessions.py`). The client keeps trying until a node
-accepts the retry or the time is up. A refused retry says nothing about the first attempt, so the write may still end as
-`info`.
+number, so nodes apply it once and repeat the original response (`sessions.py`). The client keeps trying until a node
+accepts the retry or the time is up. A rejected retry says nothing about the first attempt, so the write may still end
+as `info`.
 
-The session's token is the largest (generation, index) that any answer showed: what it wrote, what it read, and how far
-the node that answered had applied the log. With `--read session` every read carries it.
+The session's token is the largest (generation, index) that any response showed: what it wrote, what it read, and how
+far the responding node had applied the log. With `--read session` every read carries it.
 
 `--read auto` is `--read leader`, unless the workload moves a session to a follower. The client then uses the leader's
 response as a read index, and the follower responds once it has applied the log that far. Such a follower read is
 linearizable (Raft thesis, 6.4).
 
-A request goes to the node that the operation names. Otherwise it goes to the last known leader if it needs one, or else
-to the client's home node. With `--forward true`, writes go to the home node too. If that node is unreachable, silent or
-knows no leader, the client asks the next node from then on.
+A request goes to the node that the operation specifies. Otherwise it goes to the last known leader if it needs one, or
+else to the client's home node. With `--forward true`, writes go to the home node too. If that node is unreachable,
+silent or knows no leader, the client uses the next node from then on.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ class StoreClient:
         self._cluster = cluster
         self._home = home
         self._first_node = home
-        """The node to ask while the leader is unknown."""
+        """The node to contact while the leader is unknown."""
         read = str(options.get("read", "auto"))
         self._read_mode = "leader" if read == "auto" else read
         self._uses_read_index = read == "auto" and bool(options.get("hops"))
@@ -83,7 +83,7 @@ class StoreClient:
         self._session: int | None = None
         self._sequence_number = 0
         self._generation = 0
-        """The newest generation that any answer has shown."""
+        """The newest generation that any response has shown."""
         self.token: Version = NO_VERSION
 
     async def invoke(self, op: Op) -> Op:
@@ -95,11 +95,11 @@ class StoreClient:
             return op.fail(f"bad-request: {error}")
         now_s = asyncio.get_running_loop().time()
         if op.f == "read":
-            # Give up before the harness' deadline, which would make the read indeterminate and end the session.
+            # Give up before the harness's deadline, which would make the read indeterminate and end the session.
             return await self._read(op, request, deadline=now_s + self._wait_s + READ_SLACK_S)
         if self._exactly_once:
-            return await self._ask_exactly_once(op, request, now_s)
-        return await self._ask_with_redirects(op, request, deadline=None)
+            return await self._request_exactly_once(op, request, now_s)
+        return await self._request_with_redirects(op, request, deadline=None)
 
     async def close(self) -> None:
         """Drop every connection."""
@@ -110,11 +110,11 @@ class StoreClient:
     # ── sending requests ─────────────────────────────────────────────────────────────────────────────────────────────
 
     async def _read(self, op: Op, request: dict[str, Any], deadline: float) -> Op:
-        read = await self._ask_with_redirects(op, request, deadline)
+        read = await self._request_with_redirects(op, request, deadline)
         if not self._uses_read_index or read.type != "ok" or op.node is None or op.node == read.node:
             return read
         follower_request = {**request, "mode": "session", "token": read.applied}
-        follower_read = self._complete(op, await self._ask(op.node, op, follower_request, deadline))
+        follower_read = self._complete(op, await self._request(op.node, op, follower_request, deadline))
         self._leader = read.node  # `_complete` assumes that the responder is the leader
         return follower_read
 
@@ -138,51 +138,51 @@ class StoreClient:
             raise ValueError(f"this store has no operation {op.f!r}")
         return request
 
-    async def _ask_with_redirects(self, op: Op, request: dict[str, Any], deadline: float | None) -> Op:
+    async def _request_with_redirects(self, op: Op, request: dict[str, Any], deadline: float | None) -> Op:
         """Send a request, following hints to the leader."""
         node = op.node or self._choose_node(op)
         redirects = 0
         while True:
-            answer = await self._ask(node, op, request, deadline)
-            hint = self._take_leader_hint(answer, node)
+            response = await self._request(node, op, request, deadline)
+            hint = self._take_leader_hint(response, node)
             if hint is None:
-                return self._complete(op, answer)
+                return self._complete(op, response)
             if redirects == REDIRECTS_MAX and not self._has_bug("stale-hints"):
                 self._leader = None
                 self._rotate_first_node(self._first_node)
-                return self._complete(op, answer)
+                return self._complete(op, response)
             node = hint
             redirects += 1
 
     def _has_bug(self, name: str) -> bool:
-        """Whether a planted bug is active. Some bugs have a part in the client."""
+        """Whether a seeded bug is active. Some bugs have a part in the client."""
         return name in self._bugs
 
-    async def _ask_exactly_once(self, op: Op, request: dict[str, Any], now_s: float) -> Op:
+    async def _request_exactly_once(self, op: Op, request: dict[str, Any], now_s: float) -> Op:
         """Send a request as part of a session, and retry it if its outcome is indeterminate."""
         first_deadline = now_s + self._wait_s
         retry_deadline = now_s + 2 * self._wait_s
         if self._session is None:
-            opened = await self._ask_with_redirects(Op(process=op.process, f="open"), {"f": "open"}, first_deadline)
+            opened = await self._request_with_redirects(Op(process=op.process, f="open"), {"f": "open"}, first_deadline)
             if opened.type != "ok":
                 return op.fail(f"no-session: {opened.error}")
             self._session = opened.value
             self._sequence_number = 0
         self._sequence_number += 1
         request = {**request, "session": [self._session, self._sequence_number]}
-        answer = await self._ask_with_redirects(op, request, first_deadline)
-        if answer.type == "info":
-            return await self._retry(op, request, answer, retry_deadline)
-        return answer
+        response = await self._request_with_redirects(op, request, first_deadline)
+        if response.type == "info":
+            return await self._retry(op, request, response, retry_deadline)
+        return response
 
     async def _retry(self, op: Op, request: dict[str, Any], first_attempt: Op, deadline: float) -> Op:
         """Repeat a request while nodes reject it. If they all do, return the outcome of the first attempt."""
         for_any_node = structs.replace(op, node=None)
         while asyncio.get_running_loop().time() < deadline:
-            answer = await self._ask_with_redirects(for_any_node, request, deadline)
-            is_decided = answer.version is not None  # only an applied entry has a version
-            if is_decided or answer.type == "info":
-                return answer
+            response = await self._request_with_redirects(for_any_node, request, deadline)
+            is_decided = response.version is not None  # only an applied entry has a version
+            if is_decided or response.type == "info":
+                return response
             await asyncio.sleep(RETRY_PAUSE_S)
         return first_attempt
 
@@ -196,8 +196,8 @@ class StoreClient:
             return self._first_node
         return self._leader or self._first_node
 
-    async def _ask(self, node: str, op: Op, request: dict[str, Any], deadline: float | None) -> dict[str, Any] | Op:
-        """Return the node's answer, or the completed operation if no answer came."""
+    async def _request(self, node: str, op: Op, request: dict[str, Any], deadline: float | None) -> dict[str, Any] | Op:
+        """Return the node's response, or the completed operation if no response came."""
         try:
             connection = self._connections.get(node)
             if connection is None or not connection.is_open():
@@ -205,7 +205,7 @@ class StoreClient:
                     connection = await self._connect(node)
             if self._fences and op.f != "read" and self._generation:
                 request = {**request, "generation": self._generation}
-            return await connection.ask(request, deadline)
+            return await connection.send_request(request, deadline)
         except Unreachable:
             self._give_up(node)
             return op.fail(f"unreachable: {node}")
@@ -230,7 +230,7 @@ class StoreClient:
         self._rotate_first_node(node)
 
     def _rotate_first_node(self, node: str) -> None:
-        """If this node is the first to be asked for the leader, ask the next one from now on."""
+        """If this is the first node to contact when looking for the leader, use the next one from now on."""
         if node == self._first_node:
             nodes = self._cluster.nodes
             self._first_node = nodes[(nodes.index(node) + 1) % len(nodes)]
@@ -242,14 +242,18 @@ class StoreClient:
         if connection is not None:
             connection.close()
 
-    # ── reading answers ──────────────────────────────────────────────────────────────────────────────────────────────
+    # ── reading responses ─────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _take_leader_hint(self, answer: dict[str, Any] | Op, asked_node: str) -> str | None:
-        """If the answer redirects the request, remember the leader that it names, and return it."""
-        if isinstance(answer, Op) or answer.get("status") != "refused" or answer.get("error") not in REDIRECT_ERRORS:
+    def _take_leader_hint(self, response: dict[str, Any] | Op, asked_node: str) -> str | None:
+        """If the response redirects the request, remember the hinted leader, and return it."""
+        if (
+            isinstance(response, Op)
+            or response.get("status") != "refused"
+            or response.get("error") not in REDIRECT_ERRORS
+        ):
             return None
-        leader = answer.get("leader")
-        generation = answer.get("generation")
+        leader = response.get("leader")
+        generation = response.get("generation")
         if type(generation) is not int:
             generation = 0
         is_outdated = self._fences and generation < self._generation
@@ -261,20 +265,20 @@ class StoreClient:
             self._rotate_first_node(asked_node)
         return self._leader
 
-    def _complete(self, op: Op, answer: dict[str, Any] | Op) -> Op:
-        if isinstance(answer, Op):
-            return answer
-        node = answer.get("node")
-        status = answer.get("status")
-        error = str(answer.get("error"))
+    def _complete(self, op: Op, response: dict[str, Any] | Op) -> Op:
+        if isinstance(response, Op):
+            return response
+        node = response.get("node")
+        status = response.get("status")
+        error = str(response.get("error"))
         if status in ("ok", "mismatch", "failed"):
             try:
-                return self._complete_decided(op, answer, str(node))
+                return self._complete_decided(op, response, str(node))
             except (TypeError, ValueError):
                 return _complete_indeterminate(op, "bad-answer", node)
         if status == "refused":
-            if answer.get("leader"):
-                error += f": {answer['leader']}"
+            if response.get("leader"):
+                error += f": {response['leader']}"
             return op.fail(error, node=node)
         if error == EXPIRED:
             self._session = None
@@ -282,24 +286,24 @@ class StoreClient:
             return _complete_indeterminate(op, error, node)
         return _complete_indeterminate(op, "bad-answer", node)
 
-    def _complete_decided(self, op: Op, answer: dict[str, Any], node: str) -> Op:
-        version = _parse_version(answer.get("version"))
-        applied = _parse_version(answer.get("applied"))
+    def _complete_decided(self, op: Op, response: dict[str, Any], node: str) -> Op:
+        version = _parse_version(response.get("version"))
+        applied = _parse_version(response.get("applied"))
         sent_token = self.token if op.f == "read" and self._read_mode == "session" else None
         self.token = max(self.token, version, applied)
         token_generation, _ = self.token
         self._generation = max(self._generation, token_generation)
         if self._needs_leader(op):
             self._leader = node
-        if answer["status"] == "mismatch":
-            return op.fail("mismatch", value=[*op.value, answer.get("value")], version=version, node=node)
-        if answer["status"] == "failed":
-            return op.fail(str(answer.get("error")), version=version, node=node)
+        if response["status"] == "mismatch":
+            return op.fail("mismatch", value=[*op.value, response.get("value")], version=version, node=node)
+        if response["status"] == "failed":
+            return op.fail(str(response.get("error")), version=version, node=node)
         if op.f == "read":
-            read = op.ok(value=answer.get("value"), version=version, node=node)
+            read = op.ok(value=response.get("value"), version=version, node=node)
             return structs.replace(read, token=sent_token, applied=applied)
         if op.f in RETURNS_VALUE:
-            return op.ok(value=answer.get("value"), version=version, node=node)
+            return op.ok(value=response.get("value"), version=version, node=node)
         return op.ok(version=version, node=node)
 
 

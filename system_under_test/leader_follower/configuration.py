@@ -7,14 +7,14 @@ The options:
 
 - `replication`: who must store a write before it is committed and acknowledged: all nodes (`sync`), a majority
   (`quorum`) or only the leader (`async`).
-- `election`: `raft`, `paxos` (who leads a generation is decided by single-decree Paxos), or `none`: the first node
-  leads forever.
-- `lease`: whether followers guarantee the leader not to elect another for `lease_ms`, on the clock named. The leader
-  trusts that guarantee for a shorter time, so that it still holds if every clock is wrong by `drift_ppm`.
-- `read`: in which mode the clients of the harness read; see `reads.py`. `max_lag_ms` is for the mode `bounded`.
+- `election`: `raft`, `paxos` (single-decree Paxos decides each generation's leader), or `none`: the first node is
+  always the leader.
+- `lease`: whether followers promise the leader not to elect another for `lease_ms`, on the clock named. The leader
+  trusts that promise for a shorter time, so that it still holds if every clock is wrong by `drift_ppm`.
+- `read`: in which mode the clients of the harness read; see `reads.py`. `max_lag_ms` is for the `bounded` mode.
 - `members`: the initial members, comma-separated; the other nodes wait to be added. Empty: all.
 - `fencing`: whether a node rejects replication messages of an older generation, and writes of clients that know of a
-  newer one (`fencing.py`). Without it, followers accept a replaced leader's entries, which overwrite its successor's.
+  newer one (`fencing.py`). Without it, followers accept a deposed leader's entries, which overwrite its successor's.
 - `fsync`: when the log is synced: before every acknowledgement (`always`), every `fsync_interval_ms` (`interval`), or
   whenever the operating system does it (`never`). Generation and vote are always synced, since elections need that.
 - `wait_ms`: how long a client's request may wait inside the node before it is rejected.
@@ -22,7 +22,7 @@ The options:
 - `autopilot_ms`: how long a member may be silent before the leader itself removes it; 0: no autopilot (`autopilot.py`).
 - `forward`: whether followers pass writes on to the leader instead of rejecting them with its name (`forwarding.py`).
 - `exactly_once`: whether clients retry an indeterminate write. Nodes always deduplicate requests (`sessions.py`).
-- `bug`: comma-separated names of planted bugs (`bugs.py`).
+- `bug`: comma-separated names of seeded bugs (`bugs.py`).
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ CHOICES: dict[str, tuple[str, ...]] = {
 MILLISECOND_NS = 1_000_000
 MILLION = 1_000_000
 HEARTBEATS_OF_LAG = 3
-"""A follower needs a heartbeat, its answer and the next heartbeat to prove its freshness, so it lags that much."""
+"""A follower needs a heartbeat, its response and the next heartbeat to prove its freshness, so it lags that much."""
 
 
 @dataclass(frozen=True)
@@ -109,7 +109,7 @@ class Configuration:
         if unknown or len(set(self.first_members)) != len(self.first_members):
             raise ValueError(f"members is {self.members!r}; it must name some of {', '.join(self.nodes)}, each once")
         if self.election == "none" and self.nodes[0] not in self.first_members:
-            raise ValueError(f"members must name {self.nodes[0]}, which leads for ever with election none")
+            raise ValueError(f"members must name {self.nodes[0]}, which is the permanent leader with election none")
 
     def _check_lease(self) -> None:
         if not 0 <= self.drift_ppm < MILLION:
@@ -144,11 +144,11 @@ class Configuration:
 
     @cached_property
     def bugs(self) -> frozenset[str]:
-        """The active planted bugs."""
+        """The active seeded bugs."""
         return frozenset(name for name in self.bug.split(",") if name)
 
     def has_bug(self, name: str) -> bool:
-        """Whether this safeguard is switched off on purpose."""
+        """Whether this safeguard is deliberately disabled."""
         return self.bug != "" and name in self.bugs
 
     @cached_property
@@ -207,7 +207,7 @@ class Configuration:
 
     @cached_property
     def lease_ns(self) -> int:
-        """How long a follower rejects to elect another leader after a heartbeat, on its own clock."""
+        """How long a follower refuses to elect another leader after a heartbeat, on its own clock."""
         return self.lease_ms * MILLISECOND_NS
 
     @cached_property
@@ -225,7 +225,7 @@ class Configuration:
 
     @cached_property
     def quorum_timeout_ns(self) -> int:
-        """How long a leader goes on without hearing from a majority: during its lease no other node can be elected."""
+        """How long a leader remains one without a quorum: during its lease, no other node can be elected."""
         if self.lease == "off":
             return self.election_timeout_ns
         return max(self.election_timeout_ns, self.lease_ns, self.trusted_lease_ns)

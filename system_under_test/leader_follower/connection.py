@@ -26,7 +26,7 @@ class ClientConnection(asyncio.Protocol):
     def __init__(self) -> None:
         self._decoder = Decoder()
         self._last_id = 0
-        self._answer: asyncio.Future[dict[str, Any]] | None = None
+        self._response: asyncio.Future[dict[str, Any]] | None = None
         self._transport: Any = None
         self._lost_reason = ""
 
@@ -46,27 +46,27 @@ class ClientConnection(asyncio.Protocol):
         """Whether the connection is still open, as far as this side knows."""
         return not self._lost_reason and not self._transport.is_closing()
 
-    async def ask(self, request: dict[str, Any], deadline: float | None = None) -> dict[str, Any]:
-        """Send a request and return its answer. Late answers to earlier requests are ignored.
+    async def send_request(self, request: dict[str, Any], deadline: float | None = None) -> dict[str, Any]:
+        """Send a request and return its response. Late responses to earlier requests are ignored.
 
         Raises:
-            ConnectionLost: no answer will come; the request may have arrived.
-            TimeoutError: no answer came by `deadline`, which is in seconds on the loop's clock.
+            ConnectionLost: no response will come; the request may have arrived.
+            TimeoutError: no response came by `deadline`, which is in seconds on the loop's clock.
         """
         loop = asyncio.get_running_loop()
         self._last_id += 1
         self._transport.write(encode({"id": self._last_id, **request}))
         if self._lost_reason:
             raise ConnectionLost(self._lost_reason)
-        answer: asyncio.Future[dict[str, Any]] = loop.create_future()
-        self._answer = answer
+        response: asyncio.Future[dict[str, Any]] = loop.create_future()
+        self._response = response
         timer = None
         if deadline is not None:
             timer = loop.call_at(deadline, self._fail, TimeoutError())
         try:
-            return await answer
+            return await response
         finally:
-            self._answer = None
+            self._response = None
             if timer is not None:
                 timer.cancel()
 
@@ -81,14 +81,14 @@ class ClientConnection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         try:
-            answers = self._decoder.feed(data)
+            responses = self._decoder.feed(data)
         except BadFrame as error:
             self._on_lost(str(error))
             return
-        for answer in answers:
-            is_for_last_request = isinstance(answer, dict) and answer.get("id") == self._last_id
-            if is_for_last_request and self._answer is not None and not self._answer.done():
-                self._answer.set_result(answer)
+        for response in responses:
+            is_for_last_request = isinstance(response, dict) and response.get("id") == self._last_id
+            if is_for_last_request and self._response is not None and not self._response.done():
+                self._response.set_result(response)
 
     def eof_received(self) -> None:
         self._on_lost("connection closed")
@@ -104,17 +104,17 @@ class ClientConnection(asyncio.Protocol):
         self._fail(ConnectionLost(self._lost_reason))
 
     def _fail(self, error: Exception) -> None:
-        if self._answer is not None and not self._answer.done():
-            self._answer.set_exception(error)
+        if self._response is not None and not self._response.done():
+            self._response.set_exception(error)
 
 
-async def ask_once(address: tuple[str, int], request: dict[str, Any], timeout_s: float) -> dict[str, Any] | None:
-    """Send one `request` to `address` on a new connection. Returns None if no answer comes within `timeout_s`."""
+async def request_once(address: tuple[str, int], request: dict[str, Any], timeout_s: float) -> dict[str, Any] | None:
+    """Send one `request` to `address` on a new connection. Returns None if no response comes within `timeout_s`."""
     connection: ClientConnection | None = None
     try:
         async with asyncio.timeout(timeout_s):
             connection = await ClientConnection.open(address, timeout_s)
-            return await connection.ask(request)
+            return await connection.send_request(request)
     except (Unreachable, ConnectionLost, TimeoutError):
         return None
     finally:

@@ -1,4 +1,4 @@
-"""Which guarantees the store guarantees, for each configuration and each set of faults.
+"""The guarantees that the store provides, for each configuration and each set of faults.
 
 A guarantee can break for only a few reasons, which `BREAKS` lists. The first one that applies explains why
 it may break. If none applies, the guarantee holds, and a single run that breaks it shows a bug.
@@ -12,10 +12,10 @@ it may break. If none applies, the guarantee holds, and a single run that breaks
 "May break" means that nothing in the design prevents it, not that it is likely.
 
 The faults are `partition`, `pause`, `kill` (the page cache survives), `power` (only synced data survives, and all nodes
-may fail at once) and `clock-skew` (the wall clock jumps).
+may fail simultaneously) and `clock-skew` (the wall clock jumps).
 
 The guarantees are `linearizability`, `read-your-writes` and `monotonic-reads` (both for a session that moves between
-nodes), and `durability` (no acknowledged write is lost for good).
+nodes), and `durability` (no acknowledged write is permanently lost).
 """
 
 from __future__ import annotations
@@ -55,10 +55,10 @@ ELECTIONS: Final = ("raft", "paxos")
 
 BREAKS: Final = (
     # The first break that applies is reported, so those that need no fault come first.
-    Break(guarantees=BROKEN_BY_STALE_READS, reason="a follower answers at once, and may lag behind", read=["follower"]),
+    Break(guarantees=BROKEN_BY_STALE_READS, reason="a follower serves reads locally, and may lag", read=["follower"]),
     Break(
         guarantees=BROKEN_BY_STALE_READS,
-        reason="a node answers although it lags, as long as that is within the bound",
+        reason="a lagging node serves reads as long as its lag is within the bound",
         read=["bounded"],
     ),
     Break(
@@ -68,40 +68,40 @@ BREAKS: Final = (
     ),
     Break(
         guarantees=BROKEN_BY_LOST_WRITES,
-        reason='a node says "done" before the write is synced, and a power cut takes it',
+        reason="a node acknowledges a write before fsync, so a power loss can drop it",
         faults="power",
         fsync=["interval", "never"],
     ),
     Break(
         guarantees=BROKEN_BY_LOST_WRITES,
-        reason='a leader says "done" before others know',
+        reason="the leader acknowledges writes before replicating them",
         faults=FAILOVER_FAULTS,
         replication=["async"],
         election=ELECTIONS,
     ),
     Break(
         guarantees=BROKEN_BY_LOST_WRITES,
-        reason="nodes obey a leader that was replaced, and overwrite what the next one has committed",
+        reason="followers accept entries from a deposed leader, and overwrite what its successor committed",
         faults=FAILOVER_FAULTS,
         fencing=[False],
         election=ELECTIONS,
     ),
     Break(
         guarantees=BROKEN_BY_LOST_WRITES,
-        reason="a paused node later obeys what the leader sent before it restarted",
+        reason="a paused node later accepts entries that the leader sent before it restarted",
         faults="pause+power",
         fencing=[False],
     ),
     Break(
         guarantees=BROKEN_BY_STALE_READS,
-        reason="a leader that does not know that it was replaced answers from old data",
+        reason="a deposed leader serves stale reads until it learns of its successor",
         faults=FAILOVER_FAULTS,
         read=["leader-local"],
         election=ELECTIONS,
     ),
     Break(
         guarantees=BROKEN_BY_STALE_READS,
-        reason="a leader that has just started answers before it knows what was committed",
+        reason="a new leader serves reads before it knows the commit index",
         faults="kill power",
         read=["leader-local"],
     ),

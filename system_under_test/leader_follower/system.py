@@ -19,7 +19,7 @@ from splitbrain.interfaces.protocols import Client, Cluster, Machine, Option
 
 from .client import StoreClient
 from .configuration import CHOICES, Configuration
-from .connection import ask_once
+from .connection import request_once
 from .core.commands import ARGUMENTS, STRING_CHARACTERS_MAX
 from .guarantees import GUARANTEES
 from .server.server import serve
@@ -37,7 +37,7 @@ IMPORTED_MODULES = (
     "harness.environments",
     "harness.environments.disk",
     "randomness",
-    "randomness.moments",
+    "randomness.timed_draws",
     "randomness.streams",
     "system_under_test",
 )
@@ -47,7 +47,7 @@ CLIENT_FILES = ("admin.py", "client.py", "connection.py", "system.py", "guarante
 
 HELP = {
     "replication": "who must store a write before it is acknowledged",
-    "election": "how leaders are chosen; none: the first node always leads",
+    "election": "how leaders are chosen; none: the first node is always the leader",
     "lease": "which clock measures the leader's lease, if it has one",
     "read": "how reads are served",
     "fsync": "when the log is synced to disk",
@@ -56,16 +56,16 @@ HELP = {
     "election_timeout_ms": "minimum time without a heartbeat before a follower starts an election",
     "fsync_interval_ms": "time between syncs with --fsync interval",
     "wait_ms": "how long a request may wait inside a node",
-    "lease_ms": "how long a follower rejects to elect another leader after a heartbeat",
+    "lease_ms": "how long after a heartbeat a follower refuses to vote for another leader",
     "drift_ppm": "largest clock drift that leases tolerate, in parts per million",
     "max_lag_ms": "largest staleness of a read with --read bounded",
     "snapshot_entries": "applied entries between two snapshots; 0: none",
-    "segment_bytes": "size at which the log begins a new segment",
+    "segment_bytes": "size at which the log starts a new segment",
     "members": "initial members, comma-separated; other nodes wait to be added; empty: all",
     "autopilot_ms": "remove a member that is silent this long, and add it when it returns; 0: never",
     "forward": "followers forward writes to the leader instead of redirecting the client",
     "exactly_once": "clients retry an indeterminate write, and nodes apply it only once",
-    "bug": "comma-separated planted bugs: see docs/explanation/planted-bugs.md",
+    "bug": "comma-separated seeded bugs: see docs/contributing/seeded-bugs.md",
 }
 SEPARATORS = {"members": ",", "bug": ","}
 CONDITIONS = {
@@ -98,17 +98,17 @@ EVENTS = {
     "snapshot": r"snapshot",
     "up": r"^up as .* log ends at \((?P<end_generation>\d+), (?P<end_index>\d+)\)",
 }
-"""The log line of each event, for triggers and for the counterexample of a run. reports/counterexample/logs.py explains the groups."""
+"""The log line of each event, for triggers and counterexamples. reports/counterexample/logs.py explains the groups."""
 
 
 class LeaderFollower(System):
-    """The built-in store, with its own client.
+    """The `leader-follower` store, with its own client.
 
     It also implements `Simulated` and `ChangesMembers`.
     """
 
     name = "leader-follower"
-    summary = "replicated key-value store: one leader takes the writes, followers copy them and replace it"
+    summary = "replicated key-value store: the leader accepts writes, followers replicate them and take over"
     operations = frozenset({"read", "contains", LARGE_VALUE, *ARGUMENTS}) - {"open"}
     value_bytes_max = STRING_CHARACTERS_MAX
     follows_node = True
@@ -139,7 +139,7 @@ class LeaderFollower(System):
         return Recipe((Path(__file__).parent / "Dockerfile").read_text(encoding="utf-8"), self.files())
 
     def start(self, node: Node, cluster: Members, options: Mapping[str, Any]) -> Start:
-        """A restart uses the same command: the node finds its data and its peers by itself."""
+        """A restart uses the same command: the node finds its data and its peers automatically."""
         # With -S, Python sees only the standard library and our files, whatever else the machine has installed.
         command = ["python3", "-S", "-m", "splitbrain.system_under_test.leader_follower"]
         return Start(
@@ -149,18 +149,18 @@ class LeaderFollower(System):
         )
 
     async def status(self, node: Node) -> Status:
-        answer = await ask_once((node.host, node.ports["client"]), {"f": "status"}, STATUS_TIMEOUT_S)
-        if answer is None or answer.get("status") != "ok":
-            return Status(leads=False, missing="no answer")
-        status = answer["value"]
-        return Status(leads=status["role"] == "leader", term=status["generation"])
+        response = await request_once((node.host, node.ports["client"]), {"f": "status"}, STATUS_TIMEOUT_S)
+        if response is None or response.get("status") != "ok":
+            return Status(is_leader=False, missing="no response")
+        status = response["value"]
+        return Status(is_leader=status["role"] == "leader", term=status["generation"])
 
     async def read_replica(self, node: Node, keys: Sequence[str], options: Mapping[str, Any]) -> dict[str, Any]:
         request = {"f": "read-replica", "value": keys}
-        answer = await ask_once((node.host, node.ports["client"]), request, STATUS_TIMEOUT_S)
-        if answer is None or answer.get("status") != "ok":
-            raise ConnectionError(f"{node.name} does not answer")
-        return dict(zip(keys, answer["value"], strict=True))
+        response = await request_once((node.host, node.ports["client"]), request, STATUS_TIMEOUT_S)
+        if response is None or response.get("status") != "ok":
+            raise ConnectionError(f"{node.name} does not respond")
+        return dict(zip(keys, response["value"], strict=True))
 
     def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> Client:
         return StoreClient(cluster, home, options)
@@ -193,7 +193,7 @@ class LeaderFollower(System):
         *old_leaders, leader = [node for _, node in claims]
         catching_up = set()
         for node, progress in statuses[leader]["followers"].items():
-            # A follower that is behind and silent is down or cut off, not catching up.
+            # A follower that is behind and silent is down or isolated, not catching up.
             if progress["lag_ms"] >= CATCHING_UP_MS and progress["heard_ms"] < CATCHING_UP_MS:
                 catching_up.add(node)
         if statuses[leader]["joining"] is not None:
@@ -220,11 +220,11 @@ class LeaderFollower(System):
         leader = await self.leader(cluster)
         if leader is None:
             return "the cluster has no leader"
-        answer = await ask_once(cluster.address(leader), {"f": command, "key": node}, CHANGE_TIMEOUT_S)
-        if answer is None:
-            return f"no answer from {leader}"
-        if answer["status"] != "ok":
-            return f"{leader}: {answer['error']}"
+        response = await request_once(cluster.address(leader), {"f": command, "key": node}, CHANGE_TIMEOUT_S)
+        if response is None:
+            return f"no response from {leader}"
+        if response["status"] != "ok":
+            return f"{leader}: {response['error']}"
         return None
 
     def program(
@@ -259,13 +259,13 @@ def _build_arguments(node: Node, cluster: Members, options: Mapping[str, Any]) -
 
 
 async def _fetch_statuses(cluster: Cluster) -> dict[str, dict[str, Any] | None]:
-    """Ask all nodes for their status concurrently; None for a node that does not answer."""
-    requests = [ask_once(cluster.address(node), {"f": "status"}, STATUS_TIMEOUT_S) for node in cluster.nodes]
-    answers = await asyncio.gather(*requests)
+    """Query all nodes' status concurrently; None for a node that does not respond."""
+    requests = [request_once(cluster.address(node), {"f": "status"}, STATUS_TIMEOUT_S) for node in cluster.nodes]
+    responses = await asyncio.gather(*requests)
     statuses: dict[str, dict[str, Any] | None] = dict.fromkeys(cluster.nodes)
-    for node, answer in zip(cluster.nodes, answers, strict=True):
-        if answer is not None and answer.get("status") == "ok":
-            statuses[node] = answer["value"]
+    for node, response in zip(cluster.nodes, responses, strict=True):
+        if response is not None and response.get("status") == "ok":
+            statuses[node] = response["value"]
     return statuses
 
 
@@ -277,21 +277,21 @@ def _explain_not_ready(statuses: Mapping[str, dict[str, Any] | None]) -> str | N
     """Return why the cluster is not ready, in a few words; None if it is."""
     silent = [node for node, status in statuses.items() if status is None]
     if silent:
-        return f"no answer from {', '.join(silent)}"
+        return f"no response from {', '.join(silent)}"
 
-    answered = _drop_silent(statuses)
-    leaders = [node for node, status in answered.items() if status["role"] == "leader" and status["ready"]]
+    responded = _drop_silent(statuses)
+    leaders = [node for node, status in responded.items() if status["role"] == "leader" and status["ready"]]
     if not leaders:
         return "no leader is ready"
     if len(leaders) > 1:
-        return f"{' and '.join(leaders)} both lead"
+        return f"{' and '.join(leaders)} both claim to be the leader"
 
     (leader,) = leaders
-    members = answered[leader]["members"]
-    not_following = [node for node, status in answered.items() if node in members and status["leader"] != leader]
+    members = responded[leader]["members"]
+    not_following = [node for node, status in responded.items() if node in members and status["leader"] != leader]
     if not_following:
         return f"{', '.join(not_following)} not following {leader}"
-    behind = [node for node, progress in answered[leader]["followers"].items() if progress["lag"]]
+    behind = [node for node, progress in responded[leader]["followers"].items() if progress["lag"]]
     if behind:
         return f"{', '.join(behind)} behind {leader}"
     return None

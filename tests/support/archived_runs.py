@@ -17,7 +17,7 @@ def make_run(store: Path, day: int, anomaly: str = "lost-write", size: int = 100
         at=f"2020-10-{day:02}T02:00:00+00:00",
         configuration=STORE,
         outcome="violation",
-        findings=(RecordedAnomaly(anomaly, "Acknowledged writes were lost"),),
+        findings=(RecordedAnomaly(anomaly, "Lost writes"),),
     )
     directory = store / record.run
     (directory / "nodes/n1").mkdir(parents=True)

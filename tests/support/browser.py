@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from splitbrain.harness.publishing import keep
+from splitbrain.harness.publishing import saving
 from splitbrain.plan import Plan
 from tests.support.made_runs import (
     SECOND,
@@ -40,7 +40,7 @@ def page_of(directory: Path, history: History, result: Result) -> Path:
     """Store a run, write its reports, and return the path of its page."""
     run = write_run(directory, history, result)
     run.log("history", clock_ns=0)  # the wall-clock time at which the history began
-    keep.write_reports(run, result)
+    saving.write_reports(run, result)
     return run.report_path
 
 
@@ -102,9 +102,7 @@ class WatchedPage:
 
     def drawn(self) -> None:
         """Wait for pending frames."""
-        self.page.evaluate(
-            "new GuaranteeStatus((done) => requestAnimationFrame(() => requestAnimationFrame(() => done())))"
-        )
+        self.page.evaluate("new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(() => done())))")
 
     def window(self) -> tuple[float, float]:
         """The visible time range, in microseconds."""

@@ -1,4 +1,4 @@
-"""Stand-ins for the workers of a campaign, and cases that misbehave. Workers import this module, too."""
+"""Stand-ins for the workers of a campaign, and runs that misbehave. Workers import this module, too."""
 
 from __future__ import annotations
 
@@ -16,24 +16,24 @@ import pytest
 
 from splitbrain.archive.store import create_run
 from splitbrain.harness.campaigns import executors
-from splitbrain.harness.campaigns.cases import Case, CaseResult, WorkerContext
 from splitbrain.harness.campaigns.executors import Workers
+from splitbrain.harness.campaigns.planned_runs import PlannedRun, WorkerContext, WorkerResult
 from splitbrain.harness.campaigns.runner import Campaign
 from splitbrain.harness.campaigns.worker import HardLimit
 from splitbrain.harness.runs.execute import scratch_directory
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.plan import Plan
 
-Make = Callable[[Case[Any], Path], CaseResult[Any]]
+Make = Callable[[PlannedRun[Any], Path], WorkerResult[Any]]
 
 
-def make_here(case: Case[Any], store: Path | None = None) -> CaseResult[Any]:
-    """Make a case in this process, where a test can patch the code. With a store, a run that is always kept stays."""
-    if store is not None and case.is_always_kept:
-        run = create_run(store, case.plan)
-        return replace(case.make(WorkerContext(run, Observer())), run=run)
+def make_here(planned_run: PlannedRun[Any], store: Path | None = None) -> WorkerResult[Any]:
+    """Make a run in this process, where a test can patch the code. With a store, a run that is always kept stays."""
+    if store is not None and planned_run.is_always_kept:
+        run = create_run(store, planned_run.plan)
+        return replace(planned_run.make(WorkerContext(run, Observer())), run=run)
     with scratch_directory() as scratch:
-        return case.make(WorkerContext(create_run(scratch, case.plan), Observer()))
+        return planned_run.make(WorkerContext(create_run(scratch, planned_run.plan), Observer()))
 
 
 class AtOnce(Executor):
@@ -52,8 +52,8 @@ def workers_here(make: Make = make_here, executor: Executor | None = None, count
     return Workers(executor or AtOnce(), make, count=lambda: count, dismiss=lambda: None, shares_store=True)
 
 
-def make_cases_here(monkeypatch: pytest.MonkeyPatch, make: Make = make_here) -> None:
-    """Let every command make its cases in this process."""
+def execute_runs_here(monkeypatch: pytest.MonkeyPatch, make: Make = make_here) -> None:
+    """Let every command make its runs in this process."""
 
     @contextmanager
     def open_local(_jobs: int) -> Iterator[Workers]:
@@ -63,24 +63,24 @@ def make_cases_here(monkeypatch: pytest.MonkeyPatch, make: Make = make_here) -> 
 
 
 class Listed(Campaign):
-    """Runs some cases, and remembers their results."""
+    """Runs some runs, and remembers their results."""
 
-    def __init__(self, cases: Iterable[Case[Any]]) -> None:
-        self.results: list[tuple[Case[Any], CaseResult[Any]]] = []
-        self._cases = iter(cases)
+    def __init__(self, planned_runs: Iterable[PlannedRun[Any]]) -> None:
+        self.results: list[tuple[PlannedRun[Any], WorkerResult[Any]]] = []
+        self._runs = iter(planned_runs)
 
-    def next_case(self) -> Case[Any] | None:
-        return next(self._cases, None)
+    def next_run(self) -> PlannedRun[Any] | None:
+        return next(self._runs, None)
 
-    def add(self, case: Case[Any], result: CaseResult[Any]) -> None:
-        self.results.append((case, result))
+    def add(self, planned_run: PlannedRun[Any], result: WorkerResult[Any]) -> None:
+        self.results.append((planned_run, result))
 
-    def by_name(self) -> dict[str, CaseResult[Any]]:
-        return {case.name: result for case, result in self.results}
+    def by_name(self) -> dict[str, WorkerResult[Any]]:
+        return {planned_run.name: result for planned_run, result in self.results}
 
 
 @dataclass(frozen=True, kw_only=True)
-class Probe(Case[int]):
+class Probe(PlannedRun[int]):
     """Runs nothing. It adds its process id to the file `log`, misbehaves as `act` says, and returns that id."""
 
     log: Path
@@ -89,7 +89,7 @@ class Probe(Case[int]):
 
     is_always_kept: ClassVar[bool] = True
 
-    def make(self, context: WorkerContext) -> CaseResult[int]:
+    def make(self, context: WorkerContext) -> WorkerResult[int]:
         with self.log.open("a") as log:
             log.write(f"{os.getpid()}\n")
         is_first = len(self.attempts()) == 1
@@ -104,7 +104,7 @@ class Probe(Case[int]):
             time.sleep(600)
         if self.act == "raise":
             raise ZeroDivisionError("on purpose")
-        return CaseResult(outcome="valid", facts=os.getpid(), is_decided=True)
+        return WorkerResult(outcome="valid", facts=os.getpid(), is_decided=True)
 
     def attempts(self) -> list[int]:
         """The processes in which it has begun."""

@@ -29,16 +29,15 @@ FAULT_VERBS = {  # singular, plural
     "kill": ("is killed", "are killed"),
     "pause": ("is paused", "are paused"),
     "power": ("loses power", "lose power"),
-    "clock-skew": ("has its clock changed", "have their clocks changed"),
 }
-END_WORDS = {"partition": "whole again", "kill": "again", "power": "again", "pause": "resume", "clock-skew": "again"}
+END_WORDS = {"partition": "heals", "kill": "again", "power": "again", "pause": "resume"}
 
 ELECTED_LINE = r"leader of generation (?P<generation>\d+)"
 ELECTED_LINE_WITH_END = ELECTED_LINE + r", log ends at \((?P<end_generation>\d+), (?P<end_index>\d+)\)"
 DROPPED_LINE = r"dropped (?P<count>\d+) entries after (?P<after>\d+)"
 ELECTION_SENTENCE = (
     r"(?:The others elect (?P<chosen>\w+)|(?P<winner>\w+) is elected)(?:, whose log lacks (?P<lacked>.+?))?\."
-    r"(?: (?P<old_leader>\w+) still (?P<verb>says \"done\" to|answers) (?P<count>[\d,]+)"
+    r"(?: (?P<old_leader>\w+) still (?P<verb>acknowledges|serves) (?P<count>[\d,]+)"
     r" (?:write|request|transaction|read)s?\.)?"
 )
 DELETION_SENTENCE = (
@@ -138,7 +137,13 @@ class CounterexampleOracle:
             if abs(claimed_ns - actual_ns) > ROUNDING * actual_ns:
                 return False
             text = f"{text[: duration.start()]}."
-        # A power failure may strike at any time until the nemesis answers.
+        if offset := re.search(r" of up to ([\d,]+) ms", text):
+            measured = json.loads((self.run / "verdict.json").read_text())["faults"]
+            offset_ms = next(each["offset_ms"] for each in measured if each["fault"] == fault["fault"])
+            if _parse_number(offset[1]) != round(offset_ms):
+                return False
+            text = text.replace(offset[0], "")
+        # A power loss may strike at any time until the nemesis answers.
         latest_ns = completion["time"] if fault["kind"] == "power" else invocation["time"]
         is_in_time = invocation["time"] <= moment["time_ns"] <= latest_ns
         return fault["proven"] and is_in_time and text in _list_fault_sentences(fault)
@@ -170,12 +175,12 @@ class CounterexampleOracle:
             if not any(answer["version"] > log_end for answer in self._find_answers(claim["lacked"], time_ns)):
                 return False
         if claim["old_leader"]:
-            served = self._count_served(claim["old_leader"], time_ns, reads=claim["verb"] == "answers")
+            served = self._count_served(claim["old_leader"], time_ns, reads=claim["verb"] == "serves")
             return served == _parse_number(claim["count"])
         return True
 
     def _find_answers(self, value: str, until_ns: int) -> Iterator[Json]:
-        """Yield the versioned completions, up to a time, of the counterexample's operations that wrote or read a value."""
+        """Yield the versioned completions, up to a time, of the example's operations that wrote or read a value."""
         for operation in self.counterexample["operations"]:
             completion = self.completions.get(operation["index"], {})
             values = [self.events[operation["index"]].get("value"), completion.get("value")]
@@ -228,15 +233,15 @@ class CounterexampleOracle:
             return False
         if not text.startswith(f"{names[index]} "):
             return False
-        if 'says "done"' in text and not (outcome == "ok" and f"{completion['node']} says" in text):
+        if ", acknowledged" in text and not (outcome == "ok" and f"acknowledged by {completion['node']}." in text):
             return False
         if re.search(r" from n\d", text) and f" from {completion['node']}" not in text:
             return False
         if "key" in invocation and invocation["key"] not in text:
             return False
-        if "gets no answer" in text:
+        if "outcome unknown" in text:
             return outcome == "info"
-        if invocation["f"] == "read" and text.endswith(", but is rejected."):
+        if invocation["f"] == "read" and text.endswith(", but the operation fails."):
             return outcome == "fail"
         return self._has_true_values(text, invocation, completion)
 
@@ -271,7 +276,7 @@ class CounterexampleOracle:
             return json.loads(answer.removesuffix(" is not there.")) not in (result or [])
         if answer.endswith(" is there."):
             return json.loads(answer.removesuffix(" is there.")) in result
-        if answer == "nothing there.":
+        if answer == "not found.":
             return result is None
         if ", an older value" in text and not self._is_older(key, result):
             return False
@@ -435,18 +440,20 @@ def _list_fault_sentences(fault: Json) -> list[str]:
         singular, plural = FAULT_VERBS[kind]
         verb = plural if len(nodes) > 1 else singular
         return [f"{subject} {verb}."]
+    if kind == "clock-skew":
+        return [f"Clock skew on {subject.removesuffix(',')}."]
     if kind != "partition":
-        return [f"The fault {kind} begins on {_join_names(nodes)}: {fault['facts']['summary']}."]
+        return [f"The {kind} fault begins on {_join_names(nodes)}: {fault['facts']['summary']}."]
 
-    sentences = [f"The network is cut: {fault.get('detail')}."]
+    sentences = [f"Partition: {fault.get('detail')}."]
     sides = fault.get("detail", "").split(" | ")
     if len(sides) == 2 and sides[0].split() == nodes:
         others = sides[1].split()
-        sentences.append(f"The network splits into {sides[0]} and {sides[1]}.")
-        sentences.append(f"The network cuts {subject} off from {_join_names(others)}.")
+        sentences.append(f"A partition separates {sides[0]} from {sides[1]}.")
+        sentences.append(f"A partition isolates {subject} from {_join_names(others)}.")
         if len(nodes) == 1:
             count = ["no", "one", "two", "three", "four"][len(others)]
-            sentences.append(f"The network cuts {subject} off from the other {count}.")
+            sentences.append(f"A partition isolates {subject} from the other {count}.")
     return sentences
 
 

@@ -169,7 +169,7 @@ class FakeMachines(Cluster):
 
     async def repair_disk(self, node: str) -> DiskRepair:
         if not self.obeys("repair_disk"):
-            raise InfrastructureError(f"{node}: its disk should be well again.")
+            raise InfrastructureError(f"{node}: its disk should have recovered.")
         self.broken.pop(node, None)
         return DiskRepair("a test write: written")
 

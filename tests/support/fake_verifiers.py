@@ -4,8 +4,8 @@ from splitbrain.base.deadline import checkpoint
 from splitbrain.base.memory import gc_paused
 from splitbrain.checkers.certificates import GaveUpError
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
-from splitbrain.harness.analysis.results import sum_up_history
-from splitbrain.harness.analysis.verifying import verify_verdicts
+from splitbrain.harness.analysis.results import build_history_result
+from splitbrain.harness.analysis.verification import verify_verdicts
 from splitbrain.history import Header, History
 from splitbrain.verdicts.verdict import Anomaly, Verdict
 
@@ -13,7 +13,7 @@ EMPTY_HISTORY = History(Header(), ())
 
 
 class FakeChecker:
-    """A checker with a scripted verifier: each of `outcomes` re-checks one certificate."""
+    """A checker with a scripted verifier: each of `outcomes` verifies one certificate."""
 
     def __init__(self, name, *outcomes):
         self.info = CheckerInfo(name, polls_budget=True)
@@ -30,7 +30,7 @@ def verdict_of(*names):
 
 
 def sum_up(verdicts):
-    return sum_up_history(EMPTY_HISTORY, verdicts, [], title="a file", why_untested="")
+    return build_history_result(EMPTY_HISTORY, verdicts, [], title="a file", why_untested="")
 
 
 def recheck(result, *checkers):

@@ -198,6 +198,7 @@ def compare_reports(run: Path, truth: Truth, widths: tuple[int, ...] = WIDTHS) -
     compare_junit(run, truth)
     for width in widths:
         compare_terminal(show(run, "terminal", width), truth)
+        compare_details(show(run, "details", width), truth)
 
 
 def compare_json(run: Path, truth: Truth) -> None:
@@ -261,7 +262,10 @@ def compare_terminal(output: str, truth: Truth) -> None:
     _compare_fault_counts(text, truth)
     for reads in truth.stale.values():
         assert not reads or re.search(rf"found .*(?<!at least )\b{len(reads):,} read", text)
-    if output.startswith("VALID"):  # it has the timeline of the whole run
+
+
+def compare_details(output: str, truth: Truth) -> None:
+    if re.search(r"(?m)^VALID", output):  # it has the timeline of the whole run
         assert set(re.findall(r"(?m)^ (n\d) .*[━=]", output)) == {node for node, _ in truth.elections}
         rows = re.findall(r"(?m)^ (partition|clock-skew) +(\S)", output)
         assert {kind for kind, _ in rows} == {fault.kind for fault in truth.faults} & {"partition", "clock-skew"}

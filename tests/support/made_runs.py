@@ -148,7 +148,7 @@ STALE = (  # (process, f, value, from ms, to ms, how it ended)
     (9, "write", 8, 41_255, 41_290, "info"),
     (2, "read", 3, 41_310, 41_335, "ok"),
 )
-"""A small counterexample: process 7 saw the new value, and later process 2 saw the old one again."""
+"""A small script: process 7 saw the new value, and later process 2 saw the old one again."""
 
 
 def stale_history(value_of: Any = lambda value: value, key: Any = "k17") -> History:
@@ -248,11 +248,11 @@ def write_run(directory: Path, history: History, result: Result) -> Run:
     return run
 
 
-def spliced(history: History, counterexample: History, at_ns: int) -> tuple[History, list[int]]:
-    """Insert `counterexample` at `at_ns`, with new processes. Returns the history and the counterexample's invocation indices."""
-    shift_ns = at_ns - (counterexample.events[0].time or 0)
+def spliced(history: History, script: History, at_ns: int) -> tuple[History, list[int]]:
+    """Insert `script` at `at_ns`, with new processes. Returns the history and the invocation indices of `script`."""
+    shift_ns = at_ns - (script.events[0].time or 0)
     events = [(op.time or 0, rank, op) for rank, op in enumerate(history.events)]
-    for op in counterexample.events:
+    for op in script.events:
         time_ns = (op.time or 0) + shift_ns
         moved = msgspec.structs.replace(op, time=time_ns, process=FIRST_SCRIPT_PROCESS + int(op.process))
         events.append((time_ns, len(events), moved))

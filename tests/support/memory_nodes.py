@@ -120,7 +120,7 @@ class MemoryRemote:
             raise RemoteError(self.name, shlex.join(arguments), None, "cannot connect")
         if self.name in self.nodes.hiccups:
             self.nodes.hiccups.remove(self.name)
-            raise RemoteError(self.name, shlex.join(arguments), None, "the SSH connection was lost meanwhile")
+            raise RemoteError(self.name, shlex.join(arguments), None, "the SSH connection was lost during the command")
         self.connected = True
         await asyncio.sleep(0.001)  # an answer takes longer than a rejection
         return self._interpret(list(arguments), stdin)

@@ -18,7 +18,7 @@ from splitbrain.harness.runs.resolve import resolve_stored
 from splitbrain.randomness.streams import Streams
 from splitbrain.reports.counterexample import build_counterexample
 from splitbrain.reports.counterexample.listing import list_run
-from splitbrain.reports.strength import list_untested
+from splitbrain.reports.coverage import list_untested
 from splitbrain.verdicts.fault_facts import FAULTS_FILE
 from splitbrain.verdicts.result import Result
 

@@ -9,7 +9,7 @@ import msgspec
 from msgspec.structs import replace
 
 from splitbrain import AnomalyKind, Budget, CheckerInfo, History, Verdict
-from splitbrain.checkers.core.compose import check_here
+from splitbrain.checkers.core.compose import check_in_process
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.core.symptoms import with_symptoms
 from splitbrain.verdicts.verdict import Symptom
@@ -37,7 +37,7 @@ class Renaming:
         return self.original.info
 
     def check(self, history: History, budget: Budget) -> Verdict:
-        return _rename(check_here(history, self.original, budget))
+        return _rename(check_in_process(history, self.original, budget))
 
     def find_symptoms(self, history: History, verdict: Verdict) -> list[Symptom]:
         first = msgspec.convert(to_first_names(verdict), type=Verdict)

@@ -82,7 +82,7 @@ class TwoPrograms(System):
 
     def status(self, node: Node) -> Status:
         ask(node, "helper")
-        return Status(leads="formed" in ask(node, "store")["sizes"], version="1.2")
+        return Status(is_leader="formed" in ask(node, "store")["sizes"], version="1.2")
 
 
 def ask(node: Node, program: str, request: str = "tell", timeout_s: float = 5.0) -> dict[str, Any]:

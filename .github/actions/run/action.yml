@@ -1,5 +1,5 @@
 name: splitbrain run
-description: Runs one splitbrain command, and keeps its runs for the summary action. See docs/how-to/ci.md.
+description: Runs one splitbrain command, and keeps its runs for the summary action. See docs/how-to/nightly-runs.md.
 
 inputs:
   arguments:
@@ -19,7 +19,7 @@ runs:
       shell: bash
       run: bash "$GITHUB_ACTION_PATH/../install.sh"
     - name: Allow user namespaces
-      # Ubuntu 24.04 restricts them, and partitions on `local` need them. A runner of your own outlives the job, so it is left alone.
+      # Ubuntu 24.04 restricts them, and partitions on `local` need them. A self-hosted runner outlives the job, so it is left alone.
       shell: bash
       run: |
         setting=kernel.apparmor_restrict_unprivileged_userns

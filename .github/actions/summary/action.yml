@@ -1,5 +1,5 @@
 name: Summary of splitbrain's runs
-description: Writes one summary over all jobs that used the run action, and says what is new. See docs/how-to/ci.md.
+description: Writes one summary over all jobs that used the run action, and says what is new. See docs/how-to/nightly-runs.md.
 
 inputs:
   fail-on:

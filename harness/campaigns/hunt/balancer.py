@@ -1,15 +1,15 @@
 """Chooses among alternatives so that each gets its share, and so that new combinations come first.
 
-Independent random draws leave gaps: in twenty rounds, they miss some of ten equal alternatives four times out of five.
-This is the greedy method of pairwise testing (Cohen et al., The AETG System, 1997), with weights.
+Independent random sampling leaves gaps: in twenty runs, it misses some of ten equal alternatives four times out of
+five. This is the greedy method of pairwise testing (Cohen et al., The AETG System, 1997), with weights.
 
 >>> balancer = Balancer()
->>> rounds = []
+>>> runs = []
 >>> for _ in range(4):
 ...     chosen = []
 ...     _ = balancer.choose({"small": 1, "large": 1}, chosen), balancer.choose({"on": 1, "off": 1}, chosen)
-...     rounds.append(" ".join(chosen))
->>> rounds
+...     runs.append(" ".join(chosen))
+>>> runs
 ['small on', 'large off', 'small off', 'large on']
 """
 
@@ -59,7 +59,7 @@ class Balancer:
 
         Args:
             weights: The weight of each alternative, above zero. The first one wins a tie.
-            chosen: What has been chosen for the same round so far.
+            chosen: What has been chosen for the same run so far.
             random: Varies the order, but not the shares. Without it, the heaviest alternative comes first.
             is_breadth_first: Whether nearly all alternatives get a turn before the heavy ones are repeated.
         """
@@ -67,7 +67,7 @@ class Balancer:
         def measure_use(alternative: Alternative) -> float:
             uses = self._uses[alternative]
             refund = REFUND * min(uses, self._rewards[alternative])
-            # An alternative that has often been chosen together with this round's choices counts as more used.
+            # An alternative that has often been chosen together with this run's choices counts as more used.
             pairings = sum(self._pairs[other, alternative] for other in chosen)
             pairings_per_choice = pairings / max(1, len(chosen))
             next_turn = HALF if random is None else random.uniform(*AROUND_HALF)
@@ -101,12 +101,12 @@ class Balancer:
 
 
 class Picks:
-    """The choices of one round.
+    """The choices of one run.
 
     Attributes:
         chosen: What it has chosen so far.
-        random: The round's stream.
-        is_plain: Whether it is the first round. That one takes the heaviest of all values, to show that the test works.
+        random: The run's stream.
+        is_plain: Whether it is the first run. That one takes the heaviest of all values, to show that the test works.
     """
 
     def __init__(self, balancer: Balancer, random: Random, *, is_plain: bool) -> None:
@@ -121,7 +121,7 @@ class Picks:
         return self._balancer.choose(weights, self.chosen, random)
 
     def happens(self, name: str, share: float) -> bool:
-        """Decide whether this round has something that a `share` of all rounds have. A coin would leave long gaps."""
+        """Decide whether this run has something that a `share` of all runs have. A coin would leave long gaps."""
         return self._balancer.choose({(name, True): share, (name, False): 1 - share}, [], self.random)[1]
 
     def take(self, alternative: Alternative) -> Alternative:
@@ -130,7 +130,7 @@ class Picks:
         return self.choose({alternative: 1.0})
 
     def choose_beside(self, weights: Mapping[Alternative, float], related: Iterable[Hashable]) -> Alternative:
-        """Choose a value that has seldom met the `related` ones, whatever else the round has chosen."""
+        """Choose a value that has seldom met the `related` ones, whatever else the run has chosen."""
         alternative = self._balancer.choose(weights, list(related))
         self.chosen.append(alternative)
         return alternative

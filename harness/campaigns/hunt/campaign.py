@@ -1,14 +1,13 @@
-"""A hunt makes rounds until its time is up or it finds something, and then sums up what they showed.
+"""A hunt executes runs until it reaches its time limit or finds a violation, and then summarizes them.
 
-It keeps only the first round with each finding, and the first with each reason to prove nothing. All others are only
-counted, so neither memory nor disk use grows with the rounds that find nothing.
+It saves only the first run with each finding, and the first with each reason for reaching no verdict. All others are
+only counted, so neither memory nor disk use grows with the runs that find nothing.
 
-The time limit never cuts off a round on a real cluster. Such a round is late mostly because its cluster does not
+The time limit never interrupts a run on a real cluster. Such a run is late mostly because its cluster does not
 recover, which is what a hunt looks for. Each of its phases has a deadline of its own.
 
-On a real cluster, each round uses the results of all finished rounds. A simulated round uses only those of the first
-round, and of the rounds that began at least `LAG` rounds before it. So the same seed gives the same rounds, however
-many run at the same time.
+On a real cluster, each run uses the results of all finished runs. A simulated run uses only those of the first
+run, and of the runs that began at least `LAG` runs before it. So the same seed gives the same runs, at any concurrency.
 """
 
 from __future__ import annotations
@@ -27,22 +26,22 @@ from splitbrain.archive.store import Run
 from splitbrain.base import clock
 from splitbrain.base.system_files import short_name
 from splitbrain.base.words import format_count
-from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.executors import count_cores
 from splitbrain.harness.campaigns.headroom import JobRange
 from splitbrain.harness.campaigns.hunt import time_use
 from splitbrain.harness.campaigns.hunt.faults import NO_FAULTS
+from splitbrain.harness.campaigns.hunt.hunt_run import (
+    HuntRun,
+    HuntRunFacts,
+    Problem,
+    Sample,
+)
 from splitbrain.harness.campaigns.hunt.instruments import TRACER
 from splitbrain.harness.campaigns.hunt.liveness import choose_recovery_limit_s, may_rerun
-from splitbrain.harness.campaigns.hunt.record import make_hunt_record
-from splitbrain.harness.campaigns.hunt.rounds import (
-    Draw,
-    Problem,
-    Round,
-    RoundFacts,
-)
+from splitbrain.harness.campaigns.hunt.record import build_hunt_record
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.campaigns.options import WHOLE, Shard
+from splitbrain.harness.campaigns.planned_runs import WorkerResult
 from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.tally import INCONCLUSIVE_CODE, CampaignResult, RunTally
 from splitbrain.harness.faults.catalogue import find_fault
@@ -66,68 +65,68 @@ from splitbrain.verdicts.verdict import FAILED, are_enough_decided
 
 DEFAULT_LIMIT_S: Final = 300.0
 CUSTOM_SERVER_JOBS: Final = 2
-"""How many rounds of the user's own server run at once from the start, if each node has a directory of its own."""
+"""The initial number of concurrent runs of a custom server, if each node has its own directory."""
 JOBS_PER_CORE: Final = 3
-"""A round that waits for a recovery or for a stuck replica takes a place, but hardly any CPU time."""
+"""A run that waits for a recovery or for a stuck replica takes a slot, but hardly any CPU time."""
 REAL_JOBS_MAX: Final = 8
 LAG: Final = 256
-"""How many simulated rounds may begin before the result of an earlier one is needed."""
+"""How many simulated runs may begin before the result of an earlier one is needed."""
 TWICE_EVERY: Final = 20
-"""Every nth simulated round is repeated, to check that the simulation is deterministic."""
+"""Every nth simulated run is repeated, to check that the simulation is deterministic."""
 GRACE_S: Final = 3.0
-"""How long after the time limit a simulated round may still end by itself."""
+"""How long after the time limit a simulated run may still finish."""
 OVERHEAD_GUESS_S: Final = 6.0
-"""What a real round takes besides its main phase, until one has ended."""
+"""What a real run takes besides its main phase, until one has ended."""
 SHORTEST_SHARE: Final = 0.35
-"""The last round may be shortened to this share of the usual length, which leaves time for a scenario."""
+"""The last run may be shortened to this fraction of the usual length, which leaves time for a scenario."""
 FAILURES_AT_FIRST: Final = 3
-"""The hunt gives up if its first rounds all fail: something is wrong with the commands, or with the machine."""
+"""The hunt gives up if its first runs all fail: something is wrong with the commands, or with the machine."""
 FAILURES_IN_A_ROW: Final = 20
-"""Once a round has worked, it gives up only after this many failed rounds in a row."""
+"""Once a run has worked, it gives up only after this many failed runs in a row."""
 PAGE: Final = "hunt.html"
 
 
 class HuntOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """When a hunt ends.
+    """When a hunt stops.
 
     Attributes:
-        time_limit_s: The length of the search. Without it and without `rounds`, five minutes.
-        rounds: The most rounds, over all shards.
-        keep_going: Whether it goes on after a finding.
+        time_limit_s: The length of the search. Without it and without `runs`, five minutes.
+        runs: The maximum number of runs, over all shards.
+        keep_going: Whether it continues after a finding.
     """
 
     time_limit_s: Annotated[float, msgspec.Meta(gt=0)] | None = None
-    rounds: Annotated[int, msgspec.Meta(ge=1)] | None = None
+    runs: Annotated[int, msgspec.Meta(ge=1)] | None = None
     keep_going: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)
-class FinishedRound:
-    """A round that has ended, for whoever shows the progress.
+class FinishedHuntRun:
+    """A finished run, as passed to the progress callback.
 
     Attributes:
-        draw: Its draw, without the faults that did not happen. A round that failed keeps them all.
+        sample: What it tried, without the faults that did not happen. A run that failed keeps them all.
         outcome: As in `HuntReport.outcomes`.
         seconds: Since the hunt began.
-        findings: The findings that no earlier round had.
+        findings: The findings that no earlier run had.
     """
 
-    round: Round
-    result: CaseResult[RoundFacts]
-    draw: Draw
+    planned_run: HuntRun
+    result: WorkerResult[HuntRunFacts]
+    sample: Sample
     outcome: str
     seconds: float
     findings: Sequence[HuntFinding]
 
 
 class Hunt(Campaign):
-    """Chooses the rounds of a hunt, and sums them up.
+    """Chooses the runs of a hunt, and summarizes them.
 
     Attributes:
-        swarm: Draws the rounds.
+        swarm: Samples the runs.
         findings: By their identity, in the order in which they were found.
-        plans: The plan of each round with a new finding, by its number. Unlike a stored plan, it has its passwords.
-        slow_rounds: Those of them whose plan takes minutes to fail, because of a recovery limit that the hunt chose.
+        plans: The plan of each run with a new finding, by its number. Unlike a stored plan, it has its passwords.
+        slow_runs: Those of them whose plan takes minutes to fail, because of a recovery limit that the hunt chose.
         report: The result, after the campaign.
     """
 
@@ -142,12 +141,12 @@ class Hunt(Campaign):
         *,
         shard: Shard = WHOLE,
         base_image: str | None = None,
-        on_round: Callable[[FinishedRound], None] | None = None,
+        on_run: Callable[[FinishedHuntRun], None] | None = None,
     ) -> None:
-        """Check the plan. The time begins to count with the first round.
+        """Check the plan. The time limit starts with the first run.
 
         Args:
-            fields: What the user has set, as for `resolve`. `time_limit_s` is the main phase of each round, and `seed`
+            fields: What the user has set, as for `resolve`. `time_limit_s` is the main phase of each run, and `seed`
                 the seed of the first.
 
         Raises:
@@ -156,15 +155,15 @@ class Hunt(Campaign):
         self.swarm = Swarm(fields, base_image)
         self.findings: dict[str, HuntFinding] = {}
         self.plans: dict[int, Plan] = {}
-        self.slow_rounds: set[int] = set()
+        self.slow_runs: set[int] = set()
         self._options = options
-        self._on_round = on_round
+        self._on_run = on_run
         self._is_simulated = self.swarm.test.environment.is_simulated
         self._may_kill = any(find_fault(kind).effect == "kills" for kind in self.swarm.plan.nemesis)
         self._may_rerun = may_rerun(self.swarm.test)
-        default_limit_s = math.inf if options.rounds else DEFAULT_LIMIT_S
+        default_limit_s = math.inf if options.runs else DEFAULT_LIMIT_S
         self._limit_s = options.time_limit_s or default_limit_s
-        self._last_number = options.rounds or math.inf
+        self._last_number = options.runs or math.inf
 
         plan = self.swarm.plan.masked()
         self.shard = shard
@@ -174,14 +173,14 @@ class Hunt(Campaign):
         if self._last_number < math.inf:
             self.size = len(shard.select(range(int(self._last_number))))
 
-        # Which rounds have begun, and which of the finished ones the swarm has learned from.
+        # Which runs have begun, and which of the finished ones the swarm has learned from.
         self._began_ns: int | None = None
-        self._last_drawn = 0  # of the last round that was drawn, by this shard or for another
+        self._last_sampled = 0  # of the last run that was sampled, by this shard or for another
         self._begun = 0
-        self._began_s: dict[int, float] = {}  # by the number of each round that is under way
+        self._began_s: dict[int, float] = {}  # by the number of each run that is in progress
         self._due: dict[int, tuple[float, Plan]] = {}  # when each real one should have ended, and its plan
         self._overhead_s = OVERHEAD_GUESS_S
-        self._unlearned: deque[tuple[Round, CaseResult[RoundFacts]]] = deque()
+        self._unlearned: deque[tuple[HuntRun, WorkerResult[HuntRunFacts]]] = deque()
         self._learned = 0
 
         # The totals for the report.
@@ -192,15 +191,15 @@ class Hunt(Campaign):
         self._repeated = 0
         self._time_use: defaultdict[str, float] = defaultdict(float)
         self._problems: dict[Problem, HuntProblem] = {}
-        self._common_limits: Mapping[str, str] | None = None  # by `Gap.rule`; None until a round is valid
-        self._drawn: Counter[str] = Counter()
+        self._common_gaps: Mapping[str, str] | None = None  # by `CoverageGap.rule`; None until a run is valid
+        self._sampled: Counter[str] = Counter()
         self._values: dict[Column, HuntValue] = {}
         self._cells: dict[tuple[str, Column | None], HuntCell] = {}  # by (fault, column); None is the row's total
 
-    # ── which rounds ─────────────────────────────────────────────────────────────────────────────────────────────────
+    # ── which runs ─────────────────────────────────────────────────────────────────────────────────────────────────
 
     def choose_jobs(self, executor: str | None) -> JobRange | None:
-        """Return how many rounds to run at once if the user does not say; None for the default of every campaign.
+        """Return the number of concurrent runs if --jobs is not given; None for the default of every campaign.
 
         A real cluster mostly waits. So others fit beside it, unless they would share its nodes or its files.
         """
@@ -212,7 +211,7 @@ class Hunt(Campaign):
         least = min(cores, CUSTOM_SERVER_JOBS) if uses_data_directory(self.swarm.plan) else 1
         return JobRange(least=least, most=min(JOBS_PER_CORE * cores, REAL_JOBS_MAX))
 
-    def next_case(self) -> Round | None:
+    def next_run(self) -> HuntRun | None:
         if self._began_ns is None:
             self._began_ns = clock.monotonic_ns()
         number = self.shard.number + self._begun * self.shard.count
@@ -223,18 +222,18 @@ class Hunt(Campaign):
         length_s = self._fit_length_s()
         if length_s is None:
             return None
-        plan, draw = self._draw(number, length_s)
+        plan, sample = self._sample(number, length_s)
         is_repeated = self._is_simulated and self._begun % TWICE_EVERY == 1
         self._begun += 1
         self._began_s[number] = self._elapsed_s()
         if not self._is_simulated:
             self._due[number] = (self._elapsed_s() + length_s + self._overhead_s, plan)
-        return Round(
+        return HuntRun(
             name="the hunt",
             plan=plan,
             base_image=self.swarm.test.base_image,
             number=number,
-            draw=draw,
+            sample=sample,
             twice=is_repeated,
             known=frozenset(self.findings),
             problems=frozenset(self._problems),
@@ -244,7 +243,7 @@ class Hunt(Campaign):
         )
 
     def _learn_what_is_needed(self) -> bool:
-        """Learn from the rounds that the next one depends on. Returns whether they have all ended."""
+        """Learn from the runs that the next one depends on. Returns whether they have all ended."""
         if self._is_simulated:
             needed = min(self._begun, max(1, self._begun - LAG))
         else:
@@ -252,17 +251,19 @@ class Hunt(Campaign):
         self._learn(needed)
         return self._learned >= needed
 
-    def _learn(self, rounds: float) -> None:
-        """Pass finished rounds to the swarm, in order, until it has learned from this many."""
-        while self._unlearned and self._learned < rounds:
-            case, result = self._unlearned.popleft()
-            self.swarm.learn(case.plan, case.draw, result.facts or RoundFacts(), is_decided=result.is_decided)
+    def _learn(self, runs: float) -> None:
+        """Pass finished runs to the swarm, in order, until it has learned from this many."""
+        while self._unlearned and self._learned < runs:
+            planned_run, result = self._unlearned.popleft()
+            self.swarm.learn(
+                planned_run.plan, planned_run.sample, result.facts or HuntRunFacts(), is_decided=result.is_decided
+            )
             self._learned += 1
 
     def _fit_length_s(self) -> float | None:
-        """Return a length of the main phase with which a round ends in time; None if it is too late for one.
+        """Return a length of the main phase with which a run ends in time; None if it is too late for one.
 
-        The first round is always made, however short the time limit is.
+        The first run always executes, however short the time limit is.
         """
         length_s = self.swarm.choose_length_s()
         left_s = self._limit_s - self._elapsed_s()
@@ -276,14 +277,14 @@ class Hunt(Campaign):
             return min(length_s, left_s / 2)
         return None
 
-    def _draw(self, number: int, length_s: float) -> tuple[Plan, Draw]:
-        # Each shard also draws the rounds of the others, so that together they try different things.
+    def _sample(self, number: int, length_s: float) -> tuple[Plan, Sample]:
+        # Each shard also samples the runs of the others, so that together they try different things.
         while True:
-            self._last_drawn += 1
-            seed = self.swarm.plan.seed + self._last_drawn - 1
-            drawn = self.swarm.draw(seed, length_s)
-            if self._last_drawn == number:
-                return drawn
+            self._last_sampled += 1
+            seed = self.swarm.plan.seed + self._last_sampled - 1
+            sampled = self.swarm.sample(seed, length_s)
+            if self._last_sampled == number:
+                return sampled
 
     def is_late(self, *, has_workers: bool = True) -> bool:
         may_cut_off = self._is_simulated or not has_workers
@@ -299,17 +300,17 @@ class Hunt(Campaign):
         if delay := self._explain_delay():
             return delay
         if self._elapsed_s() > self._limit_s:
-            return f"the time is up; finishing {format_count(len(self._began_s), 'round')}"
+            return f"time limit reached; finishing {format_count(len(self._began_s), 'run')}"
         if not total.runs:
-            text = f"{hunting}: the first round is running"
+            text = f"{hunting}: the first run is in progress"
             if not self._is_simulated:
                 usual_s = self.swarm.choose_length_s() + OVERHEAD_GUESS_S
-                text += f"; a round takes about {usual_s:.0f} s"
+                text += f"; a run takes about {usual_s:.0f} s"
             return text
 
-        done = format_count(total.runs, "round")
+        done = format_count(total.runs, "run")
         if self.size is not None:
-            done = f"{total.runs} of {self.size} rounds"
+            done = f"{total.runs} of {self.size} runs"
         findings = format_count(len(self.plans), "finding") if self.plans else "nothing found"
         return (
             f"{hunting}: {done} done, {len(self._began_s)} running; {findings};"
@@ -317,7 +318,7 @@ class Hunt(Campaign):
         )
 
     def _explain_delay(self) -> str:
-        """If all running rounds are overdue, say what the oldest may be doing. Its worker reports only at the end."""
+        """If all active runs are overdue, describe what the oldest may be doing. Workers report only at the end."""
         now_s = self._elapsed_s()
         if not self._due or any(now_s <= due_s for due_s, _ in self._due.values()):
             return ""
@@ -327,28 +328,28 @@ class Hunt(Campaign):
         rerun_begins_s = due_s + lifecycle.grace_s
         if self._may_rerun and rerun_begins_s < min(now_s, self._limit_s):
             limit_s = choose_recovery_limit_s(lifecycle)
-            return f"round {number} is overdue; to confirm a hang, each rerun waits up to {limit_s:g} s"
+            return f"run {number} is overdue; to confirm a hang, each rerun waits up to {limit_s:g} s"
         if plan.traces_files:
-            return f"round {number} goes on; if it has a finding, it runs again without {TRACER}"
+            return f"run {number} continues; if it has a finding, it is rerun without {TRACER}"
         return ""
 
     # ── results ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def wants_run(self, _case: Round, result: CaseResult[RoundFacts]) -> bool:
-        facts = result.facts or RoundFacts()
+    def wants_run(self, _run: HuntRun, result: WorkerResult[HuntRunFacts]) -> bool:
+        facts = result.facts or HuntRunFacts()
         if problem := Problem.of(result.outcome, result.reason, facts):
             return problem.is_new(self._problems)
         return any(broken.identity not in self.findings for broken in facts.broken)
 
-    def add(self, case: Round, result: CaseResult[RoundFacts]) -> None:
-        facts = result.facts or RoundFacts()
+    def add(self, planned_run: HuntRun, result: WorkerResult[HuntRunFacts]) -> None:
+        facts = result.facts or HuntRunFacts()
         seconds = self._elapsed_s()
-        began_s = self._began_s.pop(case.number)
-        self._due.pop(case.number, None)
+        began_s = self._began_s.pop(planned_run.number)
+        self._due.pop(planned_run.number, None)
         if result.outcome == "valid":
-            self._update_overhead(seconds - began_s - case.plan.time_limit_s)
+            self._update_overhead(seconds - began_s - planned_run.plan.time_limit_s)
         if facts.time_use:
-            self._add_time_use(facts.time_use, round_s=seconds - began_s)
+            self._add_time_use(facts.time_use, run_s=seconds - began_s)
 
         problem = Problem.of(result.outcome, result.reason, facts)
         outcome = result.outcome if problem is None else problem.outcome
@@ -357,55 +358,60 @@ class Hunt(Campaign):
         self._outcomes[outcome] += 1
         self._operations += facts.operations
         self._faults += facts.faults
-        if case.twice:
+        if planned_run.twice:
             self._repeated += 1
         if result.outcome in FAILED:
             self._failures_in_a_row += 1
         else:
             self._failures_in_a_row = 0
 
-        self._unlearned.append((case, result))
-        self._fill_grid(case, result, facts)
+        self._unlearned.append((planned_run, result))
+        self._fill_grid(planned_run, result, facts)
         if problem is not None:
-            self._add_problem(case, result, problem)
+            self._add_problem(planned_run, result, problem)
         if outcome == "valid":
-            self._keep_common_limits(facts.limits)
-        new_findings = self._add_findings(case, result, facts, seconds)
+            self._keep_common_gaps(facts.limits)
+        new_findings = self._add_findings(planned_run, result, facts, seconds)
 
         self.is_over = self._has_failed_too_often() or self._ends_at_finding()
-        if self._on_round is not None:
-            draw = case.draw if outcome in FAILED else self._narrow_draw(case.draw, facts)
-            ended = FinishedRound(
-                round=case, result=result, draw=draw, outcome=outcome, seconds=seconds, findings=new_findings
+        if self._on_run is not None:
+            sample = planned_run.sample if outcome in FAILED else self._narrow_sample(planned_run.sample, facts)
+            ended = FinishedHuntRun(
+                planned_run=planned_run,
+                result=result,
+                sample=sample,
+                outcome=outcome,
+                seconds=seconds,
+                findings=new_findings,
             )
-            self._on_round(ended)
+            self._on_run(ended)
 
-    def _find_happened(self, draw: Draw, facts: RoundFacts) -> frozenset[str]:
-        """Name what took effect in a round, as the rows of the grid do."""
-        # Rounds without faults have a row of their own, whose name does not occur in a history.
-        if draw.faults == (NO_FAULTS,):
-            return frozenset(draw.faults)
+    def _find_happened(self, sample: Sample, facts: HuntRunFacts) -> frozenset[str]:
+        """Return the grid rows of the faults that took effect in a run."""
+        # Runs without faults have a row of their own, whose name does not occur in a history.
+        if sample.faults == (NO_FAULTS,):
+            return frozenset(sample.faults)
         return facts.happened
 
-    def _narrow_draw(self, draw: Draw, facts: RoundFacts) -> Draw:
-        """Leave out the faults that took no effect. A round may end before their turn."""
-        happened = self._find_happened(draw, facts)
+    def _narrow_sample(self, sample: Sample, facts: HuntRunFacts) -> Sample:
+        """Leave out the faults that took no effect. A run may end before their turn."""
+        happened = self._find_happened(sample, facts)
         return replace(
-            draw,
-            faults=tuple(name for name in draw.faults if name in happened),
-            conditions=tuple(name for name in draw.conditions if name in happened),
+            sample,
+            faults=tuple(name for name in sample.faults if name in happened),
+            conditions=tuple(name for name in sample.conditions if name in happened),
             crashes=facts.crashes,
         )
 
     def _update_overhead(self, overhead_s: float) -> None:
-        """Add a sample to the moving average. It is capped, because the first round may have built an image."""
+        """Add a sample to the moving average. It is capped, because the first run may have built an image."""
         capped_s = min(overhead_s, 10 * self._overhead_s + 1)
         self._overhead_s = max(0.0, (self._overhead_s + capped_s) / 2)
 
-    def _add_time_use(self, run_parts: Mapping[str, float], round_s: float) -> None:
+    def _add_time_use(self, run_parts: Mapping[str, float], run_s: float) -> None:
         for part, part_s in run_parts.items():
             self._time_use[part] += part_s
-        self._time_use[time_use.REST] += max(0.0, round_s - sum(run_parts.values()))
+        self._time_use[time_use.REST] += max(0.0, run_s - sum(run_parts.values()))
 
     def _has_failed_too_often(self) -> bool:
         has_never_worked = self._failures_in_a_row == self._outcomes.total()
@@ -415,56 +421,50 @@ class Hunt(Campaign):
     def _ends_at_finding(self) -> bool:
         return bool(self.findings) and not self._options.keep_going
 
-    def _fill_grid(self, case: Round, result: CaseResult[RoundFacts], facts: RoundFacts) -> None:
-        """Count a round in the report's grid: a row for each fault, and a column for each other drawn value."""
-        triggers = [fault.after for fault in case.plan.faults or () if fault.after is not None]
+    def _fill_grid(self, planned_run: HuntRun, result: WorkerResult[HuntRunFacts], facts: HuntRunFacts) -> None:
+        """Count a run in the report's grid: a row for each fault, and a column for each other sampled value."""
+        triggers = [fault.after for fault in planned_run.plan.faults or () if fault.after is not None]
         crash_points = {trigger.describe() for trigger in triggers if trigger.file or trigger.is_file_call}
-        self._drawn.update({*case.draw.faults, *case.draw.conditions, *crash_points})
-        for drawn in case.draw.columns:
-            self._values.setdefault(drawn, HuntValue(column=drawn)).count(result.is_decided, bool(facts.broken))
+        self._sampled.update({*planned_run.sample.faults, *planned_run.sample.conditions, *crash_points})
+        for sampled in planned_run.sample.columns:
+            self._values.setdefault(sampled, HuntValue(column=sampled)).count(result.is_decided, bool(facts.broken))
         if not result.is_decided:
             return
-        for name in self._find_happened(case.draw, facts):
-            for column in (None, *case.draw.columns):
+        for name in self._find_happened(planned_run.sample, facts):
+            for column in (None, *planned_run.sample.columns):
                 cell = self._cells.setdefault((name, column), HuntCell())
-                cell.rounds += 1
+                cell.runs += 1
                 if facts.broken:
                     cell.findings += 1
 
-    def _add_problem(self, case: Round, result: CaseResult[RoundFacts], problem: Problem) -> None:
+    def _add_problem(self, planned_run: HuntRun, result: WorkerResult[HuntRunFacts], problem: Problem) -> None:
         earlier = self._problems.get(problem)
         if earlier is not None:
-            self._problems[problem] = msgspec.structs.replace(earlier, rounds=earlier.rounds + 1)
+            self._problems[problem] = msgspec.structs.replace(earlier, runs=earlier.runs + 1)
         elif problem.is_new(self._problems):
             run = "" if result.run is None else str(result.run.path)
             self._problems[problem] = HuntProblem(
-                round=case.number, outcome=problem.outcome, reason=result.reason, run=run
+                run_number=planned_run.number, outcome=problem.outcome, reason=result.reason, run=run
             )
 
-    def _keep_common_limits(self, limits: Mapping[str, str]) -> None:
-        """Keep the limits that every valid round so far has had."""
-        if self._common_limits is not None:
-            limits = {name: sentence for name, sentence in limits.items() if name in self._common_limits}
-        self._common_limits = limits
-
-    def _describe_blind_spots(self) -> tuple[str, ...]:
-        sentences = self.swarm.describe_blind_spots()
-        if not self._common_limits:
-            return tuple(sentences)
-        return (f"Every valid round had limits like these: {' '.join(self._common_limits.values())}", *sentences)
+    def _keep_common_gaps(self, limits: Mapping[str, str]) -> None:
+        """Keep only the coverage gaps that every valid run so far has had."""
+        if self._common_gaps is not None:
+            limits = {name: sentence for name, sentence in limits.items() if name in self._common_gaps}
+        self._common_gaps = limits
 
     def _add_findings(
-        self, case: Round, result: CaseResult[RoundFacts], facts: RoundFacts, seconds: float
+        self, planned_run: HuntRun, result: WorkerResult[HuntRunFacts], facts: HuntRunFacts, seconds: float
     ) -> list[HuntFinding]:
-        """Count the anomalies of a round, and return the ones of a new kind."""
+        """Count the anomalies of a run, and return those of a new type."""
         new_findings = []
         counterexample = None if result.run is None else read_counterexample(result.run)
         for broken in facts.broken:
             earlier = self.findings.get(broken.identity)
             if earlier is not None:
-                self.findings[broken.identity] = msgspec.structs.replace(earlier, rounds=earlier.rounds + 1)
+                self.findings[broken.identity] = msgspec.structs.replace(earlier, runs=earlier.runs + 1)
                 continue
-            assert result.run is not None, "a round with a new kind of anomaly is kept"
+            assert result.run is not None, "a run with a new anomaly type is saved"
             finding = HuntFinding(
                 anomaly=broken.anomaly,
                 signature=broken.cause,
@@ -473,17 +473,17 @@ class Hunt(Campaign):
                 counterexample_headline=broken.headline if counterexample is None else counterexample.headline,
                 sentence=broken.sentence,
                 guaranteed=broken.guaranteed,
-                round=case.number,
+                run_number=planned_run.number,
                 found_s=round(seconds, 1),
-                means=self._narrow_draw(case.draw, facts).describe(),
+                means=self._narrow_sample(planned_run.sample, facts).describe(),
                 run=str(result.run.path),
                 plan=str(result.run.file("plan.json")),
                 tried=counterexample.tried if counterexample is not None and facts.recovery_limit_s else (),
             )
             self.findings[broken.identity] = finding
-            self.plans[case.number] = case.find_plan(result)
-            if facts.recovery_limit_s and not case.is_simulated:
-                self.slow_rounds.add(case.number)
+            self.plans[planned_run.number] = planned_run.find_plan(result)
+            if facts.recovery_limit_s and not planned_run.is_simulated:
+                self.slow_runs.add(planned_run.number)
             new_findings.append(finding)
         return new_findings
 
@@ -504,8 +504,9 @@ class Hunt(Campaign):
             seed=plan.seed,
             seconds=round(self._elapsed_s(), 1),
             ending=self._explain_ending(result, at_finding=ended_at_finding),
+            is_complete=result.is_complete,
             ended_at_finding=ended_at_finding,
-            rounds=result.total.runs,
+            runs=result.total.runs,
             decided=result.total.decided,
             outcomes=dict(sorted(self._outcomes.items())),
             operations=self._operations,
@@ -517,14 +518,16 @@ class Hunt(Campaign):
             rows=self._list_rows(columns),
             values=values,
             faults_noun=self.swarm.faults.noun,
-            blind_spots=self._describe_blind_spots(),
+            blind_spots=tuple(self.swarm.describe_blind_spots()),
+            not_tested=tuple(self.swarm.list_not_tested()),
+            common_gaps=tuple((self._common_gaps or {}).values()),
             problems=tuple(sorted(self._problems.values(), key=lambda problem: problem.outcome != NOT_RECOVERED)),
             repeated=self._repeated,
             time_use={part: round(part_s, 1) for part, part_s in self._time_use.items()},
             page=str(directory.file(PAGE)),
         )
         write_report(directory, self.report)
-        return [make_hunt_record(directory, self.describe_plan(), self.report, nightly=self.nightly)]
+        return [build_hunt_record(directory, self.describe_plan(), self.report, nightly=self.nightly)]
 
     def describe_plan(self) -> Plan:
         """Return the plan that identifies this shard of the hunt in the index."""
@@ -533,20 +536,20 @@ class Hunt(Campaign):
 
     def _explain_ending(self, result: CampaignResult, *, at_finding: bool) -> str:
         if at_finding:
-            return "It ended at its first finding. With --keep-going it goes on."
+            return "It stopped at its first finding. Use --keep-going to continue."
         if result.is_interrupted:
             return "It was interrupted."
         if result.error is not None:
-            return "An error ended it."
+            return "An error stopped it."
         if self.is_over:
-            return f"It gave up after {self._failures_in_a_row} failed rounds in a row."
+            return f"It gave up after {self._failures_in_a_row} failed runs in a row."
         if not result.workers:
             return "No worker joined the cluster before the time limit."
         if self._began_s:
-            return f"The time limit cut off {format_count(len(self._began_s), 'more round')}."
+            return f"The time limit interrupted {format_count(len(self._began_s), 'more run')}."
         left_s = self._limit_s - self._elapsed_s()
         if left_s >= 1 and self._begun != self.size:
-            return f"It ended {left_s:.0f} s before its time limit, because there was no time for another round."
+            return f"It stopped {left_s:.0f} s before its time limit, because there was no time for another run."
         return ""
 
     def _check(self, total: RunTally) -> Literal["valid", "violation", "untested", "harness"]:
@@ -556,14 +559,14 @@ class Hunt(Campaign):
             return "harness"
         if self._outcomes[NOT_RECOVERED]:
             return "untested"
-        if not self._faults and self._drawn.keys() - {NO_FAULTS}:  # a round may be valid if it ends before its faults
+        if not self._faults and self._sampled.keys() - {NO_FAULTS}:  # a run may be valid if it ends before its faults
             return "untested"
         return "valid" if are_enough_decided(total.decided, total.runs) else "untested"
 
     def _list_rows(self, columns: Sequence[Column]) -> tuple[HuntRow, ...]:
         fault_names = [*self.swarm.faults.names, *self.swarm.faults.conditions]
-        # Crash points that were drawn, beyond the rarest and the frequent ones of serving nodes.
-        earlier_points = [name for name in sorted(self._drawn) if name not in fault_names]
+        # Crash points that were sampled, beyond the rarest and the frequent ones of serving nodes.
+        earlier_points = [name for name in sorted(self._sampled) if name not in fault_names]
         rows = []
         for name in dict.fromkeys([*fault_names, *self.swarm.list_crash_points(), *earlier_points]):
             label = name
@@ -578,7 +581,7 @@ class Hunt(Campaign):
                 name=name,
                 label=label,
                 summary=summary,
-                drawn=self._drawn[name],
+                sampled=self._sampled[name],
                 total=self._cells.get((name, None), HuntCell()),
                 cells=tuple(self._cells.get((name, column), HuntCell()) for column in columns),
             )
@@ -587,7 +590,7 @@ class Hunt(Campaign):
 
 
 def write_report(directory: Run, report: HuntReport) -> None:
-    """Write `hunt.json` and the page into a hunt's directory.
+    """Write `hunt.json` and the HTML report into a hunt's directory.
 
     Raises:
         StoreError: They cannot be written.

@@ -1,8 +1,8 @@
-"""Weighs the file calls at which a hunt crashes servers, by what earlier rounds have seen in each phase.
+"""Weights the file operations at which a hunt crashes servers, by what earlier runs observed in each phase.
 
 A call that a server makes once for each snapshot is missed by an ordinary kill, so the rarest calls weigh most. But
-the moment just before a frequent call, such as the sync of the log, is short too. So those have a share of their own.
-Until a phase has been watched, its crash points name no file.
+the window just before a frequent call, such as the sync of the log, is short too. So those have a share of their own.
+Until a phase has been traced, its crash points name no file.
 
 A name that has just appeared is what a restarted server expects least: an empty log, or a directory without its files
 (Pillai et al., All File Systems Are Not Created Equal, OSDI 2014). So real servers crash once at each such place first.
@@ -23,13 +23,13 @@ from splitbrain.verdicts.fault_facts import name_fault
 from splitbrain.verdicts.hunt import Column
 
 KNOWN_MAX: Final = 500
-"""The most crash points to remember."""
+"""The maximum number of crash points to track."""
 LISTED_MAX: Final = 12
-"""Reports name this many of the rarest calls, and the frequent ones. The weight of a call halves over so many ranks."""
+"""Reports list this many of the rarest calls, and the frequent ones. The weight of a call halves over so many ranks."""
 FREQUENT_MIN: Final = 100
-"""A call that was made so often in one round is frequent."""
+"""A call that was made this often in one run is frequent."""
 SIBLINGS_MIN: Final = 3
-"""If so many names differ in one word, and none of them returned in another round, that word is random."""
+"""If this many names differ in one word, and none of them recurred in another run, that word is random."""
 WORD: Final = re.compile(r"(?:[^\W_]|#)+")
 RANDOM_WORD_MIN: Final = 5
 ALL: Final = "all"
@@ -46,7 +46,7 @@ CRASH_WEIGHTS: Final[Weights] = {
     (POWER, ALL, "before"): 0.3,
     (POWER, THERE, "after"): 0.2,
 }
-"""The weight of each crash, target and moment. If only one node dies, the others usually repair what it lost."""
+"""The weight of each crash, target and timing. If only one node dies, the others usually repair what it lost."""
 SYNC_WEIGHTS: Final[Weights] = {
     (POWER, ALL, "before"): 1.0,
     (POWER, THERE, "before"): 0.5,
@@ -57,11 +57,11 @@ SYNC_WEIGHTS: Final[Weights] = {
 }
 """The same for a sync, which changes nothing that a restarted server could see, unless the power fails."""
 ONE_NODE_SHARE: Final = 3.0
-"""Other phases than serving are mostly those of one node, and there its crash alone weighs this much more."""
+"""Phases other than serving mostly involve one node, so a crash of only that node gets this much more weight."""
 CALL_WEIGHTS: Final = {"rename": 1.0, CREATE: 1.0, "truncate": 0.9, "remove": 0.6, "sync": 0.4}
 NAMING_CALLS: Final = (CREATE, "rename")
 SELDOM_MAX: Final = 5
-"""If no round has made a call more often, each node may make it only once."""
+"""If no run has made a call more often, each node may make it only once."""
 TEMPORARY: Final = re.compile(r"\b(tmp|temp)\b")
 TEMPORARY_SHARE: Final = 0.3
 """Servers usually ignore temporary files when they start."""
@@ -115,15 +115,15 @@ def weigh_crashes(point: Point, kinds: Collection[str]) -> dict[Crash, float]:
 
 @dataclass
 class _Sightings:
-    """The most calls in one round, how many rounds had any, and their server settings."""
+    """The most calls in one run, how many runs had any, and their server settings."""
 
     count: int = 0
-    rounds: int = 0
+    runs: int = 0
     settings: set[Column] = field(default_factory=set)
 
 
 class CrashPointCatalog:
-    """The crash points that rounds have seen so far.
+    """The crash points that runs have seen so far.
 
     Args:
         events: The calls that the environment can see.
@@ -134,16 +134,16 @@ class CrashPointCatalog:
         self._points: dict[Point, _Sightings] = {}
         self._patterns: set[str] = set()  # names of files with "*" for a random word
         self._watched: set[Column] = set()
-        self._rounds = 0
+        self._runs = 0
 
     def learn(self, operations: Sequence[FileOperation], settings: Collection[Column]) -> None:
-        """Add the file calls that a round saw while its server had these settings."""
-        self._rounds += 1
+        """Add the file calls that a run saw while its server had these settings."""
+        self._runs += 1
         self._watched.update(settings)
         for operation in operations:
             point = Point(operation.event, operation.file, operation.phase)
-            self._add(point, _Sightings(count=operation.count, rounds=1, settings=set(settings)))
-        if self._rounds > 1 and self._find_random_words():
+            self._add(point, _Sightings(count=operation.count, runs=1, settings=set(settings)))
+        if self._runs > 1 and self._find_random_words():
             known, self._points = self._points, {}
             for point, sightings in known.items():
                 self._add(point, sightings)
@@ -154,12 +154,12 @@ class CrashPointCatalog:
         if point in self._points or len(self._points) < KNOWN_MAX:
             sightings = self._points.setdefault(point, _Sightings())
             sightings.count = max(sightings.count, seen.count)
-            sightings.rounds += seen.rounds
+            sightings.runs += seen.runs
             sightings.settings.update(seen.settings)
 
     def _find_random_words(self) -> bool:
-        """Add a pattern for each family of names that never return. Returns whether there is a new one."""
-        returning = {point.file for point, sightings in self._points.items() if sightings.rounds > 1}
+        """Add a pattern for each family of names that never recur. Returns whether there is a new one."""
+        returning = {point.file for point, sightings in self._points.items() if sightings.runs > 1}
         families = defaultdict(set)  # by pattern and length: random words are equally long
         for point in self._points:
             for pattern in _blank_each_word(point.file):
@@ -173,7 +173,7 @@ class CrashPointCatalog:
         return is_new
 
     def wants_to_watch(self, settings: Collection[Column]) -> bool:
-        """Whether a round with these settings may show something new. Watching slows a server down."""
+        """Whether a run with these settings may show something new. Tracing slows a server down."""
         return not self._points or not self._watched.issuperset(settings)
 
     def weigh_rare(self, phase: str) -> dict[Point, float]:
@@ -214,7 +214,7 @@ class CrashPointCatalog:
         return tuple(sorted({point.file for point in points}))
 
     def is_seldom(self, point: Point) -> bool:
-        """Whether a call is known, and was made only a few times in each round."""
+        """Whether a call is known, and was made only a few times in each run."""
         return point in self._points and self._points[point].count <= SELDOM_MAX
 
     @property
@@ -233,7 +233,7 @@ class CrashPointCatalog:
         return {point: 1 / rank for rank, point in enumerate(points, 1)} or {Point("sync", "", SERVING): 1.0}
 
     def is_ordinary(self, phase: str) -> bool:
-        """Whether a phase has been watched, and had only calls that serving nodes make too."""
+        """Whether a phase has been traced, and had only calls that serving nodes make too."""
         points = [point for point in self._points if point.phase == phase]
         return bool(points) and all(point._replace(phase=SERVING) in self._points for point in points)
 
@@ -244,7 +244,7 @@ class CrashPointCatalog:
         return point.phase == SERVING and self._points[point].count >= FREQUENT_MIN
 
     def find_settings_without(self, crashes: Sequence[Crash]) -> set[Column]:
-        """Return the settings under which the server was watched, but never made the call of one of these crashes."""
+        """Return the settings under which the server was traced, but never made the call of one of these crashes."""
         settings: set[Column] = set()
         for crash in crashes:
             sightings = self._points.get(crash.point)
@@ -253,14 +253,14 @@ class CrashPointCatalog:
         return settings
 
     def list_points(self) -> list[Point]:
-        """List the calls of serving nodes that reports name: the rarest, and then the frequent ones."""
+        """List the calls of serving nodes that reports list: the rarest, and then the frequent ones."""
         serving = [point for point in self._list_rarest() if point.phase == SERVING]
         frequent = [point for point in serving if self._is_frequent(point)]
         return list(dict.fromkeys([*serving[:LISTED_MAX], *frequent[-LISTED_MAX:]]))
 
     def describe(self) -> str:
-        """List the file calls in a sentence; "" if no round has watched them."""
-        if not self._rounds:
+        """List the file calls in a sentence; "" if no run has traced them."""
+        if not self._runs:
             return ""
         if not self._points:
             return "No server created, renamed, synced, truncated or removed a file in its data directory."
@@ -269,7 +269,7 @@ class CrashPointCatalog:
         seen = {(point.event, point.file) for point in self._points}
         if unlisted := seen - {(point.event, point.file) for point in listed}:
             calls.append(f"and {len(unlisted)} more")
-        return f"File operations, with the most calls in one round: {', '.join(calls)}."
+        return f"File operations, with the maximum calls per run: {', '.join(calls)}."
 
     def _list_rarest(self) -> list[Point]:
         return sorted(self._points, key=lambda point: (self._points[point].count, point))

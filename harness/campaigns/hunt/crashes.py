@@ -1,10 +1,10 @@
-"""Draws the crashes at file operations that a round of a hunt gets, and learns the crash points from its results.
+"""Samples the crashes at file operations for each run of a hunt, and learns crash points from the results.
 
-A round with crashes has some while the servers serve, and some in a few other phases. Its scenarios cause these phases.
+A run with crashes has some while the servers serve, and some in a few other phases. Its scenarios cause these phases.
 
-A simulation soon tries everything. Real rounds are few, so they have more crashes, and take them in this order:
+A simulation soon tries everything. Real runs are few, so they have more crashes, and take them in this order:
 
-1. just after a file of a new name is created or renamed, since it may be the only round that makes this file
+1. just after a file of a new name is created or renamed, since it may be the only run that creates this file
 2. just after each known name appears, once for each phase
 3. all other ways to crash, by their weights
 """
@@ -27,7 +27,7 @@ from splitbrain.harness.campaigns.hunt.crash_points import (
     Point,
     weigh_crashes,
 )
-from splitbrain.harness.campaigns.hunt.rounds import Draw, RoundFacts
+from splitbrain.harness.campaigns.hunt.hunt_run import HuntRunFacts, Sample
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.schedule.scenarios import find_scenario
 from splitbrain.interfaces.protocols import CRASH_POINTS
@@ -36,27 +36,27 @@ from splitbrain.plan.script import CATCH_UP, CREATE, PHASES, SERVING, START, THE
 from splitbrain.randomness.streams import Random
 from splitbrain.verdicts.hunt import Column
 
-FIRST_CRASH_ROUND: Final = 2
+FIRST_CRASH_RUN: Final = 2
 CRASH_EVERY: Final = 2
-"""From that round on, every nth crashes at file operations."""
+"""From that run on, every nth run has crashes at file operations."""
 SIMULATED_CRASH_EVERY: Final = 3
-"""A simulation needs fewer, because it aims many ordinary kills at a disk call too."""
+"""A simulation needs fewer, because many of its ordinary kills also target a disk call."""
 RARE_CRASHES: Final = 4
-"""How many crashes of a round are at rare calls of serving nodes. One more is at a frequent call."""
+"""How many crashes of a run are at rare calls of serving nodes. One more is at a frequent call."""
 REAL_RARE_CRASHES: Final = 8
 SYNCS_ON_ONE_NODE: Final = 5
-"""A real single node gets this many at frequent syncs. No replica hides an answer that it sends too early."""
+"""A real single node gets this many at frequent syncs. No replica can hide a premature acknowledgement."""
 STARTS_ON_ONE_NODE: Final = 4
-"""And this many while it starts again."""
+"""And this many while it restarts."""
 OFFERS_MAX: Final = 3
-"""A name that did not appear in so many rounds which waited for it no longer comes first."""
+"""A name that did not appear in so many runs which waited for it no longer comes first."""
 KNOWN_FINDING_TURNS: Final = 2
 """The turns that a crash point or another choice loses when it may have led to a finding, so that others come."""
-PHASES_PER_ROUND: Final = 2
+PHASES_PER_RUN: Final = 2
 CRASHES_PER_PHASE: Final = 2
 PHASE_WEIGHTS: Final = {START: 1.0, CATCH_UP: 1.0}
 MAINTENANCE_SHARE: Final = 0.3
-"""The first part of a round is left to its maintenance. A scenario waits for a quiet moment, and crashes leave few."""
+"""The first part of a run is left to its maintenance. A scenario waits for a quiet period, and crashes leave few."""
 AFTER_MAINTENANCE: Final = "power-all"
 """Maintenance replaces files. If their new names are not durable, the writes that come next are lost with them."""
 MINOR_WEIGHT: Final = 0.5
@@ -65,29 +65,29 @@ MINOR_WEIGHT: Final = 0.5
 
 @dataclass
 class _Tries:
-    """How many rounds have got each point as an untried one, and where a server has crashed just after the call."""
+    """How many runs have got each point as an untried one, and where a server has crashed just after the call."""
 
     offers: Counter[Point] = field(default_factory=Counter)
     done: set[Point] = field(default_factory=set)
 
     def offer(self, weights: Mapping[Point, float], count: int) -> list[Point]:
-        """Return at most `count` untried points. Rounds that run at once get different ones."""
+        """Return at most `count` untried points. Concurrent runs get different ones."""
         untried = [point for point in weights if point not in self.done and self.offers[point] < OFFERS_MAX]
         untried.sort(key=lambda point: (1 + self.offers[point]) / weights[point])
         self.offers.update(untried[:count])
         return untried[:count]
 
 
-class CrashDraws:
-    """The crashes of all rounds of one hunt.
+class CrashSampler:
+    """The crashes of all runs of one hunt.
 
     Args:
-        usual_nodes: The size of most rounds with crashes.
-        spares_majority: Whether only one node may be down at a time. Rounds with crashes then have no scenarios.
+        usual_nodes: The size of most runs with crashes.
+        spares_majority: Whether only one node may be down at a time. Runs with crashes then have no scenarios.
 
     Attributes:
-        kinds: The fault types that may strike at a crash point; empty if the hunt has no crash points.
-        catalog: The crash points that rounds have seen.
+        kinds: The fault types that may be injected at a crash point; empty if the hunt has no crash points.
+        catalog: The crash points that runs have seen.
         is_tracer_harmful: Whether the servers fail when they are traced.
     """
 
@@ -108,28 +108,28 @@ class CrashDraws:
         self._spares_majority = spares_majority
         self._usual_nodes = usual_nodes
         self._has_asked_for_one_node = False
-        # A single node keeps its own account, because in a cluster the others may have repaired what a crash did.
+        # A single node is tracked separately, because in a cluster the others may have repaired what a crash did.
         self._tries_in_clusters = _Tries()
         self._tries_alone = _Tries()
 
-    def _is_due(self, round_number: int) -> bool:
-        """Whether a round gets crashes whatever its size, if anything is guaranteed under them."""
+    def _is_due(self, run_number: int) -> bool:
+        """Whether a run gets crashes whatever its size, if anything is guaranteed under them."""
         every = SIMULATED_CRASH_EVERY if self._is_simulated else CRASH_EVERY
-        return bool(self.kinds) and (round_number - FIRST_CRASH_ROUND) % every == 0
+        return bool(self.kinds) and (run_number - FIRST_CRASH_RUN) % every == 0
 
-    def allows_single_node(self, round_number: int) -> bool:
-        """A single node always gets crashes. Real rounds are few, so it takes none that is meant for other faults."""
-        return self._is_simulated or not self.kinds or self._is_due(round_number)
+    def allows_single_node(self, run_number: int) -> bool:
+        """A single node always gets crashes. Real runs are few, so it takes none that is meant for other faults."""
+        return self._is_simulated or not self.kinds or self._is_due(run_number)
 
-    def choose_setup(self, round_number: int, *, has_served: bool) -> tuple[bool, int | None]:
-        """Return whether a round is to have the plain workload, and its number of nodes; None for any.
+    def choose_setup(self, run_number: int, *, has_served: bool) -> tuple[bool, int | None]:
+        """Return whether a run is to have the plain workload, and its number of nodes; None for any.
 
-        A crash harms only the last writes, and unusual workloads make few, or overwrite them at once. So the first real
-        rounds with crashes are plain, and then every second. One has a single node, whose losses no replica repairs.
+        A crash harms only the last writes, and unusual workloads make few, or overwrite them immediately. So the first
+        real runs with crashes are plain, and then every second. One has a single node, whose losses no replica repairs.
         """
-        if self._is_simulated or not self._is_due(round_number):
+        if self._is_simulated or not self._is_due(run_number):
             return False, None
-        earlier = (round_number - FIRST_CRASH_ROUND) // CRASH_EVERY
+        earlier = (run_number - FIRST_CRASH_RUN) // CRASH_EVERY
         if not earlier:
             return True, self._usual_nodes
         if has_served and not self._has_asked_for_one_node:
@@ -139,25 +139,25 @@ class CrashDraws:
 
     def choose(
         self,
-        round_number: int,
+        run_number: int,
         guaranteed_kinds: Collection[str],
         scenarios: Sequence[str],
         picks: list[Hashable],
         *,
         nodes: int,
     ) -> tuple[list[Crash], list[str]]:
-        """Choose the crashes of a round, and the scenarios that go with them; neither for most rounds.
+        """Choose the crashes of a run, and the scenarios that go with them; neither for most runs.
 
-        A round that gets crashes and no scenarios is to have no other faults.
+        A run that gets crashes and no scenarios is to have no other faults.
 
         Args:
-            round_number: From 1.
-            guaranteed_kinds: Those of `kinds` under which the round's test guarantees something.
-            scenarios: The scenarios that the round may have.
-            picks: What the round has drawn so far, as for `Balancer.choose`.
+            run_number: From 1.
+            guaranteed_kinds: Those of `kinds` under which the run's test guarantees something.
+            scenarios: The scenarios that the run may have.
+            picks: What the run has sampled so far, as for `Balancer.choose`.
             nodes: The size of its cluster. A single node always gets crashes, since little else can happen to it.
         """
-        if not (nodes == 1 or self._is_due(round_number)) or not guaranteed_kinds or not scenarios:
+        if not (nodes == 1 or self._is_due(run_number)) or not guaranteed_kinds or not scenarios:
             return [], []
         picks.append(CRASH_POINTS)
         rare_count = RARE_CRASHES if self._is_simulated else REAL_RARE_CRASHES
@@ -172,7 +172,7 @@ class CrashDraws:
 
         causes = find_causes(scenarios, is_simulated=self._is_simulated)
         if nodes == 1 and self._usual_nodes > 1 and not self._is_simulated:
-            # Such rounds are few, and the others have time for the other phases.
+            # Such runs are few, and the others have time for the other phases.
             if self.catalog.has_frequent_sync:  # then crashes are sure to come, and each causes a start
                 return [*crashes, *self._choose_in_phase(START, STARTS_ON_ONE_NODE, guaranteed_kinds, nodes)], []
             causes = {phase: causes[phase] for phase in causes if phase == START}
@@ -192,11 +192,11 @@ class CrashDraws:
         return crashes, list(dict.fromkeys(chosen_scenarios))
 
     def _choose_phases(self, phases: Collection[str]) -> list[str]:
-        """Choose the product's maintenance operations first, which are short and which no other round interrupts."""
+        """Choose the product's maintenance operations first, which are short and which no other run interrupts."""
         maintenance = {phase: 1.0 for phase in phases if self._is_maintenance(phase)}
         others = {phase: PHASE_WEIGHTS.get(phase, MINOR_WEIGHT) for phase in phases if phase not in maintenance}
-        chosen = self._take_turns(maintenance, PHASES_PER_ROUND)
-        return chosen + self._take_turns(others, max(1, PHASES_PER_ROUND - len(chosen)))
+        chosen = self._take_turns(maintenance, PHASES_PER_RUN)
+        return chosen + self._take_turns(others, max(1, PHASES_PER_RUN - len(chosen)))
 
     def _is_maintenance(self, phase: str) -> bool:
         return phase not in PHASES and bool(find_fault(phase).system) and not self.catalog.is_ordinary(phase)
@@ -215,7 +215,7 @@ class CrashDraws:
         return self._balancer.choose(self._weigh_crashes(point, kinds), [])
 
     def _choose_at_frequent_sync(self, kinds: Collection[str]) -> Crash:
-        """Choose a crash that loses what a frequent sync was about to save, if one of the kinds can."""
+        """Choose a crash that loses what a frequent sync was about to save, if one of the fault types can."""
         frequent = self.catalog.weigh_frequent()
         point = self._balancer.choose(
             {point: frequent[point] for point in frequent if point.event == "sync"} or frequent, []
@@ -257,7 +257,7 @@ class CrashDraws:
         return crash
 
     def _limit_to_new(self, crash: Crash) -> Crash:
-        """Let a crash at any file wait for one that neither its node nor an earlier round knows."""
+        """Let a crash at any file wait for one that neither its node nor an earlier run knows."""
         known = self.catalog.list_files(crash.point.event, crash.point.phase)
         return replace(crash, trigger=msgspec.structs.replace(crash.trigger, only_new=True, besides=known))
 
@@ -281,14 +281,14 @@ class CrashDraws:
         return faults
 
     def _find_early(self, crashes: Sequence[Crash]) -> list[bool]:
-        """Say of each crash whether it must be armed from the beginning, because its call may come only once."""
+        """Return for each crash whether it must be armed from the start, because its call may come only once."""
         is_early = []
         armed = set()
         for crash in crashes:
             if crash.trigger.phase:
                 is_early.append(crash.trigger.phase != START)  # every crash causes a start, but no other phase
                 continue
-            # Until a round has been watched, every name is new, and the first one is an ordinary one.
+            # Until a run has been traced, every name is new, and the first one is an ordinary one.
             is_unseen = crash.trigger.only_new and not self.catalog.is_empty
             is_seldom = is_unseen or self.catalog.is_seldom(crash.point)
             is_early.append(is_seldom and crash.point not in armed and not self._is_simulated)
@@ -296,16 +296,16 @@ class CrashDraws:
         return is_early
 
     def wants_to_watch(self, crashes: Sequence[Crash], settings: Collection[Column]) -> bool:
-        """Whether the servers of a round with these crashes and settings are to be traced."""
+        """Whether the servers of a run with these crashes and settings are to be traced."""
         return bool(crashes) or self.catalog.wants_to_watch(settings)
 
-    def learn(self, plan: Plan, draw: Draw, facts: RoundFacts) -> None:
-        """Add the file calls that a round has seen."""
-        if facts.blames_tracer:
+    def learn(self, plan: Plan, sample: Sample, facts: HuntRunFacts) -> None:
+        """Add the file calls that a run has seen."""
+        if facts.is_caused_by_tracer:
             self.is_tracer_harmful = True
             self.kinds = []
         elif plan.watch_files and facts.operations:
-            self.catalog.learn(facts.file_operations, draw.settings)
+            self.catalog.learn(facts.file_operations, sample.settings)
         for fault in plan.faults or ():
             if fault.after is None or fault.after.describe() not in facts.happened:
                 continue
@@ -316,13 +316,13 @@ class CrashDraws:
                 self._balancer.count_turn(point, KNOWN_FINDING_TURNS)
 
     def list_points(self) -> list[str]:
-        """Describe the crash points of serving nodes that reports name, the rarest first."""
+        """Describe the crash points of serving nodes that reports list, the rarest first."""
         crashes = [crash for point in self.catalog.list_points() for crash in self._weigh_crashes(point, self.kinds)]
         return list(dict.fromkeys(crash.trigger.describe() for crash in crashes))
 
 
 def repeat_causes(scenarios: Sequence[str], crashes: Collection[Crash]) -> list[str]:
-    """Repeat each scenario that is itself a phase in which crashes wait. Only one of them strikes each time."""
+    """Repeat each scenario that is itself a phase in which crashes wait. Only one crash fires each time."""
     phases = {crash.trigger.phase for crash in crashes}
     causes = [name for name in scenarios if name in phases]
     return [*causes * CRASHES_PER_PHASE, *(name for name in scenarios if name not in causes)]

@@ -1,8 +1,8 @@
-"""Draws the faults of a round of a hunt: a few scenarios, and the conditions under which they happen.
+"""Samples the faults for each run of a hunt: a few scenarios, and the conditions under which they happen.
 
-Every fault type that the environment or the system has is drawn, and its facts say how. Most kinds are part of a
-scenario, or are a scenario of their own. But a slow link, a wrong clock or a failing disk does little by itself. Such a
-*condition* begins in the second half of a round, and lies under whichever scenarios come then:
+Every fault type that the environment or the system has is sampled, as its `FaultFacts` specify. Most types are part of
+a scenario, or are a scenario of their own. But a slow link, clock skew or a failing disk does little on its own. Such a
+*condition* begins in the second half of a run, and stays active in the background during later scenarios:
 
     scenarios    ├─partition-leader─┤ ├─power-all─┤ ├─kill-leader─┤ ├─partition-leader─┤ ├─power-all─┤
     conditions                                        ├──────────── latency ─────────────┤
@@ -26,7 +26,7 @@ from splitbrain.harness.campaigns.hunt.setups import is_race
 from splitbrain.harness.faults.catalogue import find_fault, system_faults, usable_faults
 from splitbrain.harness.faults.disk import nodes_to_damage
 from splitbrain.harness.faults.schedule.scenarios import MINOR, SCENARIOS, find_scenario, list_feasible
-from splitbrain.harness.runs.default_faults import FIRST_SCENARIOS, drop_unasked_kills
+from splitbrain.harness.runs.default_faults import FIRST_SCENARIOS, drop_unrequested_kills
 from splitbrain.harness.runs.guarantees import find_checked, find_guaranteed, may_kill_all
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.interfaces.protocols import CLIENTS, TRACER, Tunable
@@ -36,24 +36,24 @@ from splitbrain.verdicts.fault_facts import name_fault
 
 NO_FAULTS: Final = "no faults"
 PRODUCTIVE: Final = 1.5
-"""Multiplies the weight of the scenarios of a default run, and of a system's own faults, which no other test has."""
+"""Multiplies the weight of the scenarios of a default run, and of system-specific faults, which no other test has."""
 WITHOUT_CRASH: Final = 2.5
-"""Multiplies it again if it kills nobody, on real nodes. There, crash points and their causes bring kills enough."""
+"""Multiplies it again if it kills no node, on real nodes. There, crash points and their causes provide enough kills."""
 MACHINE: Final = "machine"
 CONDITION_SHARES: Final = {"degrades": 0.5, "shifts clocks": 0.25, MACHINE: 0.9}
-"""The most rounds that have a condition of the links, of the clocks, and of the disks or the rest, as a share."""
+"""The maximum fraction of runs with a network condition, a clock condition, and a disk or other condition."""
 UNGUARANTEED: Final = 0.15
 """The weight of a condition under which nothing is guaranteed. Only a crash can be a finding then."""
-UNGUARANTEED_ROUND: Final = "nothing is guaranteed"
-GUARANTEED_ROUNDS: Final = {"something is guaranteed": 9.0, UNGUARANTEED_ROUND: 1.0}
-"""Likewise, the weights of whole rounds, if some scenarios or kinds leave nothing guaranteed."""
+UNGUARANTEED_RUN: Final = "nothing is guaranteed"
+GUARANTEED_RUNS: Final = {"something is guaranteed": 9.0, UNGUARANTEED_RUN: 1.0}
+"""Likewise, the weights of whole runs, if some scenarios or fault types leave nothing guaranteed."""
 OPENINGS: Final = ("kill-all", "power-all")
 CRASH_FIRST: Final = "all nodes crash first"
-OPENING_ROUNDS: Final = {CRASH_FIRST: 1.0, "any scenario comes first": 2.0}
+OPENING_RUNS: Final = {CRASH_FIRST: 1.0, "any scenario comes first": 2.0}
 """A new cluster has no snapshot and has seen no second election, so it recovers from its first log alone. Any other
-fault may end that state, and a real hunt has too few rounds to begin with such a crash by chance."""
+fault may end that state, and a real hunt has too few runs to begin with such a crash by chance."""
 CONDITION_BEGINS: Final = (0.5, 0.65)
-"""When a condition begins, as a share of the main phase."""
+"""When a condition begins, as a fraction of the main phase."""
 HOLDING_LASTS: Final = (0.1, 0.2)
 """How long a condition lasts that keeps other faults from its node. All others last until the final heal."""
 RESTART_AT: Final = 0.92
@@ -61,33 +61,38 @@ RESTART_AT: Final = 0.92
 
 
 def choose_kinds(test: Test, user_fields: Collection[str], *, uses_scenarios: bool) -> tuple[str, ...]:
-    """Choose the fault types for a user who has named none: all that this test can get without lasting harm."""
+    """Choose the fault types if the user specified none: all that this test can take without lasting harm."""
     kinds = []
     for name, reason in _find_obstacles(test).items():
         kind = find_fault(name)
         lasts = kind.damage == "permanent" or kind.changes_members
-        # Only a condition spares a majority. And running servers that the user has lent us must stay as they are.
+        # Only a condition spares a majority. And servers that the user already runs must not be changed.
         is_too_harmful = lasts and (not uses_scenarios or test.environment.attaches)
         may_change_users_data = bool(kind.system) and test.environment.attaches  # as a compaction does
         if not reason and not is_too_harmful and not may_change_users_data and not kind.is_tailored:
             kinds.append(name)
     if test.plan.nodes == 1 or not uses_scenarios:
-        return drop_unasked_kills(test, kinds, user_fields)
+        return drop_unrequested_kills(test, kinds, user_fields)
     return tuple(kinds)
 
 
-def describe_missing_kinds(test: Test) -> list[str]:
-    """Name the fault types that a test's plan does not have, with a sentence for each reason."""
-    by_reason = defaultdict(list)
+def find_missing_kinds(test: Test) -> dict[str, str]:
+    """Map each fault type that a test's plan omits to the reason why it cannot be injected; "" if it can."""
     kinds = set(test.plan.nemesis).union(*(find_scenario(name).kinds for name in test.plan.scenarios))
-    for name, reason in _find_obstacles(test).items():
-        if name not in kinds and not find_fault(name).is_tailored:
-            by_reason[reason or "add them to --nemesis"].append(name)
+    obstacles = _find_obstacles(test)
+    return {name: why for name, why in obstacles.items() if name not in kinds and not find_fault(name).is_tailored}
+
+
+def describe_missing_kinds(test: Test) -> list[str]:
+    """List the fault types that a test's plan omits, in one sentence per reason."""
+    by_reason = defaultdict(list)
+    for name, reason in find_missing_kinds(test).items():
+        by_reason[reason or "add them to --nemesis"].append(name)
     return [f"Not tested: {join_words(names)} faults ({reason})." for reason, names in by_reason.items()]
 
 
 def _find_obstacles(test: Test) -> dict[str, str]:
-    """Say for each fault type that suits a test's system and size why it cannot be injected; "" if it can."""
+    """Return for each fault type that suits a test's system and size why it cannot be injected; "" if it can."""
     environment = test.build_environment()
     of_system = system_faults(test.system)
     lacking = environment.lacking(test.plan.options) if isinstance(environment, Tunable) else {}
@@ -104,18 +109,18 @@ def _find_obstacles(test: Test) -> dict[str, str]:
     return obstacles
 
 
-class FaultDraws:
-    """The faults that the rounds of a hunt may have.
+class FaultSampler:
+    """The faults that the runs of a hunt may have.
 
     Attributes:
-        uses_scenarios: Whether rounds draw scenarios and conditions. If not, they draw fault types for `nemesis`.
-        names: The scenarios or fault types that rounds draw from, the most productive first.
-        conditions: The fault types that lie under scenarios.
+        uses_scenarios: Whether runs sample scenarios and conditions. If not, they sample fault types for `nemesis`.
+        names: The scenarios or fault types that runs sample from, the most productive first.
+        conditions: The fault types that stay active in the background.
         ignores_guarantees: Whether all faults count as guaranteed, because none is. Servers must still not crash.
     """
 
     def __init__(self, test: Test, *, may_use_scenarios: bool) -> None:
-        """Take the user's test, whose plan names all fault types that rounds may have."""
+        """Take the user's test, whose plan names all fault types that runs may have."""
         plan = test.plan
         self._is_listed = bool(plan.scenarios) or plan.faults is not None
         self._attaches = test.environment.attaches
@@ -134,7 +139,7 @@ class FaultDraws:
         elif may_use_scenarios and feasible:
             first = [name for name in FIRST_SCENARIOS if name in feasible]
             scenarios = [name for name in feasible if name in SCENARIOS or not find_fault(name).is_condition]
-            # Conditions with nothing to lie under become scenarios themselves.
+            # Without any scenarios, conditions become scenarios themselves.
             self.names = list(dict.fromkeys([*first, *scenarios])) or feasible
             self.conditions = [name for name in feasible if name not in self.names]
         else:
@@ -145,7 +150,7 @@ class FaultDraws:
         """Add the scenarios and conditions that only this other test survives."""
         if not self.uses_scenarios or self._is_listed:
             return
-        other = FaultDraws(test, may_use_scenarios=True)
+        other = FaultSampler(test, may_use_scenarios=True)
         self.names = list(dict.fromkeys([*self.names, *other.names]))
         self.conditions = list(dict.fromkeys([*self.conditions, *other.conditions]))
 
@@ -202,19 +207,20 @@ class FaultDraws:
             return self.names
         unguaranteed = self.list_unguaranteed(test)
         may_be_unguaranteed = unguaranteed and not has_crashes and not is_race(picks)
-        if may_be_unguaranteed and picks.choose(GUARANTEED_ROUNDS) == UNGUARANTEED_ROUND:
+        if may_be_unguaranteed and picks.choose(GUARANTEED_RUNS) == UNGUARANTEED_RUN:
             return self._choose_unguaranteed(unguaranteed, count, picks)
         candidates = self.list_useful(test)
         if has_crashes:
-            # The round has crash points. No server guarantees to survive a crash while it first makes its files.
+            # The run has crash points. No server guarantees to survive a crash while it first creates its files.
             candidates = [name for name in candidates if not self._adds_members(name)]
             candidates = [name for name in candidates if not needs_tracer(self.find_kinds([name]))]
-            # What a crash did to a follower often shows only once it leads, as it may after a scenario of the table.
+            # What a crash did to a follower often shows only once it is the leader, as it may after a scenario of the
+            # table.
             candidates = [name for name in candidates if name in SCENARIOS] or candidates
             count = max(count, len(required) + 1)
         names = self._choose_opening(test, candidates, required, picks)
         main_kinds = [] if self.uses_scenarios else [name for name in candidates if self._weigh(name) >= PRODUCTIVE]
-        if main_kinds:  # the lesser kinds do little without a cut or a crash
+        if main_kinds:  # the milder types do little without a partition or a crash
             names.append(picks.choose_fault(dict.fromkeys(main_kinds, PRODUCTIVE)))
         prefers_cuts = self.uses_scenarios and not test.environment.is_simulated
         while len(names) < count:
@@ -232,12 +238,12 @@ class FaultDraws:
     def _choose_opening(
         self, test: Test, candidates: Sequence[str], required: Sequence[str], picks: Picks
     ) -> list[str]:
-        """Return the required names, in some real rounds after a crash of all nodes."""
+        """Return the required names, in some real runs after a crash of all nodes."""
         openings = [name for name in OPENINGS if name in candidates]
         is_real_cluster = test.plan.nodes > 1 and not test.environment.is_simulated
         if not (openings and is_real_cluster) or picks.is_plain or self._is_listed or is_race(picks):
             return list(required)
-        if picks.choose_beside(OPENING_ROUNDS, related=()) != CRASH_FIRST:
+        if picks.choose_beside(OPENING_RUNS, related=()) != CRASH_FIRST:
             return list(required)
         _, opening = picks.choose_beside({(CRASH_FIRST, name): 1.0 for name in openings}, related=())
         return list(dict.fromkeys([opening, *required]))
@@ -246,7 +252,7 @@ class FaultDraws:
         return any(find_fault(kind).changes_members for kind in self.find_kinds([name]))
 
     def _choose_unguaranteed(self, candidates: Sequence[str], count: int, picks: Picks) -> list[str]:
-        """Fill a round with faults under which nothing is guaranteed, so that they spoil no other round."""
+        """Fill a run with faults under which nothing is guaranteed, so that they spoil no other run."""
         weights = {name: self._weigh(name) for name in candidates}
         names = []
         for _ in range(min(count, len(weights))):
@@ -266,14 +272,14 @@ class FaultDraws:
             return 1.0
         if not self.uses_scenarios and kind.is_instant:
             return PRODUCTIVE
-        return MINOR  # the table's scenarios cut, crash and pause in more ways
+        return MINOR  # the table's scenarios partition, crash and pause in more ways
 
     def choose_conditions(self, test: Test, kinds: Collection[str], picks: Picks, *, has_crashes: bool) -> list[str]:
-        """Choose at most one condition of each family, for a round whose other faults are of these `kinds`.
+        """Choose at most one condition of each family, for a run whose other faults are of these `kinds`.
 
         Args:
-            has_crashes: Whether the round has crash points. It then gets no condition that keeps them from a node, or
-                that takes seconds to prove while the crashed servers wait for their start.
+            has_crashes: Whether the run has crash points. It then gets no condition that keeps them from a node, or
+                that takes seconds to verify while the crashed servers wait for their start.
         """
         taken_slots = {find_fault(kind).slot for kind in kinds} - {""}
         families: defaultdict[str, list[str]] = defaultdict(list)
@@ -289,7 +295,7 @@ class FaultDraws:
                 hinders_crashes = kind.holds or (kind.sets_links and not test.environment.is_simulated)
                 if kind.slot not in taken_slots and not (has_crashes and hinders_crashes):
                     weights[name] = 1.0 if self.is_guaranteed(test, {*kinds, name}) else UNGUARANTEED
-            # If only a few of a family fit this round, they do not get the turns of the others.
+            # If only a few of a family fit this run, they do not get the turns of the others.
             share = CONDITION_SHARES[family] * sum(weights.values()) / len(names)
             if not picks.is_plain and picks.random.random() < share:
                 conditions.append(picks.choose_fault(weights))
@@ -297,10 +303,10 @@ class FaultDraws:
 
     @property
     def noun(self) -> str:
-        """What `names` are, in the plural; "" if rounds have no faults."""
+        """What `names` are, in the plural; "" if runs have no faults."""
         if self.names == [NO_FAULTS]:
             return ""
-        return "scenarios" if self.uses_scenarios else "fault types"
+        return "fault scenarios" if self.uses_scenarios else "fault types"
 
     def explain(self, name: str) -> tuple[str, str]:
         """Return what reports call one of the `names` or `conditions`, and a sentence about what happens."""
@@ -320,11 +326,11 @@ def needs_tracer(kinds: Collection[str]) -> bool:
 
 
 def plan_condition(name: str, nodes: Sequence[str], seed: int, length_s: float, random: Random) -> PlannedFault:
-    """Draw when a condition begins, and which of the nodes it hits. `seed` is that of the round's plan."""
+    """Sample when a condition begins, and which of the nodes it targets. `seed` is that of the run's plan."""
     kind = find_fault(name)
     at_s = round(random.uniform(*CONDITION_BEGINS) * length_s, 3)
     duration_s = round(random.uniform(*HOLDING_LASTS) * length_s, 3) if kind.holds else None
-    if len(nodes) == 1:  # between its crashes, it is seldom known to lead
+    if len(nodes) == 1:  # between its crashes, it is seldom known to be the leader
         target = nodes[0]
     elif kind.damage == "permanent":  # the node may stay down, so a majority is spared
         target = random.choice(nodes_to_damage(nodes, seed) or nodes)
@@ -338,7 +344,7 @@ def plan_condition(name: str, nodes: Sequence[str], seed: int, length_s: float, 
 def plan_restart(conditions: Collection[str], length_s: float) -> list[PlannedFault]:
     """Return a late kill of all nodes if a server may have to be restarted after one of these conditions; else [].
 
-    A server that gives up its store at a disk error may go on running. The round would wait for it in vain, and never
+    A server that gives up its store at a disk error may keep running. The run would time out waiting for it, and never
     learn whether it recovers from what the error has left.
     """
     if all(find_fault(name).damage != "until restarted" for name in conditions):

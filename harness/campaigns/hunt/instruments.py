@@ -1,10 +1,11 @@
-"""Repeats a round's finding without the instruments that ran inside its servers, because these can break a program.
+"""Reruns a finding without the instrumentation that ran inside its servers, which can itself break a program.
 
-LeakSanitizer, for example, fails under a tracer. But a finding that does not repeat may also be rare, or need its crash
-point. So the tracer is blamed only if no guarantee was broken, and the servers fail again with the tracer alone.
-Nor is it blamed for a failed start if another server has come back under it, since what a crash leaves is chance.
+LeakSanitizer, for example, fails under a tracer. But a finding that does not reproduce may also be rare, or need its
+crash point. So a failure is attributed to the tracer only if no guarantee was broken, and the servers fail again with
+the tracer alone. Nor is a failed start attributed to it if another server has restarted under it, since the state after
+a crash is random.
 
-A server that worked under the tracer, and fails to start from what a crash point has left, is not run again. No run
+A server that worked under the tracer, and fails to start from what a crash point has left, is not rerun. No run
 without the tracer could leave the same files.
 """
 
@@ -17,9 +18,9 @@ from msgspec.structs import replace
 
 from splitbrain.base.errors import SplitbrainError
 from splitbrain.base.words import join_words
-from splitbrain.harness.campaigns.cases import WorkerContext
+from splitbrain.harness.campaigns.planned_runs import WorkerContext
 from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.harness.health.exemptions import find_excuse
+from splitbrain.harness.health.exemptions import find_exit_exemption
 from splitbrain.harness.health.exits import find_crash_before
 from splitbrain.harness.health.log_pattern import LOG_PATTERN
 from splitbrain.harness.health.recovery import LIVENESS
@@ -34,29 +35,29 @@ from splitbrain.verdicts.verdict import FAILED
 TRACER: Final = "strace"
 FAKETIME: Final = "libfaketime"
 SHORTEST_S: Final = 15.0
-"""The waits within scenarios are bounded by shares of the main phase, so a shorter one would change them."""
+"""The waits within scenarios are bounded by fractions of the main phase, so a shorter one would change them."""
 START_S: Final = 15.0
 """A server that exits so soon after it was started has probably not finished its recovery."""
 NEEDS_CRASH_POINT: Final = (
-    f"The servers ran with {TRACER}. It was not repeated without, because it needs a crash point."
+    f"The servers ran with {TRACER}. It was not rerun without it, because it needs a crash point."
 )
 BREAKS_SERVERS: Final = f"The servers fail under {TRACER}, which looks for crash points, and not without it."
 
 
 class InstrumentCheck(NamedTuple):
-    """What the repetitions showed.
+    """What the reruns showed.
 
     Attributes:
         sentence: For the counterexample; "" if the run had no instrument.
-        blames_tracer: Whether the finding is the tracer's doing.
+        is_caused_by_tracer: Whether the finding is caused by the tracer.
     """
 
     sentence: str = ""
-    blames_tracer: bool = False
+    is_caused_by_tracer: bool = False
 
 
 def check_instruments(finished: FinishedRun, anomalies: Collection[str], context: WorkerContext) -> InstrumentCheck:
-    """Find out in at most two runs whether any anomaly with one of these identities repeats without instruments."""
+    """Check in at most two runs whether an anomaly with one of these identities reproduces uninstrumented."""
     if finished.test.environment.is_simulated:
         return InstrumentCheck()
     have_only_servers_failed = _have_only_servers_failed(finished, anomalies)
@@ -90,9 +91,9 @@ def check_instruments(finished: FinishedRun, anomalies: Collection[str], context
     names = join_words(instruments)
     repeats_without = repeats(plain)
     if repeats_without is None:
-        return InstrumentCheck(f"The servers ran with {names}. No run without was completed.")
+        return InstrumentCheck(f"The servers ran with {names}. No uninstrumented run finished.")
     if repeats_without:
-        return InstrumentCheck(f"The servers ran with {names}. It repeats without.")
+        return InstrumentCheck(f"The servers ran with {names}. It also reproduces uninstrumented.")
     is_chance = bool(crashes) and _has_a_server_come_back(finished)
     if (
         TRACER in instruments
@@ -100,8 +101,8 @@ def check_instruments(finished: FinishedRun, anomalies: Collection[str], context
         and not is_chance
         and repeats(replace(plain, watch_files=True))
     ):
-        return InstrumentCheck(BREAKS_SERVERS, blames_tracer=True)
-    sentence = f"The servers ran with {names}. It did not repeat in one run without"
+        return InstrumentCheck(BREAKS_SERVERS, is_caused_by_tracer=True)
+    sentence = f"The servers ran with {names}. It did not reproduce in one uninstrumented run"
     if plain.faults != shortened.faults or plain.nemesis != shortened.nemesis:
         sentence += ", which lacked the crash points or clock faults that need it"
     return InstrumentCheck(f"{sentence}.")
@@ -150,7 +151,9 @@ def _find_crashes_before(finished: FinishedRun, identities: Collection[str]) -> 
     exits = () if servers is None else servers.exits or ()
     crash_by_node: dict[str, FaultWindow] = {}
     for server_exit in exits:
-        is_at_start = server_exit.noticed_s - server_exit.started_s < START_S and not find_excuse(server_exit, faults)
+        is_at_start = server_exit.noticed_s - server_exit.started_s < START_S and not find_exit_exemption(
+            server_exit, faults
+        )
         crash = find_crash_before(server_exit, faults, exits)
         if is_at_start and crash is not None and (crash.crash_point or server_exit.node not in crash_by_node):
             crash_by_node[server_exit.node] = crash
@@ -161,7 +164,7 @@ def _find_crashes_before(finished: FinishedRun, identities: Collection[str]) -> 
 
 
 def _has_a_server_come_back(finished: FinishedRun) -> bool:
-    """Whether a server that had crashed ran at the end, and had never exited by itself."""
+    """Whether a server that had crashed ran at the end, and had never crashed on its own."""
     servers = finished.servers
     if finished.history is None or servers is None:
         return False
@@ -173,6 +176,6 @@ def _has_a_server_come_back(finished: FinishedRun) -> bool:
 
 
 def _have_only_servers_failed(finished: FinishedRun, identities: Collection[str]) -> bool:
-    """Whether none of these anomalies breaks a guarantee about data, which no tracer could excuse."""
+    """Whether none of these anomalies breaks a guarantee about data, which no tracer could explain."""
     anomalies = [anomaly for anomaly in finished.anomalies() if anomaly.identity in identities]
     return all(anomaly.guarantee in (STABILITY, LIVENESS, LOG_PATTERN) for anomaly in anomalies)

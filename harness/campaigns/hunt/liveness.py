@@ -2,7 +2,7 @@
 
     a probe timed out ──▶ a control without faults serves ──▶ a rerun with a long --recovery-limit times out again
 
-That rerun replaces the round's run. It has exceeded a declared limit, so it is a liveness violation for `check` and
+That rerun replaces the run's run. It has exceeded a declared limit, so it is a liveness violation for `check` and
 `replay` too. So does a rerun with a violation that its limit cannot have caused. Any other rerun is discarded.
 
 On Compose, the next run would find the services still hung. So they are restarted, as far as the plan allows that.
@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from splitbrain.base.errors import SplitbrainError
 from splitbrain.base.words import format_count, join_words
-from splitbrain.harness.campaigns.cases import WorkerContext
+from splitbrain.harness.campaigns.planned_runs import WorkerContext
 from splitbrain.harness.health.log_pattern import LOG_PATTERN
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.health.recovery import LIVENESS, list_timed_out
@@ -32,13 +32,13 @@ from splitbrain.history.servers import ProbeResult
 from splitbrain.interfaces.lifecycle import LIMIT_S_MAX, Lifecycle
 from splitbrain.plan import Plan
 from splitbrain.verdicts.guarantees import CONVERGENCE, EVENTUAL
-from splitbrain.verdicts.result import Gap
+from splitbrain.verdicts.result import CoverageGap
 
 LIMIT_FACTOR: Final = 3
 LIMIT_CAP_S: Final = 900.0
 WAITED_FACTOR: Final = 1.5
 REAL_RERUNS_MAX: Final = 3
-"""A real run does not reproduce exactly. A rerun that recovers at once costs no more than a round."""
+"""A real run does not reproduce exactly. A rerun that recovers immediately costs no more than a run."""
 
 LIMITED_GUARANTEES: Final = (LIVENESS, CONVERGENCE, EVENTUAL)
 """These can be violated only because a rerun has a limit."""
@@ -64,11 +64,11 @@ RUN_OBSTACLES: Final[Mapping[str, Callable[[Test, RecordedRun], bool]]] = {
 
 
 class Confirmation(NamedTuple):
-    """What came of the attempt to confirm a failure to recover.
+    """The result of the attempt to confirm a failure to recover.
 
     Attributes:
         sentences: For the report; () if there was nothing to confirm.
-        rerun: The violation that is now in the round's directory, if there is one.
+        rerun: The violation that is now in the run's directory, if there is one.
         limit_s: The recovery limit of that run.
         is_interrupted: Whether the worker was told to stop meanwhile.
     """
@@ -79,8 +79,8 @@ class Confirmation(NamedTuple):
     is_interrupted: bool = False
 
 
-def find_recovery_gap(finished: FinishedRun) -> Gap | None:
-    """Return the gap which says that the cluster did not recover; None if it did, need not, or never got the time."""
+def find_recovery_gap(finished: FinishedRun) -> CoverageGap | None:
+    """Return the coverage gap of a failure to recover; None if the cluster recovered, need not, or had no time."""
     result = finished.result
     gaps = [gap for claim in result.claims if claim.name == "recovery" for gap in claim.gaps if not gap.is_tolerated]
     if not gaps or not _was_probed(finished) or _read(finished).may_stay_down:
@@ -102,7 +102,7 @@ def follow_up_hang(
     Args:
         may_confirm: Whether the hunt wants a control and reruns. There are none with a declared limit.
         has_time: Whether the hunt's time limit is still ahead.
-        may_kill: Whether the hunt's faults may kill servers. If not, no server that faults aim at is restarted.
+        may_kill: Whether the hunt's faults may kill servers. If not, no server that faults target is restarted.
     """
     if not _list_timed_out(first):
         return Confirmation()
@@ -133,7 +133,7 @@ def _confirm(first: FinishedRun, restarter: _Restarter, context: WorkerContext, 
                 sentences.append("No service was restarted, since this hunt may not kill servers.")
             return Confirmation(tuple(sentences))
         return _rerun(first, restarter, context)
-    except (SplitbrainError, OSError) as error:  # the round must not be lost over this
+    except (SplitbrainError, OSError) as error:  # the run must not be lost over this
         return Confirmation((f"It could not be rerun. {error}",))
 
 
@@ -225,7 +225,7 @@ def _rerun(first: FinishedRun, restarter: _Restarter, context: WorkerContext) ->
 
 
 def _reproduces(first: FinishedRun, rerun: FinishedRun) -> bool:
-    """The node may differ, since another one may lead."""
+    """The node may differ, since another one may be the leader."""
     probes = {result.probe for result in _list_timed_out(first)}
     return (
         any(result.probe in probes for result in _list_timed_out(rerun))
@@ -299,7 +299,7 @@ def _have_hit_half(faults: Iterable[FaultWindow], plan: Plan) -> bool:
 
 
 def _is_durable(test: Test, run: RecordedRun) -> bool:
-    """A system counts as durable unless its table of guarantees says otherwise."""
+    """A system counts as durable unless its table of guarantees states otherwise."""
     guarantees = guarantees_of(test.plan, test.system)
     if guarantees is None:
         return True

@@ -1,4 +1,4 @@
-"""Draws the load of a round of a hunt: its rate, and its number of clients."""
+"""Samples the load for each run of a hunt: its rate, and its number of clients."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ REAL_RATES: Final = {3.0: 5.0, 1.0: 2.0, 15.0: 1.5, 0.05: 1.0}
 CROWDS: Final = {1: 4.0, 4: 1.0}
 """The weight of each multiple of the usual number of clients. The highest rate always gets the most."""
 OPERATIONS_MIN: Final = 150
-"""The lowest rate is raised until a round has about this many operations, or it could not reach a verdict."""
+"""The lowest rate is raised until a run has about this many operations, or it could not reach a verdict."""
 
 
-class LoadDraws:
+class LoadSampler:
     """The rates and the numbers of clients that the user has left open."""
 
     def __init__(self, test: Test, length_s: float, fixed_fields: Collection[str]) -> None:
-        """Take the user's test, the length of its first round, and the fields of the plan that the user has set."""
+        """Take the user's test, the length of its first run, and the fields of the plan that the user has set."""
         plan = test.plan
         self._usual_rate = plan.rate
         self._rates: dict[Column, float] = {}
@@ -42,12 +42,12 @@ class LoadDraws:
     def choose(
         self, picks: Picks, *, needs_writes: bool, is_race: bool = False, is_plain: bool = False
     ) -> tuple[dict[str, float], list[Column], list[Column]]:
-        """Choose a load. A round that `needs_writes`, as for a snapshot, gets no rate below the usual one.
+        """Choose a load. A run that `needs_writes`, as for a snapshot, gets no rate below the usual one.
 
-        A race gets a rate above it. A plain round gets the most frequent load, which leaves time for recoveries.
+        A race gets a rate above it. A plain run gets the most frequent load, which leaves time for recoveries.
 
         Returns:
-            The fields of the plan that it sets, its values, and those of them that go without saying.
+            The fields of the plan that it sets, its values, and those of them that are defaults.
         """
         fields: dict[str, float] = {}
         columns = []

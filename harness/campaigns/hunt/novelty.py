@@ -1,6 +1,6 @@
-"""Tells whether a round has made the system do something that no earlier round has.
+"""Detects whether a run triggered behavior that no earlier run did.
 
-A round leaves *signs*: the circumstances of its faults, the lines that servers logged, and their file operations.
+A run leaves *signs*: the circumstances of its faults, the lines that servers logged, and their file operations.
 Numbers and names are left out of a line, so that it stands for the place in the code that wrote it.
 
 >>> mask_line("12:03:07 raft: 8e9e05c5 became follower at term 12")
@@ -22,14 +22,14 @@ from splitbrain.history.circumstances import count_hits
 from splitbrain.history.faults import fault_windows
 
 WORD: Final = re.compile(r"\b[A-Za-z][a-z]+\b")
-"""A word of a language. An identifier with digits or with capitals inside may be random."""
+"""A natural-language word. An identifier with digits or with capitals inside may be random."""
 WORDS_MAX: Final = 10
 LINE_MAX: Final = 300
 LINES_MAX: Final = 5_000
 """How many lines of one log are read."""
 SIGNS_MAX: Final = 50_000
 """Bounds the memory of a hunt whose servers log random words."""
-RECENT_ROUNDS: Final = 8
+RECENT_RUNS: Final = 8
 
 
 def mask_line(line: str) -> str:
@@ -42,7 +42,7 @@ def find_signs(finished: FinishedRun) -> frozenset[str]:
     signs = {f"log: {mask_line(line)}" for line in _read_log_lines(finished)}
     signs.update(f"file: {operation.event} {operation.file}" for operation in finished.file_operations)
     if finished.history is not None:
-        # The fault type is left out: that it was drawn is no news.
+        # The fault type is left out: that it was sampled is not new behavior.
         hits = count_hits(fault_windows(finished.history.events))
         signs.update(f"state: {role} {phase}" for _, role, phase in hits)
     return frozenset(signs)
@@ -59,17 +59,17 @@ def _read_log_lines(finished: FinishedRun) -> Iterator[str]:
 
 
 class Novelty:
-    """The signs that the rounds of a hunt have left so far."""
+    """The signs that the runs of a hunt have left so far."""
 
     def __init__(self) -> None:
         self._seen: set[str] = set()
-        self._recent_counts: deque[int] = deque(maxlen=RECENT_ROUNDS)
+        self._recent_counts: deque[int] = deque(maxlen=RECENT_RUNS)
 
     def add(self, signs: Collection[str]) -> bool:
-        """Add the signs of a round, and return whether more of them are new than in a usual recent round."""
+        """Add the signs of a run, and return whether more of them are new than in a usual recent run."""
         if len(self._seen) >= SIGNS_MAX:
             return False
-        is_first = not self._seen  # everything is new to it, whatever it has drawn
+        is_first = not self._seen  # everything is new to it, whatever it has sampled
         new_signs = set(signs) - self._seen
         self._seen |= new_signs
         if is_first:

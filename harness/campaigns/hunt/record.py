@@ -1,4 +1,4 @@
-"""Makes the record of a hunt for the index. It sums up all rounds."""
+"""Builds the index record of a hunt, which summarizes all its runs."""
 
 from __future__ import annotations
 
@@ -7,15 +7,15 @@ import msgspec
 from splitbrain.archive.record import Record, RecordedAnomaly, RunConfiguration
 from splitbrain.archive.store import Run
 from splitbrain.base import clock
-from splitbrain.harness.campaigns.cases import find_versions
+from splitbrain.harness.campaigns.planned_runs import find_versions
 from splitbrain.harness.publishing.records import configuration_of, variant_of
 from splitbrain.plan import Plan
 from splitbrain.verdicts.hunt import HuntReport
 from splitbrain.verdicts.verdict import FAILED, Outcome, are_enough_decided, name_finding
 
 
-def make_hunt_record(directory: Run, plan: Plan, report: HuntReport, *, nightly: str = "") -> Record:
-    """Sum up a hunt in one record. The faults and settings that its rounds drew do not tell its findings apart.
+def build_hunt_record(directory: Run, plan: Plan, report: HuntReport, *, nightly: str = "") -> Record:
+    """Summarize a hunt in one record. Its findings are not distinguished by the sampled faults and settings.
 
     Args:
         directory: The hunt's directory in the store.
@@ -28,17 +28,17 @@ def make_hunt_record(directory: Run, plan: Plan, report: HuntReport, *, nightly:
             headline=finding.headline,
             text=finding.sentence,
             guaranteed=finding.guaranteed,
-            failed=finding.rounds,
+            failed=finding.runs,
         )
         for finding in report.findings
     ]
     reason = ""
-    if report.problems and not are_enough_decided(report.decided, report.rounds):
+    if report.problems and not are_enough_decided(report.decided, report.runs):
         reason = report.problems[0].reason
     caveat = ""
     has_untried_faults = bool(report.faults_noun) and report.tried < len(report.fault_rows)
     if has_untried_faults and not findings:
-        caveat = report.describe_reach()
+        caveat = f"covered {report.describe_fault_coverage()}"
     outcome: Outcome
     if findings:
         outcome = "violation"
@@ -48,7 +48,7 @@ def make_hunt_record(directory: Run, plan: Plan, report: HuntReport, *, nightly:
         headline = "Nothing found"
     else:
         outcome = "untested"
-        headline = "No run proves anything"
+        headline = "No run reached a verdict"
     record = Record(
         run=directory.name_in_store,
         at=clock.utc_now().isoformat(timespec="seconds"),
@@ -63,25 +63,25 @@ def make_hunt_record(directory: Run, plan: Plan, report: HuntReport, *, nightly:
         reason=reason,
         caveat=caveat,
         seed=plan.seed,
-        runs=report.rounds,
+        runs=report.runs,
         decided=report.decided,
         nightly=nightly,
         page="hunt.html",
     )
-    if report.outcome == "untested" and report.problems:  # a few decided rounds are not enough
+    if report.outcome == "untested" and report.problems:  # a few decided runs are not enough
         return msgspec.structs.replace(
             record, outcome="untested", headline=report.headline, reason=report.problems[0].reason, decided=0
         )
 
-    failed_rounds = sum(report.outcomes.get(outcome, 0) for outcome in FAILED)
-    if not failed_rounds:
+    failed_runs = sum(report.outcomes.get(outcome, 0) for outcome in FAILED)
+    if not failed_runs:
         return record
-    reason = f"{failed_rounds} of the {report.rounds} rounds of this hunt failed."
+    reason = f"{failed_runs} of the {report.runs} runs of this hunt failed."
     failures = [problem for problem in report.problems if problem.outcome in FAILED]
     if failures:
-        reason += f" Round {failures[0].round}: {failures[0].reason}"
+        reason += f" Run {failures[0].run_number}: {failures[0].reason}"
     return msgspec.structs.replace(
-        record, outcome=report.outcome, headline=report.headline, reason=reason, failed_runs=failed_rounds
+        record, outcome=report.outcome, headline=report.headline, reason=reason, failed_runs=failed_runs
     )
 
 

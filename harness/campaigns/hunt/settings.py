@@ -1,9 +1,9 @@
-"""Draws the settings of the servers for a round of a hunt.
+"""Samples the server settings for each run of a hunt.
 
-A setting that decides what is guaranteed is a dimension of the system's `GuaranteeTable`. These are drawn together,
-since one weak setting is enough to excuse an anomaly: most rounds have the strongest guarantees, some have the system's
-defaults, and the others weaken one setting. All other settings are drawn one by one: what the system `varies`, and each
-`{choose:…}` in a command.
+A setting that decides what is guaranteed is a dimension of the system's `GuaranteeTable`. These are sampled together,
+since one weak setting is enough to make an anomaly expected: most runs have the strongest guarantees, some have the
+system's defaults, and the others weaken one setting. All other settings are sampled one by one: what the system
+`varies`, and each `{choose:…}` in a command.
 """
 
 from __future__ import annotations
@@ -31,15 +31,15 @@ STRONGEST: Final = "the strongest guarantees"
 DEFAULT: Final = "the default guarantees"
 WEAKER: Final = "weaker guarantees"
 STRENGTHS: Final = {STRONGEST: 5.0, DEFAULT: 1.5, WEAKER: 0.8}
-"""The weight of each. Most users run the defaults, so their code deserves rounds too."""
+"""The weight of each. Most users run the defaults, so their code deserves runs too."""
 PROMISING: Final = 2.0
 """The weight of the value that a system `varies` first. Each other value has 1."""
 OTHER_NAMES: Final = ("workload", "nodes", "rate", "concurrency")
-"""The names of a round's other values, which no setting may take."""
+"""The names of a run's other values, which no setting may take."""
 
 
 def label_option(option: str, value: Setting, workload: str = "") -> Column:
-    """Return what reports call a value of an option of the system, or of a workload."""
+    """Return the report label for a value of an option of the system, or of a workload."""
     return Column(name=option.replace("_", "-"), value=format_value(value), workload=workload)
 
 
@@ -48,7 +48,7 @@ def find_plan_option(test: Test, option: str) -> str:
     return find_option_name(test.plan.options, test.system.name, option)
 
 
-class GuaranteeDraws:
+class GuaranteeSampler:
     """The configurations that the user has left open.
 
     Attributes:
@@ -108,7 +108,7 @@ def _list_open_dimensions(test: Test, fixed_options: Collection[str]) -> dict[st
 
 @dataclass(frozen=True, kw_only=True)
 class _ServerSetting:
-    """A server setting that rounds vary.
+    """A server setting that runs vary.
 
     Attributes:
         source: The name of one of the system's options, or a `{choose:…}` in one of its commands.
@@ -119,7 +119,7 @@ class _ServerSetting:
     values: Mapping[Column, Setting]
 
 
-class SettingDraws:
+class SettingSampler:
     """The settings that change no guarantee."""
 
     def __init__(self, test: Test, plan: Plan, fixed_options: Collection[str]) -> None:

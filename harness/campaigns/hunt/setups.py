@@ -1,7 +1,7 @@
-"""Draws what a round of a hunt tests: its workload with its options, its number of nodes, and what is guaranteed.
+"""Samples what each run of a hunt tests: its workload with its options, its number of nodes, and what is guaranteed.
 
-Together these decide the checkers and the faults that are possible, so each such *setup* is resolved like a plan of a
-user. A combination that the system rejects is replaced by a plainer one.
+Together these decide the checkers and the faults that are possible, so each such *setup* is resolved like a user's
+plan. A combination that the system rejects is replaced by a plainer one.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from splitbrain.base import registry
 from splitbrain.base.errors import PlanError
 from splitbrain.base.words import join_words
 from splitbrain.harness.campaigns.hunt.balancer import Picks
-from splitbrain.harness.campaigns.hunt.settings import Configuration, GuaranteeDraws, find_plan_option, label_option
+from splitbrain.harness.campaigns.hunt.settings import Configuration, GuaranteeSampler, find_plan_option, label_option
 from splitbrain.harness.faults.schedule.scenarios import find_scenario
 from splitbrain.harness.runs.guarantees import may_kill_all
 from splitbrain.harness.runs.resolve import Test, resolve
@@ -49,13 +49,13 @@ SIZES: Final = {1: 1.3, 3: 2.0, 5: 0.9}
 """The weight of each other number of nodes. A single node has no replica that could hide what its disk has lost."""
 SIZING_FIELDS: Final = frozenset({"nodes", "faults", "scenarios", "operations", "target"})
 """The fields of a plan that name the nodes, or are written for their number."""
-"""With these, a user says what must hold with the settings as they are."""
+"""With these, a user specifies what must hold with the settings as they are."""
 UNUSUAL_OPTIONS: Final = 2.5
-"""About how many options of a round are unusual. If all were at once, they would undo each other."""
+"""About how many options of a run are unusual. If all were, they would undo each other."""
 UNUSUAL_SHARE_MAX: Final = 0.6
 CONTENDED: Final = "contended"
 OPTION_STYLES: Final = {CONTENDED: 1.5, "mixed": 1.0}
-"""A real hunt has too few rounds to combine the options of a race by chance. So they come first, and often."""
+"""A real hunt has too few runs to combine the options of a race by chance. So they come first, and often."""
 TESTS_CACHED: Final = 256
 
 
@@ -69,12 +69,12 @@ class Setup:
     options: tuple[tuple[str, Setting], ...] = ()
 
 
-class SetupDraws:
+class SetupSampler:
     """The setups that the user has left open.
 
     Attributes:
         chooses_workload: Whether the user has left the workload open.
-        supported: The operations that the clients have; None while they are programs that have not said so.
+        supported: The operations that the clients have; None while they are programs that have not declared them.
         tests: The plainest test of each workload that can give a finding, the plan's own first.
         durable_test: A test whose nodes keep their data when all are killed, if those of the user's test do not.
             It has the strongest guarantees, and one node if only that is enough.
@@ -101,7 +101,7 @@ class SetupDraws:
         self._has_programs = self.supported is None
 
         is_checked_by_user = "check" in fields
-        self._guarantees = GuaranteeDraws(test, test.plan.options if is_checked_by_user else self._typed_options)
+        self._guarantees = GuaranteeSampler(test, test.plan.options if is_checked_by_user else self._typed_options)
         self._plainest = Setup(
             workload=test.plan.workload, nodes=test.plan.nodes, configuration=self._guarantees.strongest
         )
@@ -155,14 +155,14 @@ class SetupDraws:
         return sizes
 
     def drop_size(self, nodes: int) -> None:
-        """Draw this number of nodes no more. It is not the usual one."""
+        """Stop sampling this number of nodes. It is not the usual one."""
         self._dropped_sizes.add(Column(name="nodes", value=str(nodes)))
 
     def _weigh_workloads(self) -> dict[Column, float]:
         weights = {}
         for name, test in self.tests.items():
             if self.supported is None or not self.chooses_workload:
-                is_supported = name == next(iter(self.tests))  # only the first one is drawn
+                is_supported = name == next(iter(self.tests))  # only the first one is sampled
             else:
                 needed = test.workload.find_needed(test.plan)
                 if test.workload.reads_ranges and self._has_programs:
@@ -198,16 +198,16 @@ class SetupDraws:
         nodes: int | None = None,
         may_be_single: bool = True,
     ) -> tuple[Test, list[Column], list[Column]]:
-        """Choose a setup. Until the system has served a round, it has the usual number of nodes.
+        """Choose a setup. Until the system has served a run, it has the usual number of nodes.
 
         Args:
-            is_plain: Whether it has the first workload, with its usual options. Once a round has been served, it
+            is_plain: Whether it has the first workload, with its usual options. Once a run has been served, it
                 also has those that only add an operation, such as deletes.
             nodes: The number of nodes that it gets if that is possible; None for any.
             may_be_single: Whether a cluster may be replaced by a single node.
 
         Returns:
-            Its test, its values, and those of them that go without saying.
+            Its test, its values, and those of them that are defaults.
 
         Raises:
             PlanError: The client supports no workload.
@@ -215,8 +215,8 @@ class SetupDraws:
         workloads = self._weigh_workloads()
         if not workloads:
             offered = ", ".join(sorted(self.supported or ())) or "nothing"
-            raise PlanError(f"The client offers {offered}, which is too little for a workload. Name one with -w.")
-        if is_plain:  # this is not its turn, or the other rounds would hardly ever have it
+            raise PlanError(f"The client offers {offered}, which is too little for a workload. Specify one with -w.")
+        if is_plain:  # this is not its turn, or the other runs would hardly ever have it
             workloads = {next(iter(workloads)): 1.0}
         workload = picks.choose(workloads).value
         setup = replace(self._plainest, workload=workload)
@@ -231,7 +231,7 @@ class SetupDraws:
             setup = self._prefer(replace(setup, nodes=int(size.value)), setup)
         has_usual_options = is_plain or picks.is_plain
         contended = [] if has_usual_options else self._choose_contended(workload, picks)
-        # A race keeps the strongest guarantees, and so does a single node that is drawn for what it guarantees.
+        # A race keeps the strongest guarantees, and so does a single node that is sampled for what it guarantees.
         is_alone_for_guarantees = setup.nodes == 1 < self._plainest.nodes and self.durable_test is not None
         if not contended and not is_alone_for_guarantees:
             setup = self._prefer(replace(setup, configuration=self._guarantees.choose(picks)), setup)
@@ -276,7 +276,7 @@ class SetupDraws:
         return added
 
     def _adds_operation(self, workload_name: str, option: str) -> bool:
-        """Deletes or large values are added to the usual operations, so they take nothing away from a round."""
+        """Deletes or large values are added to the usual operations, so they take nothing away from a run."""
         workload = self.tests[workload_name].workload
         usual, *_ = workload.varies[option]
         return option in workload.option_needs and not usual
@@ -326,14 +326,14 @@ class SetupDraws:
         return columns
 
     def describe_blind_spots(self) -> list[str]:
-        """Say which workloads and options no round can have, because the clients lack their operations."""
-        drawn = [column.value for column in self._weigh_workloads()]
+        """List the workloads and options that no run can have, because the clients do not support their operations."""
+        sampled = [column.value for column in self._weigh_workloads()]
         sentences = []
-        left_out = [name for name in WORKLOADS if name not in drawn]
+        left_out = [name for name in WORKLOADS if name not in sampled]
         if left_out and self.chooses_workload:
             sentences.append(f"Workloads that the clients or the guarantees rule out: {', '.join(left_out)}.")
         lacking = {}
-        for name in drawn:
+        for name in sampled:
             test = self.tests[name]
             for option in test.workload.varies:
                 if operation := self._find_lacking_operation(test, option):
@@ -341,7 +341,9 @@ class SetupDraws:
         if lacking:
             operations = join_words(list(dict.fromkeys(lacking.values())))
             sentences.append(f"Not tested: {join_words(list(lacking))}, because the clients do not offer {operations}.")
-        undecidable = [format_flag(option) for name in drawn for option in _list_undecidable_options(self.tests[name])]
+        undecidable = [
+            format_flag(option) for name in sampled for option in _list_undecidable_options(self.tests[name])
+        ]
         if undecidable:
             sentences.append(
                 f"Not tested: {join_words(undecidable)}, because the checkers need values that are unique."
@@ -350,7 +352,7 @@ class SetupDraws:
 
 
 def is_race(picks: Picks) -> bool:
-    """Whether a round has chosen the options under which its clients race most."""
+    """Whether a run has chosen the options under which its clients race most."""
     return CONTENDED in picks.chosen
 
 

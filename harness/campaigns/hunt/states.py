@@ -1,4 +1,4 @@
-"""The states that a hunt tries to reach, and which of them a round has reached.
+"""The states that a hunt tries to reach, and which of them a run has reached.
 
 A state is named by a clause, such as "a server crashed during catch-up".
 """
@@ -17,17 +17,17 @@ from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan
 from splitbrain.plan.script import CATCH_UP, PHASES, START, FileOperation, describe_phase
 
-LAGGED: Final = "a follower was kept away from many writes"
-SENT_SNAPSHOT: Final = "a follower was seen to get a snapshot"
+LAGGED: Final = "a follower lagged by many writes"
+SENT_SNAPSHOT: Final = "a follower installed a snapshot"
 SNAPSHOT_LOG: Final = re.compile(
     r"\b(installing|installed|receiving|received|sending|sent|getting|replaced by)\b[\w ]{0,30}snapshot|full resync",
     re.IGNORECASE,
 )
 """How servers usually log that one sends its whole state to another."""
 LAG_WRITES_MAX: Final = 5_000
-"""No round waits for more writes."""
+"""No run waits for more writes."""
 LAG_FACTORS: Final = (1, 2, 4)
-"""While no snapshot is seen, rounds try these multiples of the expected lag in turn."""
+"""While no snapshot is seen, runs try these multiples of the expected lag in turn."""
 
 
 def name_crash(phase: str) -> str:
@@ -73,27 +73,27 @@ def _read_logs(finished: FinishedRun) -> Iterator[str]:
 
 
 class ReachedStates:
-    """The states that the rounds of one hunt have reached."""
+    """The states that the runs of one hunt have reached."""
 
     def __init__(self) -> None:
         self._reached: set[str] = set()
         self._lags_in_vain = 0
 
     def learn(self, states: frozenset[str]) -> None:
-        """Add the states of a round."""
+        """Add the states of a run."""
         self._reached |= states
         if LAGGED in states and SENT_SNAPSHOT not in states:
             self._lags_in_vain += 1
 
     def choose_lag_writes(self, system: System, plan: Plan) -> int:
-        """Return by how many writes a follower is to lag in a round with this plan."""
+        """Return by how many writes a follower is to lag in a run with this plan."""
         expected = system.find_snapshot_lag(unprefix_options(plan.options, system.name))
         if expected is None or expected > LAG_WRITES_MAX:
             expected = LAG_WRITES
         return min(LAG_WRITES_MAX, expected * LAG_FACTORS[self._lags_in_vain % len(LAG_FACTORS)])
 
     def describe_unreached(self, phases: Sequence[str], *, has_followers: bool) -> str:
-        """Name the states that no round has reached, in a sentence; "" if there is none.
+        """List the states that no run has reached, in a sentence; "" if there is none.
 
         Args:
             phases: The phases that the hunt's scenarios can cause.
@@ -103,4 +103,4 @@ class ReachedStates:
         if has_followers:
             wanted = [SENT_SNAPSHOT, name_crash(CATCH_UP), *wanted]
         unreached = [state for state in wanted if state not in self._reached]
-        return f"No round reached these states: {'; '.join(unreached)}." if unreached else ""
+        return f"No run reached these states: {'; '.join(unreached)}." if unreached else ""

@@ -1,10 +1,10 @@
-"""What each round of a hunt tries.
+"""What each run of a hunt tries.
 
-A round has only a few of the possible faults, since many at once undo each other: a cluster that is always down writes
+A run has only a few of the possible faults, since too many suppress each other: a cluster that is always down writes
 no snapshot (Groce et al., Swarm Testing, ISSTA 2012). It also has one value for everything else that can vary. So a few
-dozen rounds are enough to try most values once. Whatever the user has set stays as it is.
+dozen runs are enough to try most values once. Whatever the user has set stays as it is.
 
-This module puts a round together. Its parts are drawn in `setups`, `settings`, `loads`, `faults` and `crashes`.
+This module assembles a run. Its parts are sampled in `setups`, `settings`, `loads`, `faults` and `crashes`.
 """
 
 from __future__ import annotations
@@ -17,27 +17,29 @@ import msgspec
 
 from splitbrain.base.errors import PlanError
 from splitbrain.base.system_files import short_name
+from splitbrain.base.words import join_words
 from splitbrain.harness.campaigns.hunt import lengths
 from splitbrain.harness.campaigns.hunt.balancer import Balancer, Picks
-from splitbrain.harness.campaigns.hunt.crashes import KNOWN_FINDING_TURNS, CrashDraws, find_causes, repeat_causes
+from splitbrain.harness.campaigns.hunt.crashes import KNOWN_FINDING_TURNS, CrashSampler, find_causes, repeat_causes
 from splitbrain.harness.campaigns.hunt.faults import (
-    FaultDraws,
+    FaultSampler,
     choose_kinds,
     describe_missing_kinds,
+    find_missing_kinds,
     needs_tracer,
     plan_condition,
     plan_restart,
 )
-from splitbrain.harness.campaigns.hunt.loads import LoadDraws
+from splitbrain.harness.campaigns.hunt.hunt_run import HuntRunFacts, Sample
+from splitbrain.harness.campaigns.hunt.loads import LoadSampler
 from splitbrain.harness.campaigns.hunt.novelty import Novelty
-from splitbrain.harness.campaigns.hunt.rounds import Draw, RoundFacts
-from splitbrain.harness.campaigns.hunt.settings import SettingDraws
-from splitbrain.harness.campaigns.hunt.setups import SetupDraws, is_race
+from splitbrain.harness.campaigns.hunt.settings import SettingSampler
+from splitbrain.harness.campaigns.hunt.setups import SetupSampler, is_race
 from splitbrain.harness.campaigns.hunt.states import ReachedStates
 from splitbrain.harness.clients.choices import reopen
-from splitbrain.harness.faults.blind_spots import BUGS, describe_blind_spots
 from splitbrain.harness.faults.catalogue import available_faults, find_fault
-from splitbrain.harness.faults.schedule.scenarios import draw_scenarios
+from splitbrain.harness.faults.not_tested import BUGS, list_not_tested
+from splitbrain.harness.faults.schedule.scenarios import sample_scenarios
 from splitbrain.harness.runs.guarantees import may_kill_all
 from splitbrain.harness.runs.resolve import Test, can_stop_early, resolve, select
 from splitbrain.history.profile import Profile
@@ -52,13 +54,16 @@ from splitbrain.verdicts.hunt import Column
 SCHEDULERS: Final = {"fifo": 2.0, "random": 2.0, "pct": 1.0}
 PCT_DEPTHS: Final = (2, 3, 4)
 CALM_SHARE: Final = 1 / 3
-"""The share of a race that passes before its first scenario. Clients cannot race while the cluster is down."""
+"""The fraction of a race that passes before its first scenario. Clients cannot race while the cluster is down."""
 UNDECIDED_MAX: Final = 3
-"""A value is drawn no more after this many rounds without a decision, if it never had one and another value did."""
+"""A value is no longer sampled after this many runs without a verdict, if it never had one and another value did."""
 FAULT_FIELDS: Final = frozenset({"nemesis", "faults", "scenarios"})
 """The fields of a plan with which a user chooses the faults."""
 FAULT_TUNING_FIELDS: Final = frozenset({"faults", "target", "partition", "interval_s", "duration_s"})
 """The fields that rule out scenarios, which choose their own targets and times."""
+MAIN_FAULTS: Final = ("partition", "kill", "pause", "power", "clock-skew")
+FAULTS_NAMED: Final = 5
+"""How many untested fault types the terminal summary names, `MAIN_FAULTS` first."""
 
 
 def _choose_options_for_faults(test: Test, fields: Fields) -> dict[str, Setting]:
@@ -84,15 +89,15 @@ def _are_faults_tuned(test: Test, fields: Fields) -> bool:
 
 
 class Swarm:
-    """Draws the plans of a hunt's rounds, and learns from their results.
+    """Samples the plans of a hunt's runs, and learns from their results.
 
     The same calls in the same order give the same plans.
 
     Attributes:
-        test: What the user described, with all fault types that rounds may have.
+        test: What the user described, with all fault types that runs may have.
         plan: Its plan, with the choices in its commands still open.
         profile: The pace of the system, as far as it is known.
-        faults: The scenarios, conditions or fault types that rounds draw from.
+        faults: The scenarios, conditions or fault types that runs sample from.
     """
 
     def __init__(self, fields: Fields, base_image: str | None = None) -> None:
@@ -121,13 +126,13 @@ class Swarm:
         self.plan = reopen(self.test.plan, self._typed_options)
         self.profile = Profile()
 
-        # What rounds can draw.
+        # What runs can sample.
         self._balancer = Balancer()
-        self.faults = FaultDraws(self.test, may_use_scenarios=may_use_scenarios)
-        self._setups = SetupDraws(self.test, all_fields, self._user_fields, self.faults.has_useful)
+        self.faults = FaultSampler(self.test, may_use_scenarios=may_use_scenarios)
+        self._setups = SetupSampler(self.test, all_fields, self._user_fields, self.faults.has_useful)
         if not self._setups.tests and FAULT_FIELDS.isdisjoint(fields):
             self.faults.ignores_guarantees = True
-            self._setups = SetupDraws(self.test, all_fields, self._user_fields, self.faults.has_useful)
+            self._setups = SetupSampler(self.test, all_fields, self._user_fields, self.faults.has_useful)
         if not self._setups.tests:
             raise PlanError(
                 f"With these options and faults, {short_name(self.plan.system)} guarantees nothing that can be tested."
@@ -137,17 +142,17 @@ class Swarm:
         if self._setups.durable_test is not None:
             self.faults.add_names_of(self._setups.durable_test)
         is_simulated = self.test.environment.is_simulated
-        self._has_long_rounds = self.faults.uses_scenarios and not is_simulated
-        self._settings = SettingDraws(self.test, self.plan, self._typed_options)
-        self._loads = LoadDraws(self.test, self.choose_length_s(), fields)
-        self._crashes = CrashDraws(
+        self._has_long_runs = self.faults.uses_scenarios and not is_simulated
+        self._settings = SettingSampler(self.test, self.plan, self._typed_options)
+        self._loads = LoadSampler(self.test, self.choose_length_s(), fields)
+        self._crashes = CrashSampler(
             self._list_crash_kinds(),
             self._balancer,
             usual_nodes=(self._setups.durable_test or self.test).plan.nodes,
             is_simulated=is_simulated,
             spares_majority=self._spares_majority,
         )
-        self._rounds = 0
+        self._runs = 0
 
         # What their results have shown.
         self._states = ReachedStates()
@@ -161,7 +166,7 @@ class Swarm:
         self._harmless: set[Hashable] = set()
         self._common_picks: dict[str, set[Hashable]] = {}  # by the identity of a finding
 
-    # ── what can be drawn ────────────────────────────────────────────────────────────────────────────────────────────
+    # ── what can be sampled ───────────────────────────────────────────────────────────────────────────────────────────
 
     @property
     def chooses_workload(self) -> bool:
@@ -169,7 +174,7 @@ class Swarm:
         return self._setups.chooses_workload
 
     def list_tests(self) -> list[Test]:
-        """List one test for each workload that rounds can have."""
+        """List one test for each workload that runs can have."""
         return list(self._setups.tests.values())
 
     def _list_crash_kinds(self) -> list[str]:
@@ -184,39 +189,39 @@ class Swarm:
         return [*self._setups.list_columns(), *self._settings.list_columns()]
 
     def list_values(self) -> list[Column]:
-        """List every value that rounds can draw, apart from faults."""
+        """List every value that runs can sample, apart from faults."""
         return [*self.list_columns(), *self._loads.list_columns(), *self._setups.list_options()]
 
     def list_crash_points(self) -> list[str]:
-        """Describe the crash points that rounds draw from now, the rarest first."""
+        """Describe the crash points that runs sample from now, the rarest first."""
         return self._crashes.list_points()
 
-    # ── drawing ──────────────────────────────────────────────────────────────────────────────────────────────────────
+    # ── sampling ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def choose_length_s(self) -> float:
-        """Return the length of the next round's main phase: enough for its scenarios, unless the user has set it."""
+        """Return the length of the next run's main phase: enough for its scenarios, unless the user has set it."""
         if self._is_length_set:
             return self.plan.time_limit_s
-        return lengths.choose_length_s(self.profile, self.test.system.lifecycle.elect_s, is_long=self._has_long_rounds)
+        return lengths.choose_length_s(self.profile, self.test.system.lifecycle.elect_s, is_long=self._has_long_runs)
 
-    def draw(self, seed: int, length_s: float) -> tuple[Plan, Draw]:
-        """Draw the next round, with this seed and a main phase of this length.
+    def sample(self, seed: int, length_s: float) -> tuple[Plan, Sample]:
+        """Sample the next run, with this seed and a main phase of this length.
 
         Raises:
             PlanError: The client supports no workload.
         """
-        self._rounds += 1
+        self._runs += 1
         random = Streams(seed).stream("swarm")
-        picks = Picks(self._balancer, random, is_plain=self._rounds == 1)
-        # Until real servers have worked, a failure with another size could as well be a mistake in their command.
+        picks = Picks(self._balancer, random, is_plain=self._runs == 1)
+        # Until real servers have worked, a failure with another size could also be an error in their command.
         has_served = self._has_served or self.test.environment.is_simulated
-        is_plain, nodes = self._crashes.choose_setup(self._rounds, has_served=has_served)
+        is_plain, nodes = self._crashes.choose_setup(self._runs, has_served=has_served)
         test, setup_values, usual_values = self._setups.choose(
             picks,
             has_served=has_served,
             is_plain=is_plain,
             nodes=nodes,
-            may_be_single=self._crashes.allows_single_node(self._rounds),
+            may_be_single=self._crashes.allows_single_node(self._runs),
         )
 
         # The faults.
@@ -224,11 +229,11 @@ class Swarm:
         if self._setups.durable_test is not None and not may_kill_all(test):
             crash_kinds = []
         crashes, fault_names = self._crashes.choose(
-            self._rounds, crash_kinds, self.faults.list_useful(test), picks.chosen, nodes=test.plan.nodes
+            self._runs, crash_kinds, self.faults.list_useful(test), picks.chosen, nodes=test.plan.nodes
         )
         for name in fault_names:
             self._balancer.count_turn(name)
-        count = lengths.count_faults(self.profile, self._rounds, length_s, is_long=self._has_long_rounds)
+        count = lengths.count_faults(self.profile, self._runs, length_s, is_long=self._has_long_runs)
         if fault_names or not crashes:
             fault_names = self.faults.choose(test, fault_names, count, picks, has_crashes=bool(crashes))
         kinds = self.faults.find_kinds(fault_names) | {crash.kind for crash in crashes}
@@ -273,7 +278,7 @@ class Swarm:
                 changes["op_timeout_s"] = lengths.choose_op_timeout_s(self.profile, plan.op_timeout_s)
             changes["stop_on_violation"] = plan.stop_on_violation or self._may_stop(test)
 
-        draw = Draw(
+        sample = Sample(
             faults=tuple(fault_names),
             conditions=tuple(conditions),
             crashes=tuple(crash.describe() for crash in dict.fromkeys(crashes)),
@@ -284,25 +289,25 @@ class Swarm:
             cluster_has_served=self._has_served,
             picks=tuple(picks.chosen),
         )
-        return msgspec.structs.replace(plan, **changes), draw
+        return msgspec.structs.replace(plan, **changes), sample
 
     def _plan_scenarios(
         self, test: Test, plan: Plan, names: list[str], length_s: float, random: Random
     ) -> list[PlannedFault]:
         lag_writes = self._states.choose_lag_writes(test.system, plan)
         faults = []
-        for fault in draw_scenarios(names, self.profile, length_s, random, lag_writes=lag_writes):
+        for fault in sample_scenarios(names, self.profile, length_s, random, lag_writes=lag_writes):
             waits_in_vain = plan.nodes == 1 and fault.until in ("elected", "served")  # it has no successor
             faults.append(msgspec.structs.replace(fault, until="") if waits_in_vain else fault)
         return faults
 
     def _may_restart_all(self, test: Test, kinds: Collection[str]) -> bool:
-        """Whether a real round with these fault types still has a guarantee to test if all its nodes are killed."""
+        """Whether a real run with these fault types still has a guarantee to test if all its nodes are killed."""
         may_kill = "kill" in test.plan.nemesis and may_kill_all(test) and not test.environment.is_simulated
         return may_kill and self.faults.is_guaranteed(test, {*kinds, "kill"})
 
     def _may_stop(self, test: Test) -> bool:
-        """Whether a real round may end at its first violation."""
+        """Whether a real run may end at its first violation."""
         return self._may_stop_early and can_stop_early(test) and not test.plan.check
 
     def _choose_world(self, world: dict[str, Setting], picks: Picks) -> dict[str, Setting]:
@@ -316,8 +321,8 @@ class Swarm:
 
     # ── learning ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def learn(self, plan: Plan, draw: Draw, facts: RoundFacts, *, is_decided: bool) -> None:
-        """Update what is known of the system from the result of a round."""
+    def learn(self, plan: Plan, sample: Sample, facts: HuntRunFacts, *, is_decided: bool) -> None:
+        """Update what is known of the system from the result of a run."""
         self.profile = self.profile.merge(facts.profile)
         if facts.operations:
             self._has_opened_clients = True
@@ -325,7 +330,7 @@ class Swarm:
             self._has_served = True
         if facts.supported is not None:
             self._setups.supported = facts.supported
-        self._crashes.learn(plan, draw, facts)
+        self._crashes.learn(plan, sample, facts)
         self._states.learn(facts.states)
         if facts.was_false_alarm:
             self._may_stop_early = False
@@ -333,17 +338,17 @@ class Swarm:
             self._refused_sizes.add(plan.nodes)
             self._setups.drop_size(plan.nodes)
             return
-        self._avoid_known_findings(draw.picks, facts, is_decided=is_decided)
+        self._avoid_known_findings(sample.picks, facts, is_decided=is_decided)
         if self._novelty.add(facts.signs | facts.states) and is_decided and not facts.broken:
-            self._balancer.reward(draw.picks)
+            self._balancer.reward(sample.picks)
         if is_decided:
             finished = facts.happened - {facts.unfinished}
-            for name in {*draw.faults, *draw.conditions} - finished:  # the round may have ended before its turn
+            for name in {*sample.faults, *sample.conditions} - finished:  # the run may have ended before its turn
                 self._balancer.give_back(name)
-        self._retire_undecided(draw.picks, is_decided=is_decided)
+        self._retire_undecided(sample.picks, is_decided=is_decided)
 
-    def _avoid_known_findings(self, picks: Collection[Hashable], facts: RoundFacts, *, is_decided: bool) -> None:
-        """If a finding comes again, put off what all its rounds have drawn, and no valid round has."""
+    def _avoid_known_findings(self, picks: Collection[Hashable], facts: HuntRunFacts, *, is_decided: bool) -> None:
+        """If a finding recurs, deprioritize what all its runs have sampled, and no valid run has."""
         if is_decided and not facts.broken:
             self._harmless.update(picks)
         suspects: set[Hashable] = set()
@@ -357,27 +362,25 @@ class Swarm:
             self._balancer.count_turn(pick, KNOWN_FINDING_TURNS)
 
     def _retire_undecided(self, picks: Collection[Hashable], *, is_decided: bool) -> None:
-        """Stop drawing what has never led to a decision, although other draws have."""
+        """Stop sampling what has never led to a verdict, although other choices have."""
         if is_decided:
             self._decided.update(picks)
         else:
             self._undecided.update(picks)
         if self._decided:
-            tried_enough = {pick for pick, rounds in self._undecided.items() if rounds >= UNDECIDED_MAX}
+            tried_enough = {pick for pick, runs in self._undecided.items() if runs >= UNDECIDED_MAX}
             self._balancer.retired = tried_enough - self._decided
 
     def describe_blind_spots(self) -> list[str]:
-        """Say which classes of bugs no round can show, and how to change that."""
-        sentences = describe_blind_spots(
-            self.test.build_environment(), self.plan.options, self.plan.list_custom_faults()
-        )
+        """List the classes of bugs that no run can detect, and how to change that."""
+        sentences = list_not_tested(self.test.build_environment(), self.plan.options, self.plan.list_custom_faults())
         if self.plan.nodes == 1:
             sentences = [sentence for sentence in sentences if not sentence.startswith(BUGS["net"])]
         if not self._keeps_data:
             reason = "durability is not guaranteed with these options"
             if "server" in self.plan.options:
-                reason = "nothing says that the system keeps its data: give your server {data}, or guarantee durability"
-            sentences.append(f"Bugs in recovery from the disk cannot show, because {reason}.")
+                reason = "the system is not known to persist its data: give your server {data}, or guarantee durability"
+            sentences.append(f"Not tested: recovery from disk, because {reason}.")
         if self.faults.uses_scenarios and self._keeps_data:
             phases = list(find_causes(self.faults.names, is_simulated=self.test.environment.is_simulated))
             if unreached := self._states.describe_unreached(phases, has_followers=self.plan.nodes > 1):
@@ -393,25 +396,43 @@ class Swarm:
         if self.faults.ignores_guarantees:
             subject = "The system" if self._setups.durable_test is None else "With more than one node, the system"
             sentences.append(
-                f"{subject} guarantees nothing under faults, so lost writes and stale reads are no findings."
+                f"{subject} guarantees nothing under faults, so lost writes and stale reads are not reported."
             )
         elif unguaranteed := self._list_unguaranteed():
-            sentences.append(f"Seldom drawn, because nothing is guaranteed under them: {', '.join(unguaranteed)}.")
+            sentences.append(f"Rarely tried, because nothing is guaranteed under them: {', '.join(unguaranteed)}.")
         return [*sentences, *self._setups.describe_blind_spots()]
 
+    def list_not_tested(self) -> list[str]:
+        """Summarize `describe_blind_spots` in a few words each, for one row of the terminal summary."""
+        names = []
+        if self.faults.ignores_guarantees:
+            names.append("lost writes and stale reads (not guaranteed under faults)")
+        if not self._keeps_data:
+            names.append("recovery from disk")
+        if self._spares_majority:
+            names.append("loss of a majority")
+        if self._crashes.is_tracer_harmful or not self._crashes.kinds:
+            names.append("crash points")
+        missing = sorted(find_missing_kinds(self.test), key=lambda kind: not kind.startswith(MAIN_FAULTS))
+        if len(missing) > FAULTS_NAMED + 1:
+            names.append(f"{', '.join(missing[:FAULTS_NAMED])} and {len(missing) - FAULTS_NAMED} more fault types")
+        elif missing:
+            names.append(f"{join_words(missing)} faults")
+        return names
+
     def _list_unguaranteed(self) -> list[str]:
-        """List the scenarios or kinds under which no workload has a guarantee to test."""
+        """List the scenarios or fault types under which no workload has a guarantee to test."""
         first, *others = [self.faults.list_unguaranteed(test) for test in self._setups.tests.values()]
         return [name for name in first if all(name in other for other in others)]
 
     def describe_lessons(self) -> list[str]:
-        """Say what the rounds have shown about the system."""
+        """Describe what the runs have shown about the system."""
         sentences = [self.profile.describe(), self._crashes.catalog.describe()]
         for nodes in sorted(self._refused_sizes):
-            sentences.append(f"With --nodes {nodes} the system served nobody, so no later round had that.")
+            sentences.append(f"With --nodes {nodes} no operation succeeded, so later runs avoided that size.")
         if self.chooses_workload and self.plan.options.get("client"):
             if self._setups.supported is not None:
                 sentences.append(f"The client offers {', '.join(sorted(self._setups.supported))}.")
             elif self._has_opened_clients:
-                sentences.append('The client lists no "operations" in its answer to `open`, so it got one workload.')
+                sentences.append('The client lists no "operations" in its response to `open`, so it got one workload.')
         return [sentence for sentence in sentences if sentence]

@@ -1,4 +1,4 @@
-"""Measures where the seconds of a round on real nodes go.
+"""Breaks down the duration of a run on real nodes.
 
 Each second belongs to one part: a phase of the run or, in the main phase, one of the four states of its faults.
 
@@ -20,7 +20,7 @@ CHANGING: Final = "injecting and healing"
 AWAITING_SERVICE: Final = "waiting for service"
 PAUSES: Final = "pauses"
 REST: Final = "workers and reports"
-"""What a round takes besides its run: its worker starts, and reports are written."""
+"""The overhead of a run: starting its worker, and writing reports."""
 PHASES: Final = {
     "provision": "starting nodes",
     "set up": "first leader",

@@ -1,7 +1,7 @@
-"""A nightly run makes the runs of some configurations, and compares them with what is expected of each.
+"""A nightly run tests a list of configurations, and compares each result with what is expected.
 
 - `campaign`: the nightly run itself
-- `file`: the configurations of `splitbrain nightly`, from a TOML file; `summary` ends such a nightly run
+- `file`: the configurations of `splitbrain nightly`, from a TOML file; `summary` reports the results
 - `matrix`: the configurations of `splitbrain run --matrix`, from a system's guarantee table
 - `known_anomalies`: the configurations of `splitbrain demo anomalies`, from published anomalies
 

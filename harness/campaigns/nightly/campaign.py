@@ -1,8 +1,8 @@
-"""Makes the runs of some configurations, each with one seed after another, and says whether they went as expected.
+"""Runs each configuration with consecutive seeds, and reports whether the results are as expected.
 
-case = NightlyCase(name="etcd", plan=plan, expect="holds")
-nightly run = Nightly([NightlyConfiguration(case, runs=20)])
-run_campaign(nightly run, workers, store).finish(nightly.exit_code)
+run = ConfigurationRun(name="etcd", plan=plan, expect="holds")
+nightly = Nightly([NightlyConfiguration(run, runs=20)])
+run_campaign(nightly, workers, store).finish(nightly.exit_code)
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ import msgspec
 from splitbrain.archive import index
 from splitbrain.archive.record import Expect, Record, name_faults, name_nightly
 from splitbrain.base import clock
-from splitbrain.harness.campaigns.cases import Case, CaseResult, WorkerContext
 from splitbrain.harness.campaigns.options import WHOLE, Shard
+from splitbrain.harness.campaigns.planned_runs import PlannedRun, WorkerContext, WorkerResult
 from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.tally import (
     FAILED_CODE,
@@ -27,51 +27,51 @@ from splitbrain.harness.campaigns.tally import (
     RunTally,
     pick_most_urgent,
 )
-from splitbrain.harness.clients.choices import draw_choices
+from splitbrain.harness.clients.choices import sample_choices
 from splitbrain.harness.publishing.records import configuration_of
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.plan import Plan
 from splitbrain.verdicts.result import Result
 
 SUMMARY_CODES: Final = (SURPRISE_CODE, INCONCLUSIVE_CODE, FAILED_CODE)
-"""The exit codes that the summary of a named nightly run recomputes, from the known findings and the earlier nightly runs."""
+"""The exit codes that a nightly summary recomputes from the known findings and earlier results."""
 
 
 @dataclass(frozen=True, kw_only=True)
-class NightlyCase(Case[None]):
-    """One run of a nightly run.
+class ConfigurationRun(PlannedRun[None]):
+    """One planned run of a configuration, with its expected result.
 
     Attributes:
         expect: What it should show.
-        finds: With "shows": kinds of anomalies, of which it should show one.
-        configuration: The place of its configuration in the nightly run, from 0.
+        finds: With "shows": anomaly types, of which it should show one.
+        configuration: The index of its configuration in the nightly run, from 0.
     """
 
     expect: Expect = "may break"
     finds: tuple[str, ...] = ()
     configuration: int = 0
 
-    def make(self, context: WorkerContext) -> CaseResult[None]:
+    def make(self, context: WorkerContext) -> WorkerResult[None]:
         finished = context.execute(resolve(self.plan, base_image=self.base_image))
         return self.compare(finished.result, context.conclude(finished, is_worth_keeping=True))
 
-    def compare(self, result: Result, case_result: CaseResult[None]) -> CaseResult[None]:
-        """Say in the case's result whether the run is evidence, and whether it is a surprise."""
+    def compare(self, result: Result, worker_result: WorkerResult[None]) -> WorkerResult[None]:
+        """Record in the result whether the run is decided, and whether its outcome is unexpected."""
         if self.expect == "shows":  # only a run that shows the anomaly is evidence
             shown = [finding.kind.name for finding in (*result.findings, *result.symptoms) if not finding.is_unclear]
-            case_result = replace(case_result, is_decided=any(name in shown for name in self.finds))
-        if self.expect == "holds" or case_result.outcome != "violation":
-            return case_result
+            worker_result = replace(worker_result, is_decided=any(name in shown for name in self.finds))
+        if self.expect == "holds" or worker_result.outcome != "violation":
+            return worker_result
         findings = result.findings
         not_excused = [finding.kind.name for finding in findings if finding.guaranteed is not False]
         unexpected = [name for name in not_excused if name not in self.finds]
         if unexpected:  # the run's headline may name another anomaly
-            case_result = replace(
-                case_result, reason=f"Unexpected: {', '.join(unexpected)}. {case_result.reason}".rstrip()
+            worker_result = replace(
+                worker_result, reason=f"Unexpected: {', '.join(unexpected)}. {worker_result.reason}".rstrip()
             )
         # A configuration that is broken on purpose often shows more than the anomaly that it is known for.
         is_allowed = self.expect == "shows" or (bool(findings) and not unexpected)
-        return replace(case_result, is_surprising=not is_allowed)
+        return replace(worker_result, is_surprising=not is_allowed)
 
     def complete_record(self, record: Record) -> Record:
         # A summary also covers the other runs of its day. What their commands expected must not change its verdict.
@@ -85,28 +85,28 @@ class NightlyConfiguration:
     """One plan with several seeds.
 
     Attributes:
-        case: Its first run. Each further run has the next seed.
+        planned_run: Its first run. Each further run has the next seed.
         runs: How many runs it gets at most.
-        enough: How many decided runs it needs. It ends as soon as it has them, or when a run fails or is a surprise.
-            With 0, it makes all runs, and half of them must be decided.
-        targets: What the faults of the first, second, ... run aim at; empty for the plan's target in every run.
+        enough: How many decided runs it needs. It ends as soon as it has them, or when a run fails or has an unexpected
+            outcome. With 0, it executes all runs, and half of them must be decided.
+        targets: What the faults of the first, second, ... run target; empty for the plan's target in every run.
     """
 
-    case: NightlyCase
+    planned_run: ConfigurationRun
     runs: int
     enough: int = 0
     targets: tuple[str, ...] = ()
 
     def build_plan(self, number: int) -> Plan:
         """Build the plan of a run. `number` counts from 0."""
-        plan = msgspec.structs.replace(self.case.plan, seed=self.case.plan.seed + number)
+        plan = msgspec.structs.replace(self.planned_run.plan, seed=self.planned_run.plan.seed + number)
         if self.targets:
             plan = msgspec.structs.replace(plan, target=self.targets[number % len(self.targets)])
-        return draw_choices(plan)
+        return sample_choices(plan)
 
 
 @dataclass
-class ConfigurationRuns:
+class ConfigurationProgress:
     """The runs of one configuration in this shard.
 
     Attributes:
@@ -138,7 +138,7 @@ class ConfigurationRuns:
 
 
 class Nightly(Campaign):
-    """One shard of the runs of some configurations. `on_run` gets each case with its result, in order.
+    """One shard of the runs of some configurations. `on_run` gets each planned run with its result, in order.
 
     Attributes:
         parts: The runs of each configuration that has some in this shard.
@@ -150,7 +150,7 @@ class Nightly(Campaign):
         self,
         configurations: Sequence[NightlyConfiguration],
         shard: Shard = WHOLE,
-        on_run: Callable[[NightlyCase, CaseResult[None]], None] = lambda _case, _result: None,
+        on_run: Callable[[ConfigurationRun, WorkerResult[None]], None] = lambda _run, _result: None,
     ) -> None:
         self.shard = shard
         self.parts = _select_runs(configurations, shard)
@@ -166,30 +166,30 @@ class Nightly(Campaign):
         """The most urgent exit code of its configurations."""
         return pick_most_urgent(*(part.exit_code for part in self.parts))
 
-    def next_case(self) -> NightlyCase | None:
+    def next_run(self) -> ConfigurationRun | None:
         for position, part in enumerate(self.parts):
             if part.needs_run():
                 plan = part.configuration.build_plan(part.numbers[part.begun])
                 part.begun += 1
-                return replace(part.configuration.case, plan=plan, configuration=position)
+                return replace(part.configuration.planned_run, plan=plan, configuration=position)
         return None
 
-    def add(self, case: NightlyCase, result: CaseResult[None]) -> None:
-        self.parts[case.configuration].tally.add(result)
-        self._on_run(case, result)
+    def add(self, planned_run: ConfigurationRun, result: WorkerResult[None]) -> None:
+        self.parts[planned_run.configuration].tally.add(result)
+        self._on_run(planned_run, result)
 
     def choose_name(self, store: Path, hunted: Sequence[tuple[tuple[str, str], int]] = ()) -> None:
-        """Give the nightly run its name in a store. A summary then checks it, and compares it with the nightly runs before.
+        """Name the nightly run within a store, so that a summary can compare it with earlier ones.
 
         Args:
             hunted: The combination and the first seed of each hunt that belongs to the nightly run.
         """
         planned = []
         for part in self.parts:
-            plan = part.configuration.case.plan
+            plan = part.configuration.planned_run.plan
             combination = find_combination(plan)
             planned += [(combination, plan.seed + number) for number in part.numbers]
-        combinations = {find_combination(configuration.case.plan) for configuration in self._configurations}
+        combinations = {find_combination(configuration.planned_run.plan) for configuration in self._configurations}
         combinations |= {combination for combination, _seed in hunted}
         # Shards may share a store. Another shard's runs of these combinations have other seeds, and are part of the
         # same nightly run.
@@ -205,7 +205,7 @@ def find_combination(plan: Plan) -> tuple[str, str]:
     return configuration_of(plan).key, name_faults(plan.nemesis)
 
 
-def _select_runs(configurations: Sequence[NightlyConfiguration], shard: Shard) -> list[ConfigurationRuns]:
+def _select_runs(configurations: Sequence[NightlyConfiguration], shard: Shard) -> list[ConfigurationProgress]:
     """Give the runs to the shards in turn, and return this shard's.
 
     With 3 runs of each configuration, shard 2/2 gets run 1 of the first, and runs 0 and 2 of the second.
@@ -215,19 +215,19 @@ def _select_runs(configurations: Sequence[NightlyConfiguration], shard: Shard) -
     for configuration in configurations:
         numbers = range(configuration.runs)
         first = (shard.number - 1 - turn) % shard.count
-        if configuration.enough:  # each of its runs depends on those before it, so one shard makes them all
+        if configuration.enough:  # each of its runs depends on those before it, so one shard executes them all
             numbers = numbers if first == 0 else range(0)
             turn += 1
         else:
             numbers = numbers[first :: shard.count]
             turn += configuration.runs
         if numbers:
-            parts.append(ConfigurationRuns(configuration, numbers))
+            parts.append(ConfigurationProgress(configuration, numbers))
     return parts
 
 
 def _describe(configuration: NightlyConfiguration, **changes: int) -> tuple[object, ...]:
     """Return all that determines a configuration's runs, with these changes to its plan."""
-    case = configuration.case
-    plan = msgspec.structs.replace(case.plan.masked(), **changes)
-    return plan, case.expect, case.finds, configuration.runs, configuration.enough, configuration.targets
+    planned_run = configuration.planned_run
+    plan = msgspec.structs.replace(planned_run.plan.masked(), **changes)
+    return plan, planned_run.expect, planned_run.finds, configuration.runs, configuration.enough, configuration.targets

@@ -10,8 +10,8 @@
     expect = "shows"                            # or "holds"; the default is "may break"
     finds = ["lost-write"]
     [[configurations]]
-    plan = "valkey.toml"                        # a plan file; every `plan` of a nightly run may be one
-    [[hunts]]                                   # after the runs; each shard makes its share of the rounds
+    plan = "valkey.toml"                        # a plan file; any `plan` may be a file name
+    [[hunts]]                                   # after the runs; the shards divide the hunt's runs
     time_limit_s = 600
     plan = { system = "etcd" }
 
@@ -33,9 +33,9 @@ from splitbrain.archive.record import Expect
 from splitbrain.base.errors import PlanError, UsageError, find_meant
 from splitbrain.base.memory import read_bounded
 from splitbrain.checkers.core.kinds import COMMON_KINDS
-from splitbrain.harness.analysis.installed_kinds import list_installed_kinds
+from splitbrain.harness.analysis.anomaly_types import list_anomaly_types
 from splitbrain.harness.campaigns.hunt.campaign import HuntOptions
-from splitbrain.harness.campaigns.nightly.campaign import NightlyCase, NightlyConfiguration, find_combination
+from splitbrain.harness.campaigns.nightly.campaign import ConfigurationRun, NightlyConfiguration, find_combination
 from splitbrain.harness.clients.choices import reopen
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.plan import Plan, read_plan
@@ -98,7 +98,7 @@ class WrittenConfiguration:
         """Complete its plan.
 
         Raises:
-            PlanError, UsageError: The plan is rejected, or `finds` names no kind of anomaly.
+            PlanError, UsageError: The plan is rejected, or `finds` is not an anomaly type.
         """
         test = resolve(self.fields)
         for name in self.finds:
@@ -107,16 +107,18 @@ class WrittenConfiguration:
                 advice = f" Did you mean {meant!r}?" if meant else " docs/reference/checkers.md lists the anomalies."
                 raise PlanError(f"`finds` of this nightly run names {name!r}, which no checker reports.{advice}")
         plan = reopen(test.plan, self.fields["options"])
-        case = NightlyCase(name=", ".join(find_combination(plan)), plan=plan, expect=self.expect, finds=self.finds)
-        return NightlyConfiguration(case, runs, enough=1 if self.expect == "shows" else 0)
+        planned_run = ConfigurationRun(
+            name=", ".join(find_combination(plan)), plan=plan, expect=self.expect, finds=self.finds
+        )
+        return NightlyConfiguration(planned_run, runs, enough=1 if self.expect == "shows" else 0)
 
 
 def _list_anomalies(test: Test) -> Iterator[str]:
-    """Yield the names of all kinds of anomalies. The test's own come first, since the others take time to load."""
+    """Yield the names of all anomaly types. The test's own come first, since the others take time to load."""
     for checker in test.checkers:
         yield from (kind.name for kind in checker.info.kinds)
     yield from (kind.name for kind in COMMON_KINDS)
-    yield from (kind.name for kind in list_installed_kinds())
+    yield from (kind.name for kind in list_anomaly_types())
 
 
 def read_nightly(path: Path) -> NightlyFile:
@@ -148,7 +150,7 @@ def list_configurations(
 
     Args:
         seed: Their default seed.
-        read_plan_file: Returns the fields of a plan file that the nightly run names.
+        read_plan_file: Returns the fields of a plan file that the nightly file refers to.
 
     Raises:
         PlanError: A field is invalid, or a plan file cannot be read.
@@ -160,9 +162,9 @@ def list_configurations(
         expect = own_fields.pop("expect", "may break")
         finds = own_fields.pop("finds", [])
         plan = own_fields.pop("plan", {})
-        mistake = _find_mistake(expect, finds, plan)
-        if mistake:
-            raise PlanError(f"Configuration {number} of this nightly run is invalid: {mistake}")
+        invalid = _validate(expect, finds, plan)
+        if invalid:
+            raise PlanError(f"Configuration {number} of this nightly run is invalid: {invalid}")
         own_fields = merge_fields(read_plan_file(plan) if isinstance(plan, str) else plan, own_fields)
         if not all(isinstance(part.get("options", {}), dict) for part in (shared, own_fields)):
             raise PlanError('The options of a configuration must be a table, such as { replication = "quorum" }.')
@@ -179,8 +181,8 @@ def list_configurations(
     return configurations
 
 
-def _find_mistake(expect: object, finds: object, plan: object) -> str:
-    """Say what is wrong with these three fields of a configuration; "" if nothing is."""
+def _validate(expect: object, finds: object, plan: object) -> str:
+    """Return what is wrong with these three fields of a configuration; "" if nothing is."""
     if not isinstance(plan, str | dict):
         return f'`plan` must name one file, such as "plan.toml", not {plan!r}.'
     if expect not in get_args(Expect):

@@ -13,12 +13,12 @@ from typing import Annotated, Final
 import msgspec
 
 from splitbrain.base.errors import UsageError, suggest_name
-from splitbrain.harness.campaigns.nightly.campaign import NightlyCase, NightlyConfiguration
+from splitbrain.harness.campaigns.nightly.campaign import ConfigurationRun, NightlyConfiguration
 from splitbrain.plan import Plan
 
 DIRECTORY: Final = Path(str(files("splitbrain.system_under_test") / "anomalies"))
 ATTEMPTS: Final = 3
-"""The most runs that try to show an anomaly."""
+"""The maximum number of runs that try to reproduce an anomaly."""
 CONTROLS: Final = 2
 """How many runs of its control must be valid."""
 SPARE_CONTROLS: Final = 2
@@ -32,13 +32,13 @@ class KnownAnomaly(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         name: Identifies it on the command line.
         title: What happens, as a heading.
         product, version: What shows it.
-        source: The address of a publication or a manual page that describes it.
+        source: The URL of a publication or a manual page that describes it.
         why: Why it happens, and what the control changes.
         expected: What a run should show, as a sentence.
-        finds: Kinds of anomalies (`Anomaly.name`). A run must show one of them; no other violation counts.
+        finds: Anomaly types (`Anomaly.name`). A run must show one of them; no other violation counts.
         run: The arguments of `splitbrain run` that show it, without a seed.
         control: The arguments for the safe configuration, under the same workload and faults.
-        seen, seen_in_control: What these commands showed when somebody last ran them, with the date.
+        seen, seen_in_control: What these commands showed when they were last run, with the date.
         ci: Whether the integration tests run it for its product.
     """
 
@@ -98,8 +98,8 @@ def select_entries(names: Sequence[str]) -> list[KnownAnomaly]:
 
 def build_configurations(entry: KnownAnomaly, run: Plan, control: Plan, controls: int) -> list[NightlyConfiguration]:
     """Build the two configurations of an entry from the plans of its commands. `controls` runs must be valid."""
-    attempt = NightlyCase(name=entry.name, plan=run, expect="shows", finds=entry.finds)
-    safe = NightlyCase(name=f"the control of {entry.name}", plan=control, expect="holds")
+    attempt = ConfigurationRun(name=entry.name, plan=run, expect="shows", finds=entry.finds)
+    safe = ConfigurationRun(name=f"the control of {entry.name}", plan=control, expect="holds")
     return [
         NightlyConfiguration(attempt, runs=ATTEMPTS, enough=1),
         NightlyConfiguration(safe, runs=controls + SPARE_CONTROLS, enough=controls),

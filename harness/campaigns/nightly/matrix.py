@@ -1,4 +1,4 @@
-"""Turns a system's guarantee table into the configurations of a nightly run: one for each row that `cells.py` chooses."""
+"""Turns a system's guarantee table into configurations, one for each selected row."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from splitbrain.base import registry
 from splitbrain.base.errors import UsageError
 from splitbrain.guarantees.cells import Cell, choose_cells
 from splitbrain.harness.analysis.suites import checked_guarantees
-from splitbrain.harness.campaigns.cases import CaseResult
-from splitbrain.harness.campaigns.nightly.campaign import NightlyCase, NightlyConfiguration
+from splitbrain.harness.campaigns.nightly.campaign import ConfigurationRun, NightlyConfiguration
+from splitbrain.harness.campaigns.planned_runs import WorkerResult
 from splitbrain.harness.faults.catalogue import find_fault, system_faults, usable_faults
 from splitbrain.harness.runs.resolve import select
 from splitbrain.interfaces.environment_kind import Environment, find_environment
@@ -40,25 +40,25 @@ CHOSEN_BY_ROW: Final = ("workload", "nemesis")
 """The fields of a plan for which a product's defaults are ignored."""
 TARGETS: Final = ("leader", "random", "minority", "one")
 POWER_TARGETS: Final = ("all", "leader", "random", "minority")
-"""Targets of the first, second, ... run of a row. A power cut of all nodes loses the most, so it comes first."""
+"""Targets of the first, second, ... run of a row. A power loss on all nodes loses the most, so it comes first."""
 
 
 @dataclass(frozen=True, kw_only=True)
-class RowCase(NightlyCase):
-    """One run of a row. It is evidence if it confirms the guarantees that are `guaranteed`, whatever else breaks."""
+class MatrixRun(ConfigurationRun):
+    """One run of a row. It is decided if it confirms the guarantees that are `guaranteed`, whatever else breaks."""
 
     guaranteed: tuple[str, ...]
 
-    def compare(self, result: Result, case_result: CaseResult[None]) -> CaseResult[None]:
-        case_result = replace(super().compare(result, case_result), is_decided=self._is_decided(result))
-        # No row allows answers that do not fit their requests.
+    def compare(self, result: Result, worker_result: WorkerResult[None]) -> WorkerResult[None]:
+        worker_result = replace(super().compare(result, worker_result), is_decided=self._is_decided(result))
+        # No row allows responses that do not match their requests.
         if any(verdict.counts.get("malformed_answers") for verdict in result.verdicts):
-            return replace(case_result, is_surprising=True)
-        if case_result.is_decided and case_result.outcome not in DECIDED:
+            return replace(worker_result, is_surprising=True)
+        if worker_result.is_decided and worker_result.outcome not in DECIDED:
             return replace(
-                case_result, reason=f"It counts, because the guarantees of its row held. {case_result.reason}"
+                worker_result, reason=f"It counts, because the guarantees of its row held. {worker_result.reason}"
             )
-        return case_result
+        return worker_result
 
     def _is_decided(self, result: Result) -> bool:
         if result.outcome in FAILED:
@@ -80,7 +80,7 @@ def list_rows(system_name: str, on: str) -> list[Cell]:
     """
     system = registry.load("systems", system_name)
     if system.guarantees is None:
-        raise UsageError(f"The system {system_name!r} does not say what it guarantees.")
+        raise UsageError(f"The system {system_name!r} has no guarantee table.")
     environment = find_environment(on)(1, None)
     choices = {option.name: option.choices or (True, False) for option in system.options}
     guarantees = system.guarantees.narrow(choices, _find_fault_kinds(system, environment))
@@ -96,22 +96,22 @@ def _find_fault_kinds(system: System, environment: Environment) -> set[str]:
 
 
 def build_configuration(cell: Cell, plan: Plan, runs: int | None) -> NightlyConfiguration:
-    """Build the configuration of a row from the plan of its first run. Each run aims its faults at other nodes.
+    """Build the configuration of a row from the plan of its first run. Each run targets different nodes.
 
     Args:
         runs: None for the default of the plan's environment.
     """
     guaranteed = tuple(guarantee for guarantee, status in cell.guarantees.items() if status.holds)
     guarantees_all = len(guaranteed) == len(cell.guarantees)
-    case = RowCase(
+    planned_run = MatrixRun(
         name=cell.describe(), plan=plan, expect="holds" if guarantees_all else "may break", guaranteed=guaranteed
     )
     targets: tuple[str, ...] = ()
     if cell.faults:
         loses_unsynced = any(find_fault(name).facts.loses_unsynced for name in cell.faults)
         targets = POWER_TARGETS if loses_unsynced else TARGETS
-    default_runs = SIMULATED_RUNS if case.is_simulated else 1
-    return NightlyConfiguration(case, runs or default_runs, targets=targets)
+    default_runs = SIMULATED_RUNS if planned_run.is_simulated else 1
+    return NightlyConfiguration(planned_run, runs or default_runs, targets=targets)
 
 
 def build_row_plan(cell: Cell, system_name: str, on: str, *, seed: int = 1, time_limit_s: float | None = None) -> Plan:

@@ -1,4 +1,4 @@
-"""`splitbrain init`: look at the current directory, and write a short plan that runs."""
+"""`splitbrain init`: look at the current directory, and write a starter plan."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from splitbrain.interfaces.arguments import Parser
 from splitbrain.plan.plan import find_compose_file
 from splitbrain.workloads.starters import LANGUAGES, format_starter
 
-DESCRIPTION: Final = """Write plan.toml, a short test for what is in this directory. In a Compose file,
-this finds the databases and the web service. It overwrites no file."""
+DESCRIPTION: Final = """Create plan.toml, a starter test plan for this directory. In a Compose file,
+this finds the databases and the web service. No file is overwritten."""
 EXAMPLES: Final = """examples:
   splitbrain init                      a plan for this directory
   splitbrain init deploy/compose.yaml  a plan for this Compose file
   splitbrain init --client client.mjs  a plan, and a client program
-  splitbrain init my-store             no plan, but a whole system in Python
+  splitbrain init my-store             a system definition in Python
 """
 
 
@@ -37,7 +37,7 @@ def build_parser() -> Parser:
 
 
 def main(argv: Sequence[str]) -> int:
-    """Write the files, and say what to do next; returns 0.
+    """Write the files, and print the next steps; returns 0.
 
     Raises:
         UsageError: A file exists already, or the Compose file cannot be read.

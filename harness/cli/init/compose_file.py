@@ -69,7 +69,7 @@ def _read_definitions(file: Path) -> dict[str, Any]:
 
 
 def read_services(file: Path) -> list[ComposeService]:
-    """Return the services that `docker compose up` starts, except those that seem to end at once.
+    """Return the services that `docker compose up` starts, except those that appear to be one-off jobs.
 
     Raises:
         UsageError: The file cannot be read, or has no services.

@@ -1,4 +1,4 @@
-"""The plans that `splitbrain init` writes, and what it says about each."""
+"""The plans that `splitbrain init` writes, and the instructions that it prints for each."""
 
 from __future__ import annotations
 
@@ -37,22 +37,22 @@ GUARANTEES: Final = {
     **dict.fromkeys(("register", "append", "set", "counter"), ("linearizability", "durability")),
     "queue": ("at-least-once", "durability"),
 }
-"""What a plan for Compose guarantees, by its workload. Only with durability are all copies of the data killed at once."""
+"""What a Compose plan checks, by workload. Only with durability are all copies of the data killed at once."""
 
 SERVER: Final = 'server = "./my-server --listen {host}:{port} --peers {peers} --data {data}"'
 PRACTICE: Final = f"""\
-# As it stands, this tests the practice store in a simulation.
+# Unmodified, this plan tests the simulated leader-follower store.
 nodes = 3
 time_limit_s = 20
 
 [options]
-# To test your own server, say how a node starts, and how clients talk to it:
+# To test your server, specify how to start a node and how clients connect:
 # {SERVER}
 # client = "redis://{{host}}:{{port}}"
 """
 REQUESTS: Final = (
     'client = "http://{host}:{port}"',
-    "# Change these to requests of your service. After -> comes the field of the answer that has the value.",
+    "# Change these to requests of your service. The name after -> is the response field that holds the value.",
     "# Instead of http_append, you can declare http_write, http_cas, http_increment or http_add.",
     """http_append = 'POST /lists/{key} {"item": {value}}'""",
     'http_read = "GET /lists/{key} -> items"',
@@ -106,7 +106,7 @@ def draft_without_compose(starter: Starter | None) -> Draft:
     """Return a plan for a server program."""
     if starter is None:
         advice = (
-            "There is no Compose file here, so it tests the practice store\n"
+            "There is no Compose file here, so it tests the leader-follower store\n"
             "until you fill in its last two lines. If no URL fits your protocol,\n"
             "`splitbrain init --client client.py` writes a client program. Try it:"
         )
@@ -120,7 +120,7 @@ def draft_without_compose(starter: Starter | None) -> Draft:
         SERVER,
         starter.format_option(),
     ]
-    advice = f"Say in the plan how your server starts, and fill in\nthe functions of {starter.file}. Then:"
+    advice = f"Add your server's command to the plan, and fill in\nthe functions of {starter.file}. Then:"
     return Draft("\n".join(lines) + "\n", advice, starter=starter)
 
 
@@ -137,11 +137,11 @@ def draft_for_compose(file: Path, starter: Starter | None) -> Draft:
     stores = [service for service in services if find_database(service)]
     called = _find_web_services([service for service in services if service not in stores])
     if called:
-        target = _aim_at_web_service(called, services)
+        target = _target_web_service(called, services)
     elif stores:
-        target = _aim_at_database(stores, file)
+        target = _target_database(stores, file)
     else:
-        target = _aim_at_all(services)
+        target = _target_all(services)
 
     fields = ['on = "compose"', "time_limit_s = 60", *target.fields]
     client, advice = target.client, target.advice
@@ -174,7 +174,7 @@ class _Target:
     fields: Sequence[str] = ()
 
 
-def _aim_at_web_service(called: Sequence[ComposeService], services: Sequence[ComposeService]) -> _Target:
+def _target_web_service(called: Sequence[ComposeService], services: Sequence[ComposeService]) -> _Target:
     others = [service for service in services if service not in called]
     hit = [service for service in others if _is_behind(service, called)]
     spared = [service for service in others if service not in hit]
@@ -182,8 +182,8 @@ def _aim_at_web_service(called: Sequence[ComposeService], services: Sequence[Com
     addresses = ",".join(f"{service.name}:{_find_http_port(service)}" for service in called)
     options = [f"call = {_quote(addresses)}  # where clients send their requests"]
     if hit:
-        description += f", while faults hit {_join_names(hit)}"
-        options.append(f"hit = {_quote(_join_names(hit))}  # where faults strike")
+        description += f", while faults target {_join_names(hit)}"
+        options.append(f"hit = {_quote(_join_names(hit))}  # the services that faults target")
     if hit and spared:
         description += f".\nFaults spare {_join_names(spared)}: add to `hit` what your service uses"
     advice = "Its two requests are only examples: change them to yours.\n"
@@ -198,7 +198,7 @@ def _is_behind(service: ComposeService, called: Sequence[ComposeService]) -> boo
     return bool(is_dependency or find_database(service) or CACHES.search(f"{service.name} {service.image}"))
 
 
-def _aim_at_database(stores: Sequence[ComposeService], file: Path) -> _Target:
+def _target_database(stores: Sequence[ComposeService], file: Path) -> _Target:
     kinds = [find_database(service) for service in stores]
     database = next(database for database in DATABASES if database in kinds)
     nodes = [service for service in stores if find_database(service) == database]
@@ -212,13 +212,13 @@ def _aim_at_database(stores: Sequence[ComposeService], file: Path) -> _Target:
     return _Target(_join_names(nodes), options, client, advice, workload=database.workload)
 
 
-def _aim_at_all(services: Sequence[ComposeService]) -> _Target:
+def _target_all(services: Sequence[ComposeService]) -> _Target:
     addresses = [f"{service.name}:{service.ports[0]}" if service.ports else service.name for service in services]
     return _Target(_join_names(services), [f"service = {_quote(','.join(addresses))}"], starter=Starter())
 
 
 def _find_web_services(services: Sequence[ComposeService]) -> list[ComposeService]:
-    """Return the service that most looks like the user's application, and its twins, such as app1 and app2."""
+    """Return the service that most looks like the user's application, and its replicas, such as app1 and app2."""
     candidates = [service for service in services if _find_http_port(service) and not TOOLS.search(service.image)]
     if not candidates:
         return []
@@ -227,7 +227,7 @@ def _find_web_services(services: Sequence[ComposeService]) -> list[ComposeServic
 
 
 def _identify_program(service: ComposeService) -> tuple[str, str, str]:
-    """Return what twins have in common. Their commands may differ in flags and in numbers."""
+    """Return what replicas of a service have in common. Their commands may differ in flags and in numbers."""
     before_flags = f" {service.command}".partition(" --")[0]
     return service.image, service.build, re.sub(r"\d+", "", before_flags)
 
@@ -283,5 +283,5 @@ def _join_names(services: Sequence[ComposeService]) -> str:
 
 
 def _quote(text: str) -> str:
-    """Return a string of TOML."""
+    """Format a TOML string."""
     return json.dumps(text, ensure_ascii=False)

@@ -1,4 +1,4 @@
-"""`splitbrain init my-store`: write a starter file for the user's own product.
+"""`splitbrain init my-store`: write a starter definition of a custom system.
 
 my-store/my_store_system.py  a working product: a copy of system_under_test/skeleton.py under another name
 my-store/pyproject.toml      optional: `pip install` registers the product as my-store
@@ -43,14 +43,14 @@ as `splitbrain run {name}`, install it: pip install -e {directory}
 
 
 def write_system(name: str) -> str:
-    """Write both files, and return what to tell the user.
+    """Write both files, and return a message for the user.
 
     Raises:
         UsageError: The name cannot be used, or its directory exists.
     """
     module = name.replace("-", "_") + "_system"
     if not re.fullmatch(r"[a-z][a-z0-9]*(-[a-z0-9]+)*", name):
-        raise UsageError(f"A product cannot be called {name!r}. Use small letters, digits and single hyphens.")
+        raise UsageError(f"A product cannot be called {name!r}. Use lowercase letters, digits and single hyphens.")
     if name in registry.names("systems"):
         raise UsageError(f"The name {name!r} is taken. Choose another one.")
     directory = Path(name)

@@ -13,7 +13,7 @@ COMMANDS: Final = {
     "list": "list the stored runs, newest last (the default)",
     "summary": "write one summary over the runs of several CI jobs",
     "known": "list the findings of all runs, or mark one as known",
-    "index": "write a page about all runs, with what is new since last nightly run",
+    "index": "write an HTML index of all runs and findings",
 }
 USAGE: Final = """usage: splitbrain runs [COMMAND] [OPTIONS]
 

@@ -1,4 +1,4 @@
-"""`splitbrain runs index`: one page about all runs of a store."""
+"""`splitbrain runs index`: write an HTML index of all runs in a store."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def build_parser() -> Parser:
 
 
 def main(argv: Sequence[str]) -> int:
-    """Write the page and print its path; returns 0."""
+    """Write the HTML index and print its path; returns 0."""
     args = build_parser().parse_args(argv)
     page = write_index(args.store or default_store(), args.known, again=args.rebuild)
     sys.stdout.write(f"{page}\n")
@@ -32,7 +32,7 @@ def main(argv: Sequence[str]) -> int:
 
 
 def write_index(store: Path, known: Path | None, *, again: bool = False) -> Path:
-    """Write the page about all runs, and return its path. With `again`, first read all run directories."""
+    """Write the HTML index, and return its path. With `again`, first read all run directories."""
     if again or not (store / index.INDEX).exists():
         records.add_missing_records(store)
         index.rebuild(store)

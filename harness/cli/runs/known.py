@@ -1,4 +1,4 @@
-"""`splitbrain runs known`: mark a finding as known, so that it no longer asks for attention."""
+"""`splitbrain runs known`: mark a finding as known, so that it no longer fails a nightly run."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from splitbrain.archive.marks import KNOWN
+from splitbrain.archive.known_findings import KNOWN
 from splitbrain.archive.store import default_store
 from splitbrain.base.words import format_count
 from splitbrain.harness.publishing import overview
 from splitbrain.interfaces.arguments import Parser, add_known, add_store
-from splitbrain.reports.nightly import describe_place
+from splitbrain.reports.nightly import describe_configuration
 from splitbrain.reports.text import sanitize
 
 
@@ -21,9 +21,9 @@ def build_parser() -> Parser:
         description="List the findings of a store, or mark one as known.",
         epilog="example:\n  splitbrain runs known 3f2a91c0 'Until 2.0.' --link https://example.org/17\n",
     )
-    parser.add_argument("finding", nargs="?", help="its eight digits, as the list and the pages show them")
+    parser.add_argument("finding", nargs="?", help="its ID, as shown in the list and the HTML reports")
     parser.add_argument("reason", nargs="?", help="why it is known")
-    parser.add_argument("--link", default="", help="where to read more")
+    parser.add_argument("--link", default="", help="URL of an issue or other details")
     add_store(parser)
     add_known(parser, default=Path(KNOWN))
     parser.warn_if_ignored("--link", reason="no finding is named", when=lambda args: args.finding is None)
@@ -42,12 +42,12 @@ def main(argv: Sequence[str]) -> int:
             runs = sum(record.runs for record in triaged.records)
             sys.stderr.write(f"{store}: no findings in {format_count(runs, 'run')}.\n")
         for finding in triaged.findings:
-            where = describe_place(finding)
-            sys.stdout.write(f"{finding.id}  {finding.word:<10}  {sanitize(finding.headline)}  ({where})\n")
+            where = describe_configuration(finding.example)
+            sys.stdout.write(f"{finding.id}  {finding.word:<10}  {sanitize(finding.headline)}: {where}\n")
         return 0
     if not args.reason:
-        parser.error("why is it known? Say it in a few words after the finding")
-    mark = overview.mark_known(store, args.known, args.finding, args.reason, args.link)
-    marked = sanitize(f"{mark.anomaly} of {mark.configuration}, {mark.fault}")
+        parser.error("give a reason after the finding's ID")
+    entry = overview.mark_known(store, args.known, args.finding, args.reason, args.link)
+    marked = sanitize(f"{entry.anomaly} of {entry.configuration}, {entry.fault}")
     sys.stdout.write(f"{args.known}: {marked}, is known.\n")
     return 0

@@ -29,7 +29,7 @@ def print_runs(store: Path) -> None:
     """Print each run's directory with its outcome."""
     directories = find_runs(store)
     if not directories:
-        sys.stderr.write(f"There is no run in {store} yet. Make one with `splitbrain run`.\n")
+        sys.stderr.write(f"There is no run in {store} yet. Start one with `splitbrain run`.\n")
         return
     width = max(len(str(directory)) for directory in directories)
     for directory in directories:
@@ -42,6 +42,6 @@ def _describe(run: Run) -> str:
     try:
         result = run.result()
     except UsageError:
-        return "no verdict: the run was cut off; `splitbrain check` checks what was recorded"
+        return "no verdict: the run was interrupted; `splitbrain check` checks what was recorded"
     size = f"{result.duration_ns / 1e9:6.1f} s {result.counts.operations:>7} ops"
     return f"{result.outcome:<12} {size}  seed {result.plan.get('seed')}  {result.headline}"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from splitbrain.archive.marks import KNOWN, read_marks
+from splitbrain.archive.known_findings import KNOWN, read_known_findings
 from splitbrain.archive.merging import merge_nightly
 from splitbrain.archive.store import Run
 from splitbrain.harness.campaigns.nightly import summary
@@ -25,9 +25,9 @@ def build_parser() -> Parser:
         type=int,
         default=0,
         metavar="N",
-        help="how many jobs there are (default: as the nightly run before)",
+        help="how many jobs there are (default: as in the previous nightly run)",
     )
-    parser.add_argument("--pipeline", default="", metavar="ID", help="equal for all attempts at one nightly run in CI")
+    parser.add_argument("--pipeline", default="", metavar="ID", help="CI pipeline ID, shared by all its attempts")
     summary.add_options(parser)
     return parser
 
@@ -40,8 +40,8 @@ def main(argv: Sequence[str]) -> int:
         args.sources,
         pipeline=args.pipeline,
         expected_jobs=args.expect_jobs,
-        marks=read_marks(args.known),
+        known_findings=read_known_findings(args.known),
         only_new_fails=args.fail_on == "new",
     )
     made = [Run(args.store / record.run) for record in merged.records]
-    return summary.finish_nightly(merged.nightly, made, merged.gaps, args)
+    return summary.finish_nightly(merged.nightly, made, merged.problems, args)

@@ -1,6 +1,6 @@
-"""The `compose` environment: containers that the user runs with Docker Compose, and gets back as they were.
+"""The `compose` environment: containers that the user runs with Docker Compose. They are restored after the run.
 
 `environment` finds the containers, `services` gives them roles and ports, and `containers` injects faults into them.
-`helper.sh` sets up one container's packet filter. `guard` is a process that restores all containers when the harness
+`helper.sh` sets up one container's packet filter. `undo` restores all containers when the harness
 ends, even by SIGKILL.
 """

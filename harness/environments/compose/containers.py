@@ -1,4 +1,4 @@
-"""The user's containers as a cluster: the engine kills, pauses and starts them, and helpers beside them cut links.
+"""The user's containers as a cluster: the engine kills, pauses and starts them, and helpers inject partitions.
 
 A helper is a container of ours that shares the network namespace of one of the user's. A restarted container has a new
 namespace without any rules, and maybe a new address. So it gets a new helper, and all rules are applied again.
@@ -116,14 +116,14 @@ class UserContainer:
         return details
 
     def pause(self) -> None:
-        """Pause it, if it runs."""
+        """Pause the container if it is running."""
         details = self.inspect()
         if _is_up(details) and not details["State"]["Paused"]:
             self._ledger.add(undo.build_pause_entry(details))
             self._call_engine("pause")
 
     def resume(self) -> None:
-        """Resume it, if this run has paused it."""
+        """Resume the container if this run paused it."""
         self._undo(undo.PAUSED, "paused", "unpause")
 
     def stop(self, timeout_s: int | None) -> None:
@@ -142,13 +142,13 @@ class UserContainer:
             self.record_crash()  # its restart policy started it just before our signal
 
     def record_crash(self) -> None:
-        """Record that it must be started again. It has exited by itself, probably because of our faults or load."""
+        """Record that it must be restarted. It has exited on its own, probably because of our faults or load."""
         details = self.inspect()
         if not details["State"]["Running"]:
             self._ledger.add(undo.build_stop_entry(details))
 
     def start(self) -> None:
-        """Start it, unless somebody else has stopped it."""
+        """Start the container, unless something else stopped it."""
         self._undo(undo.STOPPED, "exited", "start")
 
     def _undo(self, kind: str, status: str, action: str) -> None:
@@ -163,7 +163,7 @@ class UserContainer:
         """Call the engine, as in `_call_engine("pause")`. A container that is already in that state is not an error.
 
         Raises:
-            InfrastructureError: The engine refused.
+            InfrastructureError: The engine rejected the call.
         """
         try:
             getattr(self._client.api, action)(self.container, **arguments)
@@ -182,7 +182,7 @@ class UserContainer:
     def start_helper(self) -> bool:
         """Start a helper if the container has started since it last got one. Returns whether it did.
 
-        A container that exits again at once keeps its old helper, so that commands for it still succeed.
+        A container that exits again immediately keeps its old helper, so that commands for it still succeed.
         """
         details = self.inspect()
         if not _is_up(details) or details["State"]["StartedAt"] == self._started_at:
@@ -190,7 +190,9 @@ class UserContainer:
         addresses = {name: network["IPAddress"] for name, network in details["NetworkSettings"]["Networks"].items()}
         address = addresses.get(self.network) or next(filter(None, addresses.values()), "")
         if not address:
-            raise InfrastructureError(f"{self.node}: its container has no network of its own, so it cannot be cut off.")
+            raise InfrastructureError(
+                f"{self.node}: its container has no network namespace of its own, so it cannot be partitioned."
+            )
         if self._rules is None:
             self._rules = self._ledger.add(undo.build_rules_entry(details, self._ledger.run_id, self._image))
         try:
@@ -269,7 +271,7 @@ def _close(stdin: Any) -> None:
 
 
 class HelperNet(IptablesNet):
-    """Cuts links in the helpers, and restores the cuts of containers that have restarted."""
+    """Injects partitions through the helpers, and reapplies them to containers that have restarted."""
 
     def __init__(self, containers: Mapping[str, UserContainer], threads: Threads, members: Members) -> None:
         remotes = {node: ThreadedRemote(node, containers[node].execute, threads.pool) for node in containers}
@@ -282,7 +284,7 @@ class HelperNet(IptablesNet):
 
     @contextlib.asynccontextmanager
     async def _exclusively(self) -> AsyncIterator[None]:
-        """Keep other tasks from changing helpers or rules. A container may restart by itself while a cut changes."""
+        """Keep other tasks from changing helpers or rules. A container may restart during a change."""
         if self._lock_holder is asyncio.current_task():
             yield
             return
@@ -294,7 +296,7 @@ class HelperNet(IptablesNet):
                 self._lock_holder = None
 
     async def refresh(self) -> bool:
-        """Replace the helpers of restarted containers, and apply all faults again. Returns whether any had restarted.
+        """Replace the helpers of restarted containers, and reapply all faults. Returns whether any had restarted.
 
         Raises:
             InfrastructureError: A helper cannot be started.
@@ -320,7 +322,7 @@ class HelperNet(IptablesNet):
                 self._members[container.node].host = container.host
                 self._control.addresses[container.node] = container.address
             elif container.address in new_addresses:
-                # A restarted container has taken the address of this stopped one, whose rules must not hit it.
+                # A restarted container has taken the address of this stopped one, whose rules must not affect it.
                 self._control.addresses[container.node] = UNUSED_ADDRESS.format(number)
         self._addresses = {}
         await self._apply_queue_faults(self._shapes, self._clogged)
@@ -341,7 +343,7 @@ class UserProcesses:
     """Implements `Processes` and `StopsProcesses` of `splitbrain.interfaces.protocols` on whole containers.
 
     Attributes:
-        stopped: The nodes that were killed or stopped, and not started again.
+        stopped: The nodes that were killed or stopped, and not restarted.
         slow_stops: Every stop that took longer than `stop_limit`, and ended with a kill.
     """
 
@@ -368,7 +370,7 @@ class UserProcesses:
         self.stopped.add(node)
 
     async def stop(self, node: str) -> bool:
-        """Send SIGTERM, and SIGKILL at the limit for a stop."""
+        """Send SIGTERM, and SIGKILL after the stop timeout."""
         was_up = await self.state(node) != "stopped"
         await self._expect_exit(node)
         deadline_s = asyncio.get_running_loop().time() + self._stop_limit.seconds
@@ -381,7 +383,7 @@ class UserProcesses:
         return was_killed
 
     async def start(self, node: str) -> None:
-        """Start the same container again, and restore its cuts."""
+        """Restart the same container, and reapply its partitions."""
         await self._threads.run(self._containers[node].start)
         await self._net.refresh()
         self.stopped.discard(node)
@@ -494,7 +496,7 @@ class ComposeCluster(Cluster):
         self._restarts.append(asyncio.create_task(handle(server_exit.node)))
 
     def _rejoin(self) -> None:
-        """Give a container that its restart policy has started a helper, and so its cuts and its new address."""
+        """Start a helper for a container that its restart policy has restarted, and reapply its partitions."""
         self._restarts.append(asyncio.create_task(self.helpers.refresh()))
 
     async def collect_logs(self, directory: Path) -> None:

@@ -4,9 +4,9 @@
     async with ComposeEnvironment(None).cluster(system, ("n1", "n2", "n3"), options, run_id) as cluster:
         await cluster.net.cut([("n1", "n2")])
 
-The same containers run afterwards, without cuts, also if the harness is killed (`undo.py`, `helper.sh`).
+The same containers run afterwards, without partitions, even if the harness is killed (`undo.py`, `helper.sh`).
 
-Limits: without a route to the containers, clients use tunnels, and cannot follow an address that a server names.
+Limits: without a route to the containers, clients use tunnels, and cannot follow an address that a server advertises.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ OPTIONS: Final = (
     Option(
         "service",
         default="",
-        help="compose: the services that form the cluster, with commas; empty: all",
+        help="compose: comma-separated services that form the cluster; empty: all",
         separator=",",
     ),
     Option(
@@ -60,7 +60,7 @@ OPTIONS: Final = (
         is_implicit=True,
         separator=",",
     ),
-    Option("hit", "", "compose: the services that faults aim at; empty: all", is_implicit=True, separator=","),
+    Option("hit", "", "compose: the services that faults target; empty: all", is_implicit=True, separator=","),
 )
 LOCK_POLL_S: Final = 0.1
 
@@ -76,11 +76,11 @@ class ComposeEnvironment(Environment):
         self.base_image = base_image or os.environ.get("SPLITBRAIN_BASE_IMAGE") or None
 
     def enter_namespace(self) -> None:
-        """Get a loopback for tunnels, if there is none."""
+        """Enter a namespace with a loopback interface for tunnels, if this one has none."""
         enter_namespace_with_loopback()
 
     def refused(self, options: Mapping[str, Any]) -> str | None:
-        """Reject services that do not run, that belong to several projects, or that another run is testing."""
+        """Reject services that are not running, that belong to several projects, or that another run is testing."""
         with connect() as client:
             entries = find_containers(client, options)
             paused = find_containers(client, options, status="paused")
@@ -118,8 +118,8 @@ class ComposeEnvironment(Environment):
             configs = [client.api.inspect_container(entry["Id"])["Config"] for entry in _list_project(client, options)]
         for config in configs:
             redaction.add_environment(dict(text.split("=", 1) for text in config["Env"] or () if "=" in text))
-            words = [*(config["Entrypoint"] or ()), *(config["Cmd"] or ())]
-            for text in [shlex.join(words), *words]:  # one word may be a whole script
+            argv = [*(config["Entrypoint"] or ()), *(config["Cmd"] or ())]
+            for text in [shlex.join(argv), *argv]:  # one word may be a whole script
                 redaction.add_text(text)
 
     def list_services(self, options: Mapping[str, Any]) -> tuple[Service, ...]:
@@ -149,16 +149,18 @@ class ComposeEnvironment(Environment):
         with connect() as client, ExitStack() as reservations:
             reservations.enter_context(healing_if_killed(run_id))
             ledger = self.ledger or reservations.enter_context(Ledger(run_id))
-            image = await asyncio.to_thread(build_node_image, client, self.base_image, lambda: False, self.tell)
+            image = await asyncio.to_thread(
+                build_node_image, client, self.base_image, lambda: False, self.report_progress
+            )
             # A run is known by its helpers. Until they have started, the lock keeps other runs from looking for them.
             lock = reservations.enter_context(_find_file(options).open("rb"))
             await _wait_for_lock(lock)
             entries = _claim_containers(client, nodes, options)
             names = {node: entry["Names"][0].lstrip("/") for node, entry in entries.items()}
-            self.tell(", ".join(f"{node} is {name}" for node, name in names.items()), "")
+            self.report_progress(", ".join(f"{node} is {name}" for node, name in names.items()), "")
             selection = ServiceSelection.parse(options)
             network = choose_network(list(entries.values()), selection)
-            usual_port = 0 if options.get("server_port") == 0 else system.port  # 0: nobody has named the port
+            usual_port = 0 if options.get("server_port") == 0 else system.port  # 0: no port was specified
             containers = {}
             for node, entry in entries.items():
                 port = selection.find_port(entry, usual_port)
@@ -207,7 +209,7 @@ def _claim_containers(client: DockerClient, nodes: Sequence[str], options: Mappi
 
 
 def _describe_other_run(client: DockerClient, options: Mapping[str, Any]) -> str:
-    """Say which run has helpers beside the chosen containers, even if it has stopped these; "" if none has."""
+    """Report which run has helpers beside the chosen containers, even if it has stopped these; "" if none has."""
     entries = ServiceSelection.parse(options).select(_list_project(client, options))
     networks = {f"container:{entry['Id']}" for entry in entries}
     for helper in client.api.containers(filters={"label": RUN_LABEL}):
@@ -224,7 +226,7 @@ def _check_names(selection: ServiceSelection, project: Sequence[Entry], file: Pa
     known = {get_service_name(entry) for entry in project}
     if known.issuperset(selection.named):
         return
-    with suppress(OSError, ValueError, yaml.YAMLError, TypeError, KeyError):  # Compose is the analysis of the file
+    with suppress(OSError, ValueError, yaml.YAMLError, TypeError, KeyError):  # Compose validates the file
         known.update(yaml.load(file.read_bytes(), yaml.BaseLoader)["services"])  # noqa: S506 (it builds only texts)
     for name in selection.named:
         if name not in known:
@@ -246,7 +248,7 @@ def find_containers(client: DockerClient, options: Mapping[str, Any], status: st
 
 
 def _list_project(client: DockerClient, options: Mapping[str, Any]) -> list[Entry]:
-    """List all containers that were made from the file, whatever their service and their status."""
+    """List all containers that were created from the file, whatever their service and their status."""
     file = _find_file(options).resolve()
 
     def is_of_file(labels: Mapping[str, str]) -> bool:
@@ -264,4 +266,4 @@ def _find_file(options: Mapping[str, Any]) -> Path:
     named = Path(options["compose_file"])
     if file := find_compose_file(named):
         return file
-    raise UsageError(f"There is no {named}; name the file with --compose-file.")
+    raise UsageError(f"There is no {named}; specify the file with --compose-file.")

@@ -1,6 +1,6 @@
-"""Notices when one of the user's containers exits by itself.
+"""Detects when one of the user's containers exits on its own.
 
-Polling would miss the exit status of a container that its restart policy starts again, so this follows the engine's
+Polling would miss the exit status of a container that its restart policy restarts, so this follows the engine's
 events.
 """
 
@@ -32,7 +32,7 @@ class ExitWatch:
         nodes: The name of each node, by the id of its container.
         normal_exits: The exit statuses that the system declares as normal.
         on_crash: Called on the event loop when a container exits, unless the harness or the user has stopped it.
-        on_return: Called there, too, when a container that exited by itself runs again.
+        on_return: Called there, too, when a container that exited on its own runs again.
 
     Attributes:
         exits: Every exit that was not announced with `expect`, and every crash during a stop.
@@ -63,7 +63,7 @@ class ExitWatch:
         self._thread.start()
 
     def expect(self, node: str) -> None:
-        """Announce that the harness is about to end this running container."""
+        """Record that the harness is about to stop this running container."""
         self._expected[node] += 1
 
     def close(self) -> None:

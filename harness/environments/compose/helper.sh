@@ -1,7 +1,7 @@
 #!/bin/sh
 # Runs in a helper container, which shares the network of one of the user's containers.
-# Creates the iptables chain for cuts and listens for probes. Arguments: the chain's name and the probe port.
-# The harness holds stdin open. When it closes, the script removes the chain, so that no cut outlives the harness.
+# Creates the iptables chain for partitions and listens for probes. Arguments: the chain's name and the probe port.
+# The harness holds stdin open. When it closes, the script removes the chain, so that no rule outlives the harness.
 # Without a port, it only removes the chain, and fails if that is still there.
 set -u
 name=$1

@@ -1,10 +1,10 @@
-"""The services of a Compose project: which are nodes, which of them clients call, which faults hit, and their ports.
+"""The services of a Compose project: which are nodes, which of them clients call, which faults target, and their ports.
 
     --service app,db,standby    the nodes; by default every service that runs
     --call app:8080             clients call only these; their nodes come first
-    --hit db,standby            faults aim only at these
+    --hit db,standby            faults target only these
 
-Each of the three may name a service's port behind a colon.
+Each of the three accepts a port after a colon.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ Entry = Mapping[str, Any]
 
 @dataclass(frozen=True)
 class ServiceSelection:
-    """The services that the options name.
+    """The services that the options specify.
 
     Attributes:
         members, called, hit: Those of `--service`, `--call` and `--hit`. An empty list means all.
-        ports: By service, the port that the user has named.
+        ports: By service, the port that the user specified.
     """
 
     members: Sequence[str]
@@ -55,7 +55,7 @@ class ServiceSelection:
 
     @property
     def named(self) -> list[str]:
-        """Every service that an option names, in the order of their nodes."""
+        """Every service that an option lists, in the order of their nodes."""
         return list(dict.fromkeys([*self.called, *self.members, *self.hit]))
 
     def select(self, entries: Sequence[Entry]) -> list[Entry]:
@@ -79,13 +79,13 @@ class ServiceSelection:
         )
 
     def find_port(self, entry: Entry, usual: int) -> int:
-        """Return where a container listens: the port that is named for it, else `usual`, else one that it exposes.
+        """Return where a container listens: the port specified for it, else `usual`, else one that it exposes.
 
         Args:
             usual: The port of the product, or that of --server-port; 0 if there is none. Only called services have it.
 
         Raises:
-            UsageError: Clients call the container, and nothing says where.
+            UsageError: Clients call the container, and its port is unknown.
         """
         service = self.describe(entry)
         if service.name in self.ports:
@@ -95,18 +95,18 @@ class ServiceSelection:
         candidates = list_ports(entry, published=True) or list_ports(entry)
         if service.is_called and not candidates:
             raise UsageError(
-                f"The service {service.name} exposes no port: say where it listens, with --call {service.name}:PORT."
+                f"The service {service.name} exposes no port: specify one with --call {service.name}:PORT."
             )
         return min(candidates, default=0)
 
     def why_roles_are_needed(self, entries: Sequence[Entry]) -> str:
-        """Say which services differ, if no option names any, and they have no port in common; else ""."""
+        """Describe which services differ, if no option lists any and they have no port in common; else ""."""
         ports = {get_service_name(entry): list_ports(entry) for entry in entries}
         exposed = [numbers for numbers in ports.values() if numbers]
         if self.members or self.called or not exposed or set.intersection(*exposed):
             return ""
         listed = [f"{name} (port {min(numbers)})" if numbers else name for name, numbers in ports.items()]
-        return f"{join_words(listed)} are different servers; name the service that clients call, with --call SERVICE"
+        return f"{join_words(listed)} are different servers; specify the service that clients call with --call SERVICE"
 
 
 def get_service_name(entry: Entry) -> str:
@@ -121,7 +121,7 @@ def list_ports(entry: Entry, *, published: bool = False) -> set[int]:
 
 
 def choose_network(entries: Sequence[Entry], selection: ServiceSelection) -> str:
-    """Return the network in which links are cut: the one with the most nodes that faults hit, then the most nodes."""
+    """Return the network to partition: the one with the most fault targets, then the most nodes."""
     members: Counter[str] = Counter()
     hit: Counter[str] = Counter()
     for entry in entries:

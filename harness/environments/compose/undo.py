@@ -1,6 +1,6 @@
 """The ledger entries for changes to the user's containers, and the functions that undo them (see `base/ledger.py`).
 
-A container that has been restarted or removed since the change is left alone: its state is no longer our doing.
+A container that has been restarted or removed since the change is left alone: we no longer own its state.
 
 `python -m` with this module and a run id heals that run's faults. A watchdog runs it if the harness is killed.
 """
@@ -136,7 +136,7 @@ def remove_rules(entry: LedgerEntry) -> bool:
 
 @contextmanager
 def _connect(details: Mapping[str, str]) -> Iterator[DockerClient]:
-    """Another engine would answer that the container is gone, which would count as success."""
+    """Another engine would report that the container is gone, which would count as success."""
     engine = details["engine"]
     if find_engine()["base_url"] != engine:
         raise InfrastructureError(f"it is on another Docker engine; set DOCKER_HOST={engine}.")

@@ -3,7 +3,7 @@
 - `environment`, `availability`, `trials`: the entry point, its options, and what the engine's machine supports
 - `engine`, `threads`: the connection to the engine
 - `images`, `product_images`: finding and building images
-- `provision`, `containers`, `node`, `cluster`, `kept_log`: the containers of a run
+- `provision`, `containers`, `node`, `cluster`, `bounded_log`: the containers of a run
 - `access` (with `loopback`, `tunnel`, `relay`): reaching nodes, with or without a route
 - `remotes`: running commands on nodes without SSH
 - `processes`, `clocks`, `disks`: the fault interfaces, which build on `../linux/`

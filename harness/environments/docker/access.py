@@ -29,7 +29,7 @@ from splitbrain.harness.environments.linux.node_image import PYTHON
 
 SSH_PORT: Final = 22
 CONNECT_S: Final = 1.5
-"""Enough for a second SYN. The kernel answers it, so a busy machine takes no longer."""
+"""Enough for a second SYN. The kernel handles it, so a busy machine takes no longer."""
 GREET_S: Final = 10.0
 GREETER: Final = """
 import os, select, socket, sys
@@ -45,7 +45,7 @@ with socket.create_server(("", 0)) as listener:
 def has_route(client: DockerClient, container: str, address: str) -> bool:
     """Whether a connection to `address` arrives at this container of our image. Blocks.
 
-    Another engine, or the office's network, may use the same address. So the container must prove that it is the one.
+    Another engine, or the local network, may use the same address. The container must therefore identify itself.
 
     Raises:
         InfrastructureError: Nothing can be run in the container.
@@ -61,7 +61,7 @@ def has_route(client: DockerClient, container: str, address: str) -> bool:
             return _read_greeting(address, port) == greeting
     except (OSError, struct.error, ValueError) as error:
         raise InfrastructureError(
-            f"The engine runs no command in the container at {address}: {format_error(error)}."
+            f"The engine cannot run a command in the container at {address}: {format_error(error)}."
         ) from error
 
 

@@ -1,9 +1,9 @@
-"""Finds out which faults the `docker` environment can inject on this machine with the given options.
+"""Determines which faults the `docker` environment can inject on this machine with the given options.
 
-    find_lacking_faults({"disk": "image"})[POWER_OFF]   "each node needs its own disk; use --disk loop"
+    find_unsupported_faults({"disk": "image"})[POWER_OFF]   "each node needs its own disk; use --disk loop"
 
 Each reason has the form "problem; remedy". `splitbrain run` uses it to reject a plan, and `splitbrain doctor` prints
-it. The checks look at the current user, the available devices, and the engine's processor and kernel.
+it. The checks look at the current user, the available devices, and the engine's architecture and kernel.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
-from splitbrain.harness.environments.clock_methods import CLOCK_METHOD, X86_64, find_lacking_clocks
+from splitbrain.harness.environments.clock_methods import CLOCK_METHOD, X86_64, find_unsupported_clocks
 from splitbrain.harness.environments.docker.engine import find_machine, why_no_host_access
 from splitbrain.harness.environments.docker.trials import fails_on_engine
 from splitbrain.harness.environments.linux import node_image
@@ -29,7 +29,7 @@ OPTIONS: Final = (
     Option(
         "disk",
         default="image",
-        help="docker: where nodes keep their data; loop: on a disk that can be broken",
+        help="docker: where nodes keep their data; loop: on a loop device, for disk faults",
         choices=("image", "loop"),
     ),
     Option(
@@ -43,7 +43,7 @@ OPTIONS: Final = (
     Option(
         "port",
         default="",
-        help="docker: name of the port that the fault port cuts; empty: peer if it exists, else client",
+        help="docker: name of the port that the port fault blocks; empty: peer if it exists, else client",
         applies=Condition("--nemesis port", lambda run: "port" in run.plan.nemesis),
     ),
     Option("image", default="", help="docker: an image's name, `official` or `recipe`", metavar="IMAGE"),
@@ -59,12 +59,12 @@ OPTIONS: Final = (
 NEED_LOOP_DISKS: Final = (POWER_OFF, "disk full", "disk read-only", "disk slow", "disk hung")
 
 
-def find_lacking_faults(options: Mapping[str, Any], system: System | None = None) -> dict[str, str]:
-    """Return what `Tunable.lacking` does; with a `system`, also for faults that cannot affect it."""
+def find_unsupported_faults(options: Mapping[str, Any], system: System | None = None) -> dict[str, str]:
+    """Return what `Tunable.lacking` does; with a `system`, also for faults that cannot affect that system."""
     reasons = {"freezes": "the engine stops processes, not a whole machine; use pause"}
     if reason := why_no_loop_disks(options):
         reasons |= dict.fromkeys(NEED_LOOP_DISKS, reason)
-    reasons |= find_lacking_clocks(options, find_architecture(), system)
+    reasons |= find_unsupported_clocks(options, find_architecture(), system)
     if reason := _why_no_queue_on_engine():
         reasons |= dict.fromkeys(NEED_QUEUE, reason)
     if "disk slow" not in reasons and not _can_throttle_disks():
@@ -73,7 +73,7 @@ def find_lacking_faults(options: Mapping[str, Any], system: System | None = None
 
 
 def find_architecture() -> str:
-    """The processor of the engine's machine. Without an engine nothing runs, so no fault is rejected because of it."""
+    """The engine's CPU architecture. Without an engine nothing runs, so no fault is rejected because of it."""
     machine = find_machine()
     return X86_64 if machine is None else machine.architecture
 

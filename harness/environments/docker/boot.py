@@ -1,7 +1,7 @@
-"""Gives the containers of a node another boot id after a power failure, in the way of `server.set_boot_id`.
+"""Gives a node's containers a new boot id after a power loss, like `server.set_boot_id`.
 
-The engine rejects to mount anything over /proc. So the container's command waits until this machine has done that from
-outside. It needs root on the engine's machine, as a power failure does anyway.
+The engine refuses to mount anything over /proc. So the container's command waits until this machine has done that from
+outside. It needs root on the engine's machine, as a power loss does anyway.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 `node_image/process_clocks.py` patches every current and future process of the server, including statically linked ones,
 and reads the clocks back from them. `node_image/faketime_clocks.py` shifts clocks with libfaketime, which works on any
-processor (`clock_methods.py`). The kernel's clock is never changed.
+architecture (`clock_methods.py`). The kernel's clock is never changed.
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ class DockerFaketimeClocks:
     async def offset_ns(self, node: str) -> int:
         pids = []
         for program in self._nodes[node].programs:
-            if await self._nodes[node].state(program) == "running":  # a paused one cannot answer
+            if await self._nodes[node].state(program) == "running":  # a paused one cannot respond
                 pids += await self._nodes[node].list_processes(program)
         command = [*FAKETIME_CLOCKS, "show", OFFSET_FILE, *map(str, pids)]
         return int(await self._control.check(node, command, repeatable=True))

@@ -12,7 +12,7 @@ import docker.errors
 
 from splitbrain.archive.store import MISSING_LOG
 from splitbrain.base.errors import InfrastructureError
-from splitbrain.harness.environments.docker.kept_log import LOG_BYTES_MAX
+from splitbrain.harness.environments.docker.bounded_log import LOG_BYTES_MAX
 from splitbrain.harness.environments.docker.node import DockerNode
 from splitbrain.harness.environments.supervised import SupervisedCluster
 from splitbrain.interfaces.product_protocol import Image, Members

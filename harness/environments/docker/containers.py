@@ -94,13 +94,13 @@ class ProductContainerSpec:
 
 
 def make_network(client: DockerClient, run_id: str) -> str:
-    """Create the run's network and return its name; raises InfrastructureError if the engine rejects."""
+    """Create the run's network and return its name; raises InfrastructureError if the engine rejects it."""
     name = f"splitbrain-{run_id}"
     try:
         client.api.create_network(name, driver="bridge", internal=True, labels=run_labels(run_id), check_duplicate=True)
     except docker.errors.APIError as error:
         raise InfrastructureError(
-            f"The network {name} could not be made: {format_error(error)}."
+            f"The network {name} could not be created: {format_error(error)}."
             " If addresses ran out, `splitbrain cleanup` removes what earlier runs left."
         ) from error
     return name
@@ -119,7 +119,7 @@ def make_node(
         directory: The host directory of a loop disk (`volume.py`); "" for a Docker volume.
 
     Raises:
-        InfrastructureError: The engine refused, or the container exited.
+        InfrastructureError: The engine rejected the call, or the container exited.
     """
     api = client.api
     name = f"splitbrain-{run_id}-{node}"
@@ -161,7 +161,7 @@ def make_node(
         host_key = _wait_for_host_key(client, node, container)
         details = api.inspect_container(container)
     except docker.errors.APIError as error:
-        raise InfrastructureError(f"{node}: its container could not be made: {format_error(error)}.") from error
+        raise InfrastructureError(f"{node}: its container could not be created: {format_error(error)}.") from error
     return NodeContainer(
         node=node,
         container=container,
@@ -273,9 +273,9 @@ def _wait_for_host_key(client: DockerClient, node: str, container: str) -> str:
             return line.strip()
         ended = why_ended(client, container)
         if ended is not None:
-            raise InfrastructureError(f"{node}: its container ended as soon as it was started ({ended}).")
+            raise InfrastructureError(f"{node}: its container exited immediately after it started ({ended}).")
         sleep_s(POLL_S)
-    raise InfrastructureError(f"{node}: its container made no SSH host key within {HOST_KEY_WAIT_S:g} s.")
+    raise InfrastructureError(f"{node}: its container generated no SSH host key within {HOST_KEY_WAIT_S:g} s.")
 
 
 def why_ended(client: DockerClient, container: str) -> str | None:

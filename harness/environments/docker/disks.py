@@ -21,7 +21,7 @@ from splitbrain.harness.environments.linux.control import Control
 from splitbrain.harness.environments.linux.node_image import DISK_TOOL, SYNC_FAULTS
 from splitbrain.harness.environments.linux.traced_disks import TRACED_BREAKAGES, Result, TracedDisks
 from splitbrain.harness.environments.linux.volume import Volume
-from splitbrain.harness.environments.traced_files import AskTracer
+from splitbrain.harness.environments.traced_files import CallTracer
 from splitbrain.interfaces.protocols import DiskRepair
 
 LOOP_BREAKAGES: Final = ("full", "read-only", "slow", "hung")
@@ -29,8 +29,8 @@ SLOW_BYTES_PER_S: Final = 20_480
 """At this rate, a block of 4 KiB takes a fifth of a second."""
 PROBES: Final = 5
 SLOWER_MS: Final = 50
-"""Minimum slowdown of a test write that proves throttling; well below the time for one block."""
-EXPECTED_ANSWERS: Final = {"full": "No space left on device", "read-only": "Read-only file system", "hung": "hangs"}
+"""Minimum slowdown of a test write that verifies throttling; well below the time for one block."""
+EXPECTED_RESULTS: Final = {"full": "No space left on device", "read-only": "Read-only file system", "hung": "hangs"}
 """The expected result of a test write, by fault."""
 PROBE_MS: Final = 1500
 PROBE_S: Final = 10.0
@@ -45,7 +45,7 @@ class DockerDisks(TracedDisks):
         nodes: The nodes, by name.
         volumes: The loop disks, by node; empty without `--disk loop`.
         threads: Runs blocking calls.
-        ask_tracer: Reaches the tracer of crash points; None if the servers run without it.
+        call_tracer: Reaches the crash-point tracer; None if the servers run without it.
     """
 
     def __init__(
@@ -54,9 +54,9 @@ class DockerDisks(TracedDisks):
         nodes: Mapping[str, DockerNode],
         volumes: Mapping[str, Volume],
         threads: Threads,
-        ask_tracer: AskTracer | None,
+        call_tracer: CallTracer | None,
     ) -> None:
-        super().__init__(nodes, volumes, ask_tracer)
+        super().__init__(nodes, volumes, call_tracer)
         self._control = control
         self._nodes = nodes
         self._threads = threads
@@ -79,7 +79,7 @@ class DockerDisks(TracedDisks):
         actions = {"full": volume.fill, "hung": volume.freeze, "read-only": volume.make_read_only}
         await self._threads.run(actions[kind])
         probe = await self._probe(node)
-        if probe["answer"] != EXPECTED_ANSWERS[kind]:
+        if probe["answer"] != EXPECTED_RESULTS[kind]:
             raise InfrastructureError(f"{node}: its disk should be {kind}, but {describe_probe(probe)}.")
         return f"{describe_probe(probe)}; before, {describe_probe(before)}"
 
@@ -90,7 +90,7 @@ class DockerDisks(TracedDisks):
         was_killed = kind is not None and await self._repair_volume(node, kind)
         probe = await self._probe(node)
         if probe["answer"] != "written":
-            raise InfrastructureError(f"{node}: its disk should be well again, but {describe_probe(probe)}.")
+            raise InfrastructureError(f"{node}: its disk should have recovered, but {describe_probe(probe)}.")
         if kind is not None:
             self._get_volume(node).resume_watcher()
         return DiskRepair(describe_probe(probe), killed_server=was_killed)

@@ -34,7 +34,7 @@ from requests.adapters import HTTPAdapter
 from splitbrain.base.errors import InfrastructureError
 
 TIMEOUT_S: Final = 60
-"""Deadline for one answer of the engine."""
+"""Deadline for one response of the engine."""
 ASK_S: Final = 10
 """Deadline for the description of the engine's machine."""
 CONNECTIONS_MAX: Final = 64
@@ -43,14 +43,14 @@ SESSIONS_MAX: Final = 4
 ENGINE_ERRORS: Final = (docker.errors.DockerException, requests.RequestException, paramiko.SSHException)
 """What a call of the engine may raise."""
 ALREADY_IN_STATE: Final = (HTTPStatus.NOT_MODIFIED, HTTPStatus.CONFLICT)
-"""How the engine answers if a container is in the requested state already, or has exited."""
+"""The engine's status codes if a container is in the requested state already, or has exited."""
 GONE_OR_BUSY: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT)
-"""How the engine answers a removal if the resource is gone, being removed, or in use."""
+"""The engine's status codes for a removal if the resource is gone, being removed, or in use."""
 UNAME_ARCHITECTURES: Final = {"amd64": "x86_64", "arm64": "aarch64"}
 """Some engines report Go's name of the architecture."""
 MESSAGE_LENGTH_MAX: Final = 500
 DEFAULT_SOCKET: Final = "unix:///var/run/docker.sock"
-REMEDY: Final = "Start one (systemctl start docker), or name one in DOCKER_HOST."
+REMEDY: Final = "Start one (systemctl start docker), or set DOCKER_HOST."
 
 
 @dataclass(frozen=True)
@@ -58,7 +58,7 @@ class EngineMachine:
     """The machine on which the engine runs containers: this one, a virtual one, or a remote one.
 
     Attributes:
-        architecture: Its processor, as `uname -m` prints it: "x86_64", "aarch64".
+        architecture: Its CPU architecture, as `uname -m` prints it: "x86_64", "aarch64".
         kernel: Its kernel's release, as `uname -r` prints it.
         is_here: Whether this process runs on it, outside any container, and the engine is not rootless.
     """
@@ -69,13 +69,13 @@ class EngineMachine:
 
 
 _MACHINES: Final[dict[str, EngineMachine | None]] = {}
-"""A cache, by the engine's address. None marks an engine that did not answer, until `connect` reaches it."""
+"""A cache, by the engine's address. None marks an engine that did not respond, until `connect` reaches it."""
 
 
 def find_machine() -> EngineMachine | None:
-    """Describe the engine's machine; None if no engine answers. Each engine is asked once, even a dead one."""
+    """Describe the engine's machine; None if no engine responds. Each engine is queried once, even a dead one."""
     try:
-        return _ask_machine(find_engine()["base_url"])
+        return _query_machine(find_engine()["base_url"])
     except InfrastructureError:
         return None
 
@@ -90,7 +90,7 @@ def why_no_host_access() -> str | None:
     return None
 
 
-def _ask_machine(host: str) -> EngineMachine | None:
+def _query_machine(host: str) -> EngineMachine | None:
     if host not in _MACHINES:
         try:
             with connect(ASK_S) as client:
@@ -141,7 +141,7 @@ def _find_context_name(directory: Path) -> str:
         return name
     try:
         config = json.loads((directory / "config.json").read_bytes())
-    except (OSError, ValueError):  # the docker command goes on without the file, too
+    except (OSError, ValueError):  # the docker command continues without the file, too
         return "default"
     return config.get("currentContext") or "default"
 
@@ -168,7 +168,7 @@ def _read_context(directory: Path, name: str) -> dict[str, Any]:
 
 
 class _EngineTls(TLSConfig):
-    """Trusts what Docker's settings say. With the SDK's class, REQUESTS_CA_BUNDLE and CURL_CA_BUNDLE would win."""
+    """Trusts the CA in Docker's settings. With the SDK's class, REQUESTS_CA_BUNDLE and CURL_CA_BUNDLE would win."""
 
     def configure_client(self, client: docker.APIClient) -> None:
         super().configure_client(client)
@@ -193,7 +193,7 @@ def connect(timeout_s: float = TIMEOUT_S) -> Iterator[docker.DockerClient]:
     """Open a client for the engine that the `docker` command would use.
 
     Raises:
-        InfrastructureError: The engine does not answer, or a call inside the block fails.
+        InfrastructureError: The engine does not respond, or a call inside the block fails.
     """
     engine = find_engine()
     host = engine["base_url"]
@@ -202,7 +202,7 @@ def connect(timeout_s: float = TIMEOUT_S) -> Iterator[docker.DockerClient]:
         client = docker.DockerClient(**engine, timeout=int(timeout_s), max_pool_size=find_concurrency_limit())
     except (*ENGINE_ERRORS, OSError) as error:
         raise InfrastructureError(
-            f"The Docker engine at {host} does not answer: {format_error(error)}. {REMEDY}"
+            f"The Docker engine at {host} does not respond: {format_error(error)}. {REMEDY}"
         ) from error
     try:
         client.api.ping()
@@ -211,16 +211,18 @@ def connect(timeout_s: float = TIMEOUT_S) -> Iterator[docker.DockerClient]:
         yield client
     except (requests.ConnectionError, requests.Timeout) as error:
         raise InfrastructureError(
-            f"The Docker engine at {host} stopped answering: {format_error(error)}. {REMEDY}"
-            " What could not be removed is left to `splitbrain cleanup`."
+            f"The Docker engine at {host} stopped responding: {format_error(error)}. {REMEDY}"
+            " Run `splitbrain cleanup` for whatever could not be removed."
         ) from error
     except paramiko.ChannelException as error:
         raise InfrastructureError(
-            f"The SSH server of the Docker engine at {host} takes no further session;"
+            f"The SSH server of the Docker engine at {host} accepts no more sessions;"
             " set MaxSessions 100 in its sshd_config."
         ) from error
     except (docker.errors.DockerException, paramiko.SSHException) as error:
-        raise InfrastructureError(f"The Docker engine at {host} refused: {format_error(error)}.") from error
+        raise InfrastructureError(
+            f"The Docker engine at {host} rejected the request: {format_error(error)}."
+        ) from error
     finally:
         client.close()
 
@@ -254,4 +256,4 @@ def _try_socket(host: str) -> None:
         ) from error
     except OSError as error:
         reason = error.strerror or str(error)
-        raise InfrastructureError(f"No Docker engine answers at {path} ({reason}). {REMEDY}") from error
+        raise InfrastructureError(f"No Docker engine responds at {path} ({reason}). {REMEDY}") from error

@@ -23,8 +23,8 @@ from splitbrain.harness.environments.clock_methods import uses_faketime
 from splitbrain.harness.environments.docker.availability import (
     OPTIONS,
     find_architecture,
-    find_lacking_faults,
     find_option_problem,
+    find_unsupported_faults,
     why_no_loop_disks,
 )
 from splitbrain.harness.environments.docker.clocks import DockerClocks
@@ -65,7 +65,7 @@ class DockerEnvironment(Environment):
         self.base_image = base_image or os.environ.get("SPLITBRAIN_BASE_IMAGE") or None
 
     def preflight(self, system: System) -> None:
-        """Raise InfrastructureError if no engine answers."""
+        """Raise InfrastructureError if no engine responds."""
         with connect(PREFLIGHT_S):
             pass
 
@@ -73,19 +73,19 @@ class DockerEnvironment(Environment):
         return uses_faketime(unprefix_options(options, self.name), find_architecture())
 
     def choose_options_for_faults(self) -> Mapping[str, Setting]:
-        """Give each node a disk that can be broken, if this machine can."""
+        """Give each node a loop disk for disk faults, if this machine supports that."""
         options = {"disk": "loop"}
         return options if why_no_loop_disks(options) is None else {}
 
     def enter_namespace(self) -> None:
-        """Get a loopback for tunnels, if there is none."""
+        """Enter a namespace with a loopback interface for tunnels, if this one has none."""
         enter_namespace_with_loopback()
 
     def refused(self, options: Mapping[str, Any]) -> str | None:
         return find_option_problem(unprefix_options(options, self.name))
 
     def check_options(self, system: System, options: Mapping[str, Any]) -> None:
-        """Raise PlanError if an image is misspelt, or the product has no such image."""
+        """Raise PlanError if an image is misspelled, or the product has no such image."""
         for product, chosen in _choose_images(system, unprefix_options(options, self.name)):
             if reason := why_no_image(product, chosen):
                 raise PlanError(f"{reason}.")
@@ -100,7 +100,7 @@ class DockerEnvironment(Environment):
         return lines
 
     def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
-        reasons = dict(find_lacking_faults(unprefix_options(options, self.name), self.system))
+        reasons = dict(find_unsupported_faults(unprefix_options(options, self.name), self.system))
         if CRASH_POINTS in self.needs:
             reasons[TRACER] = ONE_TRACER
         return reasons
@@ -122,8 +122,10 @@ class DockerEnvironment(Environment):
             stack.callback(threads.close)
             async with _with_cleanup(threads.wait_for_calls):
                 client = await threads.run(stack.enter_context, connect())
-                images = ProductImages(client, self.base_image, threads.is_leaving, self.tell)
-                node_image = await threads.run(build_node_image, client, self.base_image, threads.is_leaving, self.tell)
+                images = ProductImages(client, self.base_image, threads.is_leaving, self.report_progress)
+                node_image = await threads.run(
+                    build_node_image, client, self.base_image, threads.is_leaving, self.report_progress
+                )
                 image = await threads.run(images.obtain, system, str(docker_options.get("image", "")))
                 upgrade_image = await threads.run(_find_upgrade_image, images, system, docker_options, image)
                 provision = Provision(client, threads, run_id, needs=self.needs)
@@ -149,7 +151,7 @@ def _choose_images(system: System, options: Mapping[str, Any]) -> list[tuple[Sys
 
 
 def _find_upgrade_image(images: ProductImages, system: System, options: Mapping[str, Any], first: Image) -> Image:
-    """The image that a rolling upgrade installs; `first` if the options ask for no other.
+    """The image that a rolling upgrade installs; `first` if the options specify no other.
 
     Raises:
         InfrastructureError: It is unavailable, or the upgrade would change nothing.

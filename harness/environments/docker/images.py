@@ -1,6 +1,6 @@
 """Builds images. Each is built once, and tagged with a digest of its inputs.
 
-    base image       debian:bookworm-slim, or what the user names
+    base image       debian:bookworm-slim, or --base-image
     ├── splitbrain-node:<digest>            our own container on each node (node_image/)
     └── splitbrain-<product>:<digest>       a product without a usable official image (product_images.py)
 
@@ -28,7 +28,7 @@ from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.archive import pack_files
 from splitbrain.harness.environments.docker.engine import format_error
 from splitbrain.harness.environments.linux import node_image
-from splitbrain.interfaces.progress import Tell, say_nothing
+from splitbrain.interfaces.progress import ProgressCallback, ignore_progress
 
 DEFAULT_BASE: Final = "debian:bookworm-slim"
 MADE_BASE: Final = "splitbrain-base:bookworm"
@@ -49,23 +49,26 @@ ERROR_LINE_LENGTH_MAX: Final = 300
 
 
 def build_node_image(
-    client: DockerClient, base_image: str | None, is_abandoned: IsAbandoned, tell: Tell = say_nothing
+    client: DockerClient,
+    base_image: str | None,
+    is_abandoned: IsAbandoned,
+    report_progress: ProgressCallback = ignore_progress,
 ) -> str:
     """Build the image of our own containers unless it exists, and return its tag.
 
     Args:
         base_image: The user's choice; None for the default.
         is_abandoned: Polled to cancel the build.
-        tell: Receives progress reports.
+        report_progress: Receives progress reports.
 
     Raises:
         InfrastructureError: There is no base image, or the build failed.
     """
-    base = find_base(client, base_image, is_abandoned, tell)
+    base = find_base(client, base_image, is_abandoned, report_progress)
     context = pack_files({name: node_image.DIRECTORY / name for name in node_image.FILES})
     tag = compute_tag(client, NODE_IMAGE, base, context)
     if not is_present(client, tag):
-        build(client, context, tag, base, BuildProgress(f"building {NODE_IMAGE}", is_abandoned, tell))
+        build(client, context, tag, base, BuildProgress(f"building {NODE_IMAGE}", is_abandoned, report_progress))
     return tag
 
 
@@ -94,7 +97,12 @@ def list_base_candidates(chosen: str | None) -> list[str]:
     return [DEFAULT_BASE, MADE_BASE]
 
 
-def find_base(client: DockerClient, chosen: str | None, is_abandoned: IsAbandoned, tell: Tell = say_nothing) -> str:
+def find_base(
+    client: DockerClient,
+    chosen: str | None,
+    is_abandoned: IsAbandoned,
+    report_progress: ProgressCallback = ignore_progress,
+) -> str:
     """Return the base image to build on, pulling it if necessary.
 
     Args:
@@ -107,19 +115,19 @@ def find_base(client: DockerClient, chosen: str | None, is_abandoned: IsAbandone
         if is_present(client, image):
             return image
     wanted = chosen or DEFAULT_BASE
-    if problem := pull(client, wanted, is_abandoned, tell):
-        remedy = "Correct it, or" if chosen else f"Make {MADE_BASE} with .ci/base-image, or"
+    if problem := pull(client, wanted, is_abandoned, report_progress):
+        remedy = "Correct it, or" if chosen else f"Build {MADE_BASE} with .ci/base-image, or"
         raise InfrastructureError(
             f"The base image {wanted} is not on this machine and cannot be pulled: {problem}."
-            f" {remedy} name another with --base-image."
+            f" {remedy} specify another with --base-image."
         )
     return wanted
 
 
-def pull(client: DockerClient, image: str, is_abandoned: IsAbandoned, tell: Tell) -> str:
+def pull(client: DockerClient, image: str, is_abandoned: IsAbandoned, report_progress: ProgressCallback) -> str:
     """Pull `image`, and return the error message, or "" on success."""
     name, tag = parse_repository_tag(image)
-    progress = BuildProgress(f"pulling {image}", is_abandoned, tell)
+    progress = BuildProgress(f"pulling {image}", is_abandoned, report_progress)
     return progress.follow(lambda: client.api.pull(name, tag=tag or "latest", stream=True, decode=True))
 
 
@@ -175,16 +183,16 @@ class BuildProgress:
         lines: The last lines of the build's output.
     """
 
-    def __init__(self, what: str, is_abandoned: IsAbandoned, tell: Tell) -> None:
+    def __init__(self, what: str, is_abandoned: IsAbandoned, report_progress: ProgressCallback) -> None:
         self.lines: list[str] = []
         self._what = what
         self._step = what
         self._is_abandoned = is_abandoned
-        self._tell = tell
+        self._report_progress = report_progress
 
     def follow(self, work: Callable[[], Iterable[Mapping[str, Any]]]) -> str:
         """Consume the engine's message stream, and return the error message, or "" on success."""
-        self._tell(self._what, "")
+        self._report_progress(self._what, "")
         try:
             messages = iter(work())
             for message in messages:
@@ -193,7 +201,7 @@ class BuildProgress:
                     list(messages)  # the SDK releases its socket only at the end of the stream, which follows
                     return " ".join(str(message["error"]).split()).rstrip(".")
                 if self._is_abandoned():
-                    return "it was given up"  # closing the stream makes the engine stop
+                    return "it was cancelled"  # closing the stream makes the engine stop
         except (docker.errors.DockerException, requests.RequestException) as error:
             return format_error(error)
         return ""
@@ -205,14 +213,14 @@ class BuildProgress:
         for line in new_lines:
             step = STEP.match(line)
             if step is None:
-                self._tell(self._step, _shorten(line))
+                self._report_progress(self._step, _shorten(line))
             else:
                 number, instruction = step.groups()
                 self._step = f"{self._what}, step {number}: {_shorten(instruction)}"
-                self._tell(self._step, "")
+                self._report_progress(self._step, "")
         if "status" in message:
             parts = (message.get("id"), message["status"], message.get("progress"))
-            self._tell(self._what, _shorten(" ".join(str(part) for part in parts if part)))
+            self._report_progress(self._what, _shorten(" ".join(str(part) for part in parts if part)))
 
 
 def _shorten(line: str, max_length: int = LINE_LENGTH_MAX) -> str:

@@ -41,7 +41,7 @@ def remove_leftovers(
         on_skip: Gets the id of each run that is left alone because its harness may still be alive.
 
     Raises:
-        InfrastructureError: The engine does not answer, or something could not be removed.
+        InfrastructureError: The engine does not respond, or something could not be removed.
     """
     removed: list[str] = []
     with connect() as client, ThreadPoolExecutor(THREADS) as threads:

@@ -133,7 +133,7 @@ def _format_rules(node: str, endpoints: Mapping[str, Endpoint], addresses: Mappi
             rules.append(f"-A OUTPUT {match} -j DNAT --to-destination {addresses[peer]}")
         rules.append(f"-A PREROUTING -s {addresses[peer]} -j DNAT --to-destination {endpoints[node].host}")
         rules.append(f"-A INPUT -s {addresses[peer]} -j SNAT --to-source {endpoint.host}")
-    # A packet that connection tracking cannot place is not translated. It would be answered with a reset.
+    # A packet that connection tracking cannot place is not translated. It would get a reset.
     rules += ["COMMIT", "*filter", "-A INPUT -m conntrack --ctstate INVALID -j DROP", "COMMIT"]
     return "\n".join(rules)
 
@@ -179,6 +179,6 @@ def _bring_loopback_up() -> None:
 
 def _read_flags(interface: str) -> int:
     with socket.socket() as any_socket:
-        answer = fcntl.ioctl(any_socket, SIOCGIFFLAGS, INTERFACE_FLAGS.pack(interface.encode(), 0))
-    _name, flags = INTERFACE_FLAGS.unpack(answer)
+        result = fcntl.ioctl(any_socket, SIOCGIFFLAGS, INTERFACE_FLAGS.pack(interface.encode(), 0))
+    _name, flags = INTERFACE_FLAGS.unpack(result)
     return int(flags)

@@ -21,6 +21,7 @@ from docker import DockerClient
 from splitbrain.base.errors import InfrastructureError, RemoteError, SetupError
 from splitbrain.harness.environments import server
 from splitbrain.harness.environments.docker import boot
+from splitbrain.harness.environments.docker.bounded_log import BoundedLog
 from splitbrain.harness.environments.docker.containers import (
     NodeContainer,
     ProductContainerSpec,
@@ -28,7 +29,6 @@ from splitbrain.harness.environments.docker.containers import (
     read_file,
 )
 from splitbrain.harness.environments.docker.engine import ALREADY_IN_STATE, ENGINE_ERRORS, format_error
-from splitbrain.harness.environments.docker.kept_log import KeptLog
 from splitbrain.harness.environments.docker.loopback import Endpoint
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.linux.control import Control
@@ -68,7 +68,7 @@ class RunContext:
         control: Runs commands on the nodes.
         product, image, options: The product under test.
         data: Where the programs have their node's volume.
-        is_traced: Whether to follow the file calls of the programs.
+        is_traced: Whether to trace the file operations of the programs.
     """
 
     client: DockerClient
@@ -93,7 +93,7 @@ class ProgramContainer:
         limits: The engine's arguments for resource limits.
     """
 
-    log: KeptLog
+    log: BoundedLog
     id: str | None = None
     notes: bytes = b""
     limits: dict[str, int] = field(default_factory=dict)
@@ -121,7 +121,7 @@ class DockerNode(SupervisedNode):
             data=context.data,
             files=FILES,
         )
-        self.containers = {program: ProgramContainer(KeptLog()) for program in product.programs}
+        self.containers = {program: ProgramContainer(BoundedLog()) for program in product.programs}
         self.owner = "0:0"
         if volume is None:
             self.directory = DATA_DIRECTORY
@@ -142,7 +142,7 @@ class DockerNode(SupervisedNode):
     # ── for faults and logs ──────────────────────────────────────────────────────────────────────────────────────────
 
     def use_image(self, image: str) -> None:
-        """Make all later containers of this node from another image."""
+        """Create this node's future containers from another image."""
         self._context = replace(self._context, image=image)
 
     async def limit(self, program: str, **limits: int) -> None:
@@ -152,7 +152,7 @@ class DockerNode(SupervisedNode):
             await self._call_engine(program, "limit", lambda api, container: api.update_container(container, **limits))
 
     async def read_cpu_limit(self, program: str) -> dict[str, int]:
-        """Ask the engine for a program's `cpu_quota` and `cpu_period`, in microseconds; {} if it is stopped."""
+        """Query the engine for a program's `cpu_quota` and `cpu_period`, in microseconds; {} if it is stopped."""
         if await self._read_state(program) == "stopped":
             return {}
         details = await self._inspect(program)
@@ -223,7 +223,7 @@ class DockerNode(SupervisedNode):
 
     async def _wipe(self) -> None:
         await self._control.check(self.name, ["find", self.directory, "-mindepth", "1", "-delete"], repeatable=True)
-        await self._control.check(self.name, ["sync", self.directory], repeatable=True)  # or a power failure undoes it
+        await self._control.check(self.name, ["sync", self.directory], repeatable=True)  # or a power loss undoes it
 
     async def _prepare(self, files: Files, starts: Sequence[Start]) -> None:
         self._files = files

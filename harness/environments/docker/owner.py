@@ -1,4 +1,4 @@
-"""Finds out whether the process that made a container is still running.
+"""Checks whether the process that created a container is still running.
 
 Every container and network has a label that identifies its creator by boot id, pid namespace, pid and start time. The
 start time is needed because pids are reused.

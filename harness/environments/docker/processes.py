@@ -30,7 +30,7 @@ class DockerProcesses(NodeProcesses):
 
     async def limit_cpu(self, node: str, share: float) -> None:
         programs = self._list_programs(node)
-        # The kernel rejects a quota below 1 ms. So a smaller share gets a longer period, and not a smaller quota.
+        # The kernel rejects a quota below 1 ms. So a smaller fraction gets a longer period, and not a smaller quota.
         period_us = min(PERIOD_US * len(programs), PERIOD_US_MAX)
         quota_us = NO_QUOTA
         if share:
@@ -58,7 +58,7 @@ class DockerProcesses(NodeProcesses):
         return dict(total)
 
     async def _read_all(self, node: str) -> list[dict[str, float]]:
-        """The engine takes about a second for the statistics of a container, so ask for all at once."""
+        """The engine takes about a second for the statistics of a container, so query all concurrently."""
         return await asyncio.gather(*(self._read(node, program) for program in self._list_programs(node)))
 
     def _list_programs(self, node: str) -> list[str]:

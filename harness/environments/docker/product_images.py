@@ -1,4 +1,4 @@
-"""Finds or builds the image of a product, as `--image` says:
+"""Finds or builds the image of a product, according to `--image`:
 
     (not given)    the official image; if that cannot be pulled, the product's recipe, with a warning
     official       only the official image
@@ -7,7 +7,7 @@
 
 The user's own build, as in `etcd@./bin`, is copied into that image; by default into the recipe's.
 
-An image that is on this machine is not pulled again. A fall-back is not remembered: the next run asks the registry too.
+An image that is on this machine is not pulled again. A fallback is not cached: the next run tries the registry again.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ from splitbrain.harness.environments.docker.images import (
 from splitbrain.harness.environments.server import find_missing
 from splitbrain.interfaces.custom_build import CustomBuild
 from splitbrain.interfaces.product_protocol import OFFICIAL, RECIPE, Image
-from splitbrain.interfaces.progress import Tell
+from splitbrain.interfaces.progress import ProgressCallback
 from splitbrain.interfaces.system import Recipe, System
 
 LOG: Final = logging.getLogger("image")
@@ -57,15 +57,15 @@ class ProductImages:
 
     Attributes:
         client: The engine.
-        base: The Debian that local images are built on; None means the usual one.
+        base: The Debian image that local images are built on; None means the usual one.
         is_abandoned: Whether the image is no longer needed.
-        tell: Receives progress reports.
+        report_progress: Receives progress reports.
     """
 
     client: DockerClient
     base: str | None
     is_abandoned: IsAbandoned
-    tell: Tell
+    report_progress: ProgressCallback
 
     def obtain(self, product: System, chosen: str = "") -> Image:
         """The image of a product.
@@ -81,7 +81,7 @@ class ProductImages:
             raise InfrastructureError(f"{reason}.")
         if product.custom_build is None:
             return self._obtain_release(product, chosen)
-        # Recipes are Debians, whereas an official image may lack even the C library that the build needs.
+        # Recipes are based on Debian, whereas an official image may not even have the C library that the build needs.
         usual = RECIPE if product.recipe() else ""
         base = self._obtain_release(product, chosen or usual)
         return self._build_unless_present(product, _add_custom_build(base, product.custom_build))
@@ -96,7 +96,7 @@ class ProductImages:
             return self._build_unless_present(product, recipe)
         if not official:
             raise InfrastructureError(
-                f"{product.name} has no image: name one with --image, or run what is installed with --on local."
+                f"{product.name} has no image: specify one with --image, or run what is installed with --on local."
             )
         problem = self._pull_unless_present(official)
         if not problem:
@@ -107,7 +107,7 @@ class ProductImages:
         # Fall back to the recipe.
         reason = f"{official} cannot be pulled: {problem}"
         # Only the first warning of each template is shown, and an upgrade has two images.
-        LOG.warning("%s", f"Testing our custom build of {product.name} {product.version}, because {reason}.")
+        LOG.warning("%s", f"Testing our own build of {product.name} {product.version}, because {reason}.")
         try:
             return replace(self._build_unless_present(product, recipe), fall_back=reason)
         except InfrastructureError as error:
@@ -126,7 +126,7 @@ class ProductImages:
         """Returns the error message, or "" on success."""
         if is_present(self.client, name):
             return ""
-        return pull(self.client, name, self.is_abandoned, self.tell)
+        return pull(self.client, name, self.is_abandoned, self.report_progress)
 
     def _build_unless_present(self, product: System, recipe: Recipe) -> Image:
         tag = self._compute_tag(product, recipe)
@@ -136,22 +136,22 @@ class ProductImages:
 
     def _compute_tag(self, product: System, recipe: Recipe) -> str:
         """The tag of the local image, with a digest of its inputs."""
-        base = find_base(self.client, self.base, self.is_abandoned, self.tell)
+        base = find_base(self.client, self.base, self.is_abandoned, self.report_progress)
         context = pack_files({**recipe.files, "Dockerfile": recipe.dockerfile.encode()})
         return compute_tag(self.client, f"splitbrain-{product.name}", base, context)
 
     def _build(self, recipe: Recipe, tag: str) -> None:
-        base = find_base(self.client, self.base, self.is_abandoned, self.tell)
+        base = find_base(self.client, self.base, self.is_abandoned, self.report_progress)
         name = tag.partition(":")[0]
         with tempfile.TemporaryDirectory(prefix="splitbrain-build-") as temporary:
             directory = Path(temporary) / "context"
             directory.mkdir()
             if recipe.fetch is not None:
-                self.tell(f"fetching {name}", "")
+                self.report_progress(f"fetching {name}", "")
                 recipe.fetch(directory, self.client.version()["Arch"])
             fetched = {path.relative_to(directory).as_posix(): path for path in directory.rglob("*") if path.is_file()}
             context = pack_files({**recipe.files, **fetched, "Dockerfile": recipe.dockerfile.encode()})
-            progress = BuildProgress(f"building {name}", self.is_abandoned, self.tell)
+            progress = BuildProgress(f"building {name}", self.is_abandoned, self.report_progress)
             build(self.client, context, tag, base, progress)
 
     def _inspect(self, name: str) -> Image:
@@ -166,22 +166,20 @@ def why_no_image(product: System, chosen: str) -> str:
     if chosen and not IMAGE_NAME.fullmatch(chosen):
         return f"{chosen!r} is not the name of an image, which is NAME or NAME:TAG, with NAME in lower case"
     if product.custom_build and find_missing(product.executables[:1], search_path=()):
-        return product.custom_build.describe_lack(product.name, product.executables[0])
+        return product.custom_build.describe_missing_server(product.name, product.executables[0])
     if product.custom_build and (target := product.custom_build.find_outside(product.executables[0])):
-        return (
-            f"{product.executables[0]} leads to {target}, which would not be copied into the image; name its directory"
-        )
+        return f"{product.executables[0]} links to {target}, which is not copied into the image; specify its directory"
     if chosen == OFFICIAL and not product.image:
-        return f"{product.name} has no official image; leave out --image, or name an image"
+        return f"{product.name} has no official image; omit --image, or specify an image"
     if chosen == RECIPE and product.recipe() is None:
         if not product.versions:
-            return f"{product.name} has no recipe; leave out --image, or name an image"
+            return f"{product.name} has no recipe; omit --image, or specify an image"
         return f"{product.name} {product.version} has no recipe; these versions have one: {', '.join(product.versions)}"
     return ""
 
 
 def describe_image(product: System, chosen: str) -> str:
-    """Say which image `ProductImages.obtain` will take, without asking an engine or a registry."""
+    """Describe the image that `ProductImages.obtain` will use, without contacting an engine or a registry."""
     if product.custom_build is None:
         return _describe_release(product, chosen)
     usual = RECIPE if product.recipe() else ""
@@ -220,7 +218,7 @@ def _describe_release(product: System, chosen: str) -> str:
     if chosen not in ("", OFFICIAL, RECIPE):
         return chosen
     official = product.image.format(version=product.version)
-    custom_build = f"our custom build of {product.name} {product.version}".rstrip()
+    custom_build = f"our own build of {product.name} {product.version}".rstrip()
     has_recipe = product.recipe() is not None
     if has_recipe and (chosen == RECIPE or not official):
         return custom_build
@@ -228,7 +226,7 @@ def _describe_release(product: System, chosen: str) -> str:
         return f"{official}, or {custom_build} if that cannot be pulled"
     if official:
         return f"{official}, which must be on this machine or in a registry"
-    return "none; name one with --image"
+    return "none; specify one with --image"
 
 
 def _describe_missing(product: System, official: str, problem: str) -> str:

@@ -53,11 +53,11 @@ from splitbrain.interfaces.system import System
 START_CAPTURE: Final = 'setsid "$@" </dev/null >/dev/null 2>&1 &'
 TRACER_WAIT_S: Final = 4.0
 SHORT_TRACER_WAIT_S: Final = 0.5
-"""How long a question to a tracer waits. It takes a thread, and an engine behind SSH has only a few."""
+"""How long a request to a tracer waits. It takes a thread, and an engine behind SSH has only a few."""
 
 
 class Provision:
-    """Makes and removes one run's containers. `needs` is as `Environment.needs`."""
+    """Creates and removes one run's containers. `needs` is as `Environment.needs`."""
 
     def __init__(
         self, client: DockerClient, threads: Threads, run_id: str, *, needs: frozenset[str] = frozenset()
@@ -85,7 +85,7 @@ class Provision:
         upgrade_image: Image,
         node_image: str,
     ) -> DockerCluster:
-        """Make the network and the nodes, connect to each, and start every server.
+        """Create the network and the nodes, connect to each, and start every server.
 
         Args:
             product: The product under test.
@@ -134,17 +134,17 @@ class Provision:
         cluster = DockerCluster(self._nodes, members, image, net, self._read_logs)
         cluster.processes = DockerProcesses(self._nodes)
         cluster.clocks = clocks
-        ask_tracer = self._ask_tracer if self._is_traced else None
-        cluster.disks = DockerDisks(control, self._nodes, disks, self._threads, ask_tracer)
+        call_tracer = self._call_tracer if self._is_traced else None
+        cluster.disks = DockerDisks(control, self._nodes, disks, self._threads, call_tracer)
         cluster.upgrade_image = upgrade_image
         if self._is_traced:
             has_spare_threads = find_concurrency_limit() == CONNECTIONS_MAX
             wait_s = TRACER_WAIT_S if has_spare_threads else SHORT_TRACER_WAIT_S
-            cluster.files = RemoteTracedFiles(self._ask_tracer, wait_s)
+            cluster.files = RemoteTracedFiles(self._call_tracer, wait_s)
         return cluster
 
     async def try_node(self, node_image: str) -> bool:
-        """Make one node without a product, and log in to it as a run does. Returns whether that took a tunnel."""
+        """Create one node without a product, and log in to it as a run does. Returns whether that took a tunnel."""
         containers = await self._create_nodes(["n1"], node_image, {})
         self._endpoints = await self._node_access.open(containers, {}, set())
         self._control = self._connect(containers, "ssh")
@@ -172,7 +172,7 @@ class Provision:
         except ENGINE_ERRORS as error:
             reason = format_error(error)
             raise InfrastructureError(
-                f"What the run {self._run_id} made could not be removed: {reason}. Try `splitbrain cleanup`."
+                f"The resources of run {self._run_id} could not be removed: {reason}. Try `splitbrain cleanup`."
             ) from error
         finally:
             await self._threads.run(self._disk_cleanup.close)
@@ -238,7 +238,7 @@ class Provision:
         run = partial(run_with_exec, self._client, node.node, node.container)
         return ThreadedRemote(node.node, run, self._threads.pool)
 
-    async def _ask_tracer(self, node: str, verb: str, question: bytes) -> str:
+    async def _call_tracer(self, node: str, verb: str, question: bytes) -> str:
         assert self._control is not None
         return await self._control.check(node, [*FILE_CALLS, verb, TRACER_STATE], stdin=question, repeatable=True)
 

@@ -3,7 +3,7 @@
     python3 relay.py 127.8.15.2        # frames on stdin and stdout; connects to the ports of this address
 
 A frame is a `HEADER` and a payload. Both ends pass on what happens to their half of a connection: data, its end, a
-reset, or a reader that falls behind. The node also says which ports are open, whenever that changes.
+reset, or a reader that falls behind. The node also reports which ports are open, whenever that changes.
 
 The node gets this file as text, so it imports only the standard library.
 """
@@ -36,12 +36,12 @@ NLMSG_DONE: Final = 3
 LISTENING_STATE_MASK: Final = 1 << 10
 NETLINK_HEADER: Final = struct.Struct("=IHHII")
 DIAG_REQUEST: Final = struct.Struct("=BBxxI48x")
-DIAG_ANSWER: Final = struct.Struct("!4xH2x16s")
+DIAG_RESPONSE: Final = struct.Struct("!4xH2x16s")
 """The port and the address of one socket."""
 
 
 class FrameKind(IntEnum):
-    """What a frame says."""
+    """The type of a frame."""
 
     HELLO = 0  # to the node, which is silent until then: earlier output could be lost in an HTTP library's buffer
     PORTS = 1  # from the node: its open ports, as a JSON list
@@ -99,7 +99,7 @@ class Relay:
             payload = await frames.readexactly(length)
             if kind in (FrameKind.HELLO, FrameKind.PORTS, FrameKind.OPEN):
                 return Frame(kind=FrameKind(kind), number=number, payload=payload)
-            if number in self.halves:  # else both ends have closed it at once
+            if number in self.halves:  # else both ends have closed it simultaneously
                 self.halves[number].apply(FrameKind(kind), payload)
 
     async def reset_all(self) -> None:
@@ -107,7 +107,7 @@ class Relay:
         await asyncio.gather(*self._connecting)
         for half in list(self.halves.values()):
             half.apply(FrameKind.RESET, b"")
-        await asyncio.sleep(0)  # a transport closes its socket in the next round
+        await asyncio.sleep(0)  # a transport closes its socket in the next loop iteration
 
 
 class ConnectionHalf(asyncio.Protocol):
@@ -203,7 +203,7 @@ def find_open_ports(host: str) -> list[int]:
 
 
 def _list_listeners(family: int) -> Iterator[tuple[int, bytes]]:
-    """Ask the kernel for the port and the packed address of each listening socket."""
+    """Query the kernel for the port and the packed address of each listening socket."""
     request = DIAG_REQUEST.pack(family, socket.IPPROTO_TCP, LISTENING_STATE_MASK)
     header = NETLINK_HEADER.pack(NETLINK_HEADER.size + len(request), SOCK_DIAG_BY_FAMILY, DUMP_REQUEST, 0, 0)
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG) as kernel:
@@ -216,7 +216,7 @@ def _list_listeners(family: int) -> Iterator[tuple[int, bytes]]:
                     raise OSError("the engine's kernel does not list sockets; load its module tcp_diag")
                 if kind == NLMSG_DONE:
                     return
-                yield DIAG_ANSWER.unpack_from(messages, NETLINK_HEADER.size)
+                yield DIAG_RESPONSE.unpack_from(messages, NETLINK_HEADER.size)
                 messages = messages[length:]
 
 

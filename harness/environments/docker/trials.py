@@ -1,4 +1,4 @@
-"""Tries something on the engine's kernel, which need not be this machine's, in a short-lived container of our image.
+"""Runs a test command on the engine's kernel, which may not be this machine's, in a short-lived container of our image.
 
 Limits: nothing is tried until a run has built that image, because building it takes minutes.
 """

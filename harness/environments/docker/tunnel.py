@@ -66,7 +66,7 @@ class Forwarding:
 def open_tunnel(
     client: DockerClient, node: str, container: str, target: str, forwarding: Forwarding
 ) -> Iterator[Tunnel]:
-    """Open a tunnel for the block. Blocks until the container has said which ports are open.
+    """Open a tunnel for the block. Blocks until the container has reported which ports are open.
 
     Args:
         node: The node's name, for messages.
@@ -104,15 +104,15 @@ class Tunnel:
         self._listeners: dict[int, socket.socket] = {}
         self._received = bytearray()
         self._errors = b""
-        self._has_answered = threading.Event()
+        self._has_responded = threading.Event()
         self._loop = asyncio.new_event_loop()
         self._frames = asyncio.StreamReader(loop=self._loop)
         self._thread = threading.Thread(target=self._run, name=f"tunnel-{node}", daemon=True)
 
     def __enter__(self) -> Tunnel:
         self._thread.start()
-        if not self._has_answered.wait(TIMEOUT_S):
-            self._loop.call_soon_threadsafe(self._fail, f"no answer within {TIMEOUT_S} s")
+        if not self._has_responded.wait(TIMEOUT_S):
+            self._loop.call_soon_threadsafe(self._fail, f"no response within {TIMEOUT_S} s")
             self._thread.join()
         if self.failure:
             self.__exit__()
@@ -130,7 +130,7 @@ class Tunnel:
         try:
             self._loop.run_until_complete(self._serve())
         finally:
-            self._has_answered.set()
+            self._has_responded.set()
 
     async def _serve(self) -> None:
         descriptor = self._connection.fileno()
@@ -140,7 +140,7 @@ class Tunnel:
             while True:
                 frame = await self._relay.receive(self._frames)  # the node sends us only PORTS frames
                 self._listen_at(set(json.loads(frame.payload)))
-                self._has_answered.set()
+                self._has_responded.set()
         except EOFError:
             pass
         except (OSError, ValueError) as error:
@@ -207,7 +207,7 @@ class Tunnel:
             accepted, _ = listener.accept()
         except (BlockingIOError, ConnectionError):  # the client has given up
             return
-        except OSError as error:  # such as too many open files, for which the server must not be blamed
+        except OSError as error:  # such as too many open files, which must not count as a server failure
             self._fail(format_error(error))
             return
         with suppress(OSError):

@@ -1,6 +1,6 @@
 """Runs commands on nodes by name, and distinguishes a dead node from a slow one.
 
-When a node does not answer, its environment is asked why. "exit code 137, out of memory" is more useful than
+When a node does not respond, its environment supplies the reason. "exit code 137, out of memory" is more useful than
 "no route to host", and is available seconds earlier.
 """
 
@@ -23,7 +23,7 @@ ATTEMPTS: Final = 5
 RETRY_WINDOW_S: Final = 10.0
 """Time limit for starting a third or later attempt."""
 WhyEnded = Callable[[str], Awaitable[str | None]]
-"""Given a node, says why its container does not run; None if it does."""
+"""Given a node, returns why its container is not running; None if it is."""
 
 
 class Remote(Protocol):
@@ -105,7 +105,7 @@ class Control:
             repeatable: Whether it is idempotent, so that it can be retried after a lost connection.
 
         Raises:
-            RemoteError: The node did not answer in time.
+            RemoteError: The node did not respond in time.
             InfrastructureError: The node's container is not running.
         """
         return await self._call_with_retries(node, lambda remote: remote.run(arguments, stdin=stdin), repeatable)
@@ -149,4 +149,4 @@ class Control:
             return
         ended = await self._why_ended(node)
         if ended is not None:
-            raise InfrastructureError(f"{node}: its container does not run any more ({ended}).") from cause
+            raise InfrastructureError(f"{node}: its container is no longer running ({ended}).") from cause

@@ -1,4 +1,4 @@
-"""Network faults: cuts are packet filter rules on each node, and shapes and clogs use a packet queue.
+"""Network faults: partitions are packet filter rules on each node; slow, lossy and clogged links use a packet queue.
 
 `rules.py` translates faults into rules. For slow, lossy and clogged links, the receiving node's filter hands packets to
 `link_queue.py`. Only traffic between nodes is affected, so clients and the harness always reach every node. Rules
@@ -60,7 +60,7 @@ class IptablesNet(CountsPackets):
 
     Args:
         control: Runs commands on the nodes.
-        ports: TCP ports on which the product listens; a link that is cut is probed there, too.
+        ports: TCP ports on which the product listens; a partitioned link is probed there, too.
 
     Attributes:
         renumbered: By node and usual number of a port, the number that it has on that node.
@@ -76,7 +76,7 @@ class IptablesNet(CountsPackets):
         self._clogged: frozenset[Cut] = frozenset()
 
     async def cut(self, cuts: Iterable[Cut]) -> None:
-        """Replace the cuts on every node.
+        """Replace the partitions on every node.
 
         Raises:
             InfrastructureError: A node rejected its rules. The other nodes were updated.
@@ -120,11 +120,11 @@ class IptablesNet(CountsPackets):
 
         # No datagram arrived. Check that no connection gets through either.
         ports = [self._find_port(destination, port) for port in self._ports]
-        answers = await self._try_connections(source, list(itertools.product(addresses, ports)))
-        return "open" in answers
+        results = await self._try_connections(source, list(itertools.product(addresses, ports)))
+        return "open" in results
 
     async def round_trip_ms(self, source: str, destination: str, count: int) -> list[float | None]:
-        """Ping; None for each ping that was not answered within PING_WAIT_S."""
+        """Ping; None for each ping without a reply within PING_WAIT_S."""
         output = await self._ping(source, destination, count, PING_EVERY_S)
         return parse_round_trips(output, count)
 
@@ -137,7 +137,7 @@ class IptablesNet(CountsPackets):
         # -U makes ping use its own clock, because the kernel timestamps packets before they enter the queue.
         command = ["ping", "-n", "-U", "-c", str(count), "-i", str(every_s), "-W", str(PING_WAIT_S), address]
         result = await self._control.run(source, command, repeatable=True)
-        if result.status not in (0, 1):  # 1: some were not answered
+        if result.status not in (0, 1):  # 1: some got no reply
             raise RemoteError(source, " ".join(command), result.status, result.errors)
         return result.output
 
@@ -145,10 +145,10 @@ class IptablesNet(CountsPackets):
         """Try TCP connections from inside the source to every address of the destination."""
         addresses = (await self._find_addresses())[destination]
         actual_port = self._find_port(destination, port)
-        answers = await self._try_connections(source, [(address, actual_port) for address in addresses])
-        if "open" in answers:
+        results = await self._try_connections(source, [(address, actual_port) for address in addresses])
+        if "open" in results:
             return "open"
-        if "refused" in answers:
+        if "refused" in results:
             return "refused"
         return "silent"
 
@@ -219,7 +219,7 @@ class IptablesNet(CountsPackets):
             try:
                 saved = await self._control.check(node, SAVE)
             except InfrastructureError:
-                return  # leave out the links to a node that does not answer
+                return  # leave out the links to a node that does not respond
             traffic_by_address = find_traffic(saved)
             for source, source_addresses in addresses.items():
                 parts = [traffic_by_address[address] for address in source_addresses if address in traffic_by_address]
@@ -282,7 +282,9 @@ class IptablesNet(CountsPackets):
         known = set(self._control.nodes)
         for source, destination in sorted(faults.links()):
             if not {source, destination} <= known:
-                raise InfrastructureError(f"The link {source}→{destination} cannot be cut: there are no such nodes.")
+                raise InfrastructureError(
+                    f"The link {source}→{destination} cannot be partitioned: there are no such nodes."
+                )
 
 
 @dataclass(frozen=True)

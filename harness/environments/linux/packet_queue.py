@@ -1,4 +1,4 @@
-"""Finds out whether the kernel can queue packets, which `node_image/link_queue.py` needs."""
+"""Checks whether the kernel can queue packets, which `node_image/link_queue.py` needs."""
 
 from __future__ import annotations
 

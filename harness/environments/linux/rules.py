@@ -32,8 +32,8 @@ class LinkFaults:
 
     Attributes:
         cut: Links that drop everything.
-        reset: Links that answer TCP with a reset, and drop everything else.
-        ports: (link, blocked TCP port of the destination, whether to answer with a reset).
+        reset: Links that reject TCP with a reset, and drop everything else.
+        ports: (link, blocked TCP port of the destination, whether to send a reset).
         queued: Links whose packets go through the packet queue.
         is_counted: Whether the packets that pass are counted, by a last rule for each peer.
     """
@@ -52,8 +52,8 @@ class LinkFaults:
 class CountsPackets:
     """The evidence texts for packets that match these rules (see `harness.faults.encounters`)."""
 
-    encounter = "packets from server to server that met it: {}"
-    no_encounter = "no packet from server to server met it (they may use other ports or addresses)"
+    encounter = "server-to-server packets affected: {}"
+    no_encounter = "no server-to-server packet was affected (they may use other ports or addresses)"
 
 
 def count_fault_packets(saved: str) -> int:
@@ -125,7 +125,7 @@ def format_rules(faults: LinkFaults, node: str, addresses: Mapping[str, Sequence
     queue = f"NFQUEUE --queue-num {QUEUE} --queue-bypass"
     queue_rules = []
     for address in _list_sources(faults.queued, node, addresses):
-        queue_rules.append(f"-s {address} -p tcp ! --syn -j {queue}")  # only for its counter, as with a cut
+        queue_rules.append(f"-s {address} -p tcp ! --syn -j {queue}")  # only for its counter, as with a partition
         queue_rules.append(f"-s {address} -j {queue}")
     return _format_table("filter", filter_rules) + _format_table("raw", queue_rules)
 

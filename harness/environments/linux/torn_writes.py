@@ -1,10 +1,10 @@
-"""Chooses what a power failure keeps of the writes to a file that were not synced.
+"""Chooses which unsynced writes to a file survive a power loss.
 
 It compares two contents: what the server last saw, and what the kernel had made durable. Only bytes in which they
 differ can change, and only to the newer value. So nothing durable is undone, however it was written or synced.
 
     an overwrite   each sector of 512 bytes is old or new; so is a write into space that was reserved before
-    an append      a prefix stays, cut at any byte; whole pages within it may read as zeros
+    an append      a prefix survives, torn at any byte; whole pages within it may read as zeros
 
 Source: Pillai et al., "All File Systems Are Not Created Equal" (OSDI 2014).
 
@@ -20,10 +20,10 @@ from splitbrain.randomness.streams import Random
 
 SECTOR_BYTES: Final = 512
 PAGE_BYTES: Final = 4096
-TORN_SHARE: Final = 0.85
-"""How often a file keeps a part of what was not synced. Otherwise it keeps nothing."""
-REORDERED_SHARE: Final = 0.3
-"""How often the disk has written the parts of a file out of order."""
+TORN_PROBABILITY: Final = 0.85
+"""Probability that some of a file's unsynced data survives. Otherwise none does."""
+REORDERED_PROBABILITY: Final = 0.3
+"""Probability that the disk wrote the parts of a file out of order."""
 
 
 class Piece(NamedTuple):
@@ -37,9 +37,9 @@ def choose_kept_pieces(durable: bytes, written: bytes, random: Random) -> list[P
     """Return what to write over the durable content of a file, in the order of the offsets."""
     sectors = _find_changed_sectors(durable, written)
     appended_bytes = max(0, len(written) - len(durable))
-    if not (sectors or appended_bytes) or random.random() >= TORN_SHARE:
+    if not (sectors or appended_bytes) or random.random() >= TORN_PROBABILITY:
         return []
-    is_reordered = random.random() < REORDERED_SHARE
+    is_reordered = random.random() < REORDERED_PROBABILITY
     if is_reordered:
         pieces = [sector for sector in sectors if random.random() < 0.5]
     else:
@@ -65,7 +65,7 @@ def _find_changed_sectors(durable: bytes, written: bytes) -> list[Piece]:
 
 
 def _split_append(written: bytes, start: int, end: int, random: Random | None) -> list[Piece]:
-    """Cut a range at the boundaries of pages. With `random`, some pages are left out, but not the first or the last."""
+    """Split a range at page boundaries. With `random`, some pages are left out, but not the first or the last."""
     first_boundary = start - start % PAGE_BYTES + PAGE_BYTES
     starts = [start, *range(first_boundary, end, PAGE_BYTES)]
     pieces = []

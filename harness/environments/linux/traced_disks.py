@@ -1,7 +1,7 @@
-"""What the disks of Docker and of `local` share: the faults that work on the server's own calls, and torn writes.
+"""Disk faults that `docker` and `local` share: those that intercept the server's system calls, and torn writes.
 
 `strace` fails, skips or holds the calls (`node_image/sync_faults.py`), and the evidence is a call of the server
-itself. A process can have only one tracer. So where the tracer of crash points runs, that one holds the calls, and the
+itself. A process can have only one tracer. So where the crash-point tracer runs, that one holds the calls, and the
 other faults are rejected.
 """
 
@@ -18,12 +18,12 @@ from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.linux.node_image.sync_faults import BREAKAGES, HOLD_S, PAUSE_S
 from splitbrain.harness.environments.linux.volume import Volume
 from splitbrain.harness.environments.supervised import SupervisedNode
-from splitbrain.harness.environments.traced_files import AskTracer
+from splitbrain.harness.environments.traced_files import CallTracer
 from splitbrain.interfaces.protocols import DiskRepair, PowerLoss
 
 Result = TypeVar("Result")
 TRACED_BREAKAGES: Final = frozenset(BREAKAGES)
-ONE_TRACER: Final = "a process can have only one tracer; leave out crash points and watch_files"
+ONE_TRACER: Final = "a process can have only one tracer; omit crash points and watch_files"
 
 
 class TracedDisks(ABC):
@@ -31,19 +31,19 @@ class TracedDisks(ABC):
 
     Args:
         nodes: By name.
-        volumes: The disks of their own, by node; empty if they have none.
-        ask_tracer: Reaches the tracer of crash points; None if the servers run without it.
+        volumes: The dedicated disks, by node; empty if they have none.
+        call_tracer: Reaches the crash-point tracer; None if the servers run without it.
     """
 
-    encounter = "calls of the servers that it changed: {}"
-    no_encounter = "no server made such a call meanwhile"
+    encounter = "system calls affected: {}"
+    no_encounter = "no server made such a call during the fault"
 
     def __init__(
-        self, nodes: Mapping[str, SupervisedNode], volumes: Mapping[str, Volume], ask_tracer: AskTracer | None
+        self, nodes: Mapping[str, SupervisedNode], volumes: Mapping[str, Volume], call_tracer: CallTracer | None
     ) -> None:
         self._servers = nodes
         self._volumes = volumes
-        self._ask_tracer = ask_tracer
+        self._call_tracer = call_tracer
         self._broken: dict[str, str] = {}
 
     def watch_names(self) -> None:
@@ -55,9 +55,9 @@ class TracedDisks(ABC):
             await self.repair_disk(node)
         if await self._servers[node].state() in ("paused", "stopped"):
             return
-        with suppress(InfrastructureError):  # without strace, the power fails at a moment of chance
-            if self._ask_tracer is not None:
-                await self._hold_in_tracer(node, self._ask_tracer)
+        with suppress(InfrastructureError):  # without strace, the power fails at an arbitrary time
+            if self._call_tracer is not None:
+                await self._hold_in_tracer(node, self._call_tracer)
             else:
                 await self._trace(node, "hold")
 
@@ -82,7 +82,7 @@ class TracedDisks(ABC):
 
     async def repair_disk(self, node: str) -> DiskRepair:
         self._broken.pop(node, None)
-        return DiskRepair(f"{await self._run_sync_faults(node, 'off')} calls of the server were changed")
+        return DiskRepair(f"{await self._run_sync_faults(node, 'off')} system calls were affected")
 
     async def count_encounters(self, nodes: Sequence[str]) -> int | None:
         """The number of changed calls on these nodes; None if no fault that changes calls is active."""
@@ -98,13 +98,13 @@ class TracedDisks(ABC):
             raise InfrastructureError(f"{node}: no file in its data directory matches {path!r}, so none was damaged.")
         offsets = ", ".join(map(str, damage["places"]))
         if kind == "truncate":
-            return f"{damage['file']}: cut to {offsets} of {damage['size']} bytes"
-        return f"{damage['file']}: one bit turned at byte {offsets}"
+            return f"{damage['file']}: truncated to {offsets} of {damage['size']} bytes"
+        return f"{damage['file']}: one bit flipped at byte {offsets}"
 
-    async def _hold_in_tracer(self, node: str, ask: AskTracer) -> None:
+    async def _hold_in_tracer(self, node: str, call_tracer: CallTracer) -> None:
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + HOLD_S
-        while not json.loads(await ask(node, "hold", b"")) and loop.time() < deadline_s:  # noqa: ASYNC110 - polls a file
+        while not json.loads(await call_tracer(node, "hold", b"")) and loop.time() < deadline_s:  # noqa: ASYNC110 - polls a file
             await asyncio.sleep(PAUSE_S)
 
     async def _switch_off(self, node: str) -> Volume:
@@ -117,7 +117,7 @@ class TracedDisks(ABC):
 
     def _get_volume(self, node: str) -> Volume:
         if node not in self._volumes:
-            raise InfrastructureError(f"{node}: it has no disk of its own that could be broken; use --disk loop.")
+            raise InfrastructureError(f"{node}: it has no dedicated disk to inject faults into; use --disk loop.")
         return self._volumes[node]
 
     @abstractmethod

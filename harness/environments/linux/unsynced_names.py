@@ -1,22 +1,22 @@
-"""Runs beside a volume: remembers what its directories held since their last sync, and restores that at a power failure.
+"""Tracks a volume's unsynced directory changes, and undoes some of them on power loss.
 
     python3 unsynced_names.py /var/tmp/…/n1/disk/data
 
-It watches until it reads a seed, when the server must be gone. Then it undoes changes of names, prints one JSON object
+It watches until it reads a seed, when the server must be gone. Then it undoes directory changes, prints one JSON object
 and ends: {"undone": ["the directory wal was not synced: log-2 gone"]}, or {"blind": "why it cannot see syncs"}.
 
 POSIX makes a creation, a rename or a removal durable only when its directory is synced. ext4 does so at any sync, and
 so hides a missing one. So this program lists each directory whenever it has changed, and forgets the listings at each
 sync of the directory. Each listing that is left is a state that the directory really had after its last sync. An open
-descriptor keeps the content of a removed file. The kernel's tracepoints report the syncs, so it does not matter who
-asks for one, or how.
+descriptor keeps the content of a removed file. The kernel's tracepoints report the syncs, so it does not matter which
+process syncs, or how.
 
-Limits, all on the kind side:
+Limits (each loses less than POSIX allows):
 - The changes of one directory are kept in their order, and none older than AGE_S_MAX is undone.
 - A state that lasted less than POLL_S may be missed.
 - A move between directories and the removal of a directory are not undone, nor is anything before them in that
-  directory. But a file that was made in one directory and moved to another may be gone, if neither has been synced
-  since it was made.
+  directory. But a file that was created in one directory and moved to another may be gone, if neither has been synced
+  since it was created.
 """
 
 from __future__ import annotations
@@ -49,8 +49,8 @@ AGE_S_MAX = 5.0
 POLL_S = 0.02
 CPU_SHARE_MAX = 0.05
 LISTINGS_MAX = 16
-OLDEST_SHARE = 0.6
-"""How often a directory loses all that it may lose."""
+OLDEST_PROBABILITY = 0.6
+"""Probability that a directory loses all of its unsynced changes."""
 
 # The names of these constants are the kernel's.
 PERF_EVENT_OPEN = {"x86_64": 298, "aarch64": 241, "riscv64": 241}
@@ -170,7 +170,7 @@ class Listing:
 
 
 class Directories:
-    """The states that the directories below `top` have had since each was last synced. Directories are known by inode."""
+    """The states that the directories below `top` have had since their last sync, by inode."""
 
     def __init__(self, top: Path) -> None:
         self._top = top
@@ -199,7 +199,7 @@ class Directories:
         done: set[int] = set()
         while waiting := self._listings.keys() - done:
             for directory in waiting:
-                with contextlib.suppress(FileNotFoundError):  # a name went meanwhile; the next look tries again
+                with contextlib.suppress(FileNotFoundError):  # a name was removed meanwhile; the next scan retries
                     self._list(directory)
                 self._forget_old(self._listings[directory])
             done |= waiting
@@ -220,7 +220,7 @@ class Directories:
                 continue
             now = listings[-1].names
             states = [listing.names for listing in listings if self._can_restore(directory, now, listing)]
-            state = states[0] if generator.random() < OLDEST_SHARE else generator.choice(states)
+            state = states[0] if generator.random() < OLDEST_PROBABILITY else generator.choice(states)
             if state != now and self._restore(directory, now, state):
                 place = os.path.relpath(_path_of(self._held[directory]).readlink(), self._top.resolve())
                 descriptions.append(describe_undoing(place, now, state))
@@ -316,7 +316,7 @@ class Directories:
         return any(map(self._has_moved, listings[-1].names.values())) if listings else False
 
     def _restore(self, directory: int, now: Names, state: Names) -> bool:
-        """Give a directory the names of a state. Returns False, and changes nothing, if the disk has no room for that."""
+        """Revert a directory to a state. Returns False, and changes nothing, if the disk is too full for that."""
         path = _path_of(self._held[directory])
         present = {inode: name for name, inode in now.items()}
         returning = dict(state.items() - now.items())
@@ -369,7 +369,7 @@ def _sync(path: Path) -> None:
 
 
 def describe_undoing(place: str, now: Names, state: Names) -> str:
-    """Say how a directory differs after it went back to a state.
+    """Describe how a directory differs after it was reverted.
 
     >>> describe_undoing("wal", {"log": 2, "b": 3, "c": 4}, {"log": 1, "log.tmp": 2})
     'the directory wal was not synced: b and 1 more gone, log.tmp back, log as before'
@@ -411,7 +411,7 @@ class Watcher:
             pause_s = max(POLL_S, (time.process_time() - began_s) / CPU_SHARE_MAX)
         self._read_syncs()
         if not self.directories.look_last():
-            return False  # and sync nothing: ext4 would commit the sizes of appends, which could then not be cut
+            return False  # and sync nothing: ext4 would commit the sizes of appends, which could then not be torn
         self._try_sync()
         return self.directories.look_last()
 
@@ -429,7 +429,7 @@ class Watcher:
 
 
 def main(data: str) -> dict[str, list[str] | str]:
-    """Do what the module docstring says, and return what to print. `data` lies directly below the mount point."""
+    """Watch, undo, and return what to print. `data` lies directly below the mount point."""
     top = Path(data)
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
@@ -442,7 +442,7 @@ def main(data: str) -> dict[str, list[str] | str]:
     if not (seed and can_undo):
         return {"undone": []}
     undone = watcher.directories.undo(random.Random(int(seed)))  # noqa: S311 - it is not for secrets
-    _sync(top.parent)  # ext4 commits all changes of names with it
+    _sync(top.parent)  # ext4 commits all directory changes with it
     return {"undone": undone}
 
 

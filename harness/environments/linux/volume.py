@@ -8,9 +8,9 @@ system come and go. The product's container is new at every start, and mounts th
 time. The ledger unmounts what a killed harness leaves behind.
 
 Power loss uses ext4's shutdown ioctl without flushing the journal: nothing more reaches the disk, and unsynced data is
-lost. The next mount replays the journal, as after a real power loss. That is kinder than POSIX demands. So before it,
-`unsynced_names.py` undoes changes of directories that were not synced, and after it a part of the lost data is written
-again (`torn_writes.py`).
+lost. The next mount replays the journal, as after a real power loss. That preserves more than POSIX requires. So before
+it, `unsynced_names.py` undoes unsynced directory changes, and after it a part of the lost data is
+written again (`torn_writes.py`).
 
 Another mount namespace may hold a copy of the mount. The dead file system then lives on, and would be mounted again in
 place of a new one. In that case we leave it the old image file, and the node continues with a copy.
@@ -47,7 +47,7 @@ from splitbrain.interfaces.protocols import PowerLoss
 from splitbrain.randomness.streams import Random, Streams
 
 SIZE_BYTES: Final = 8 << 30
-"""Only what is written takes up space. A server that fills a small disk by itself would be blamed for its exit."""
+"""Only what is written takes up space. A server that fills a small disk on its own would be reported as a crash."""
 DISK: Final = "disk"
 DATA: Final = f"{DISK}/data"
 """Where the server's data is below the node's directory."""
@@ -67,22 +67,22 @@ COMPARED_FILES_MAX: Final = 100
 """Only the newest files are torn, and their losses counted. The others keep what ext4 has kept."""
 MOUNT_OPTIONS: Final = "loop,errors=remount-ro,noauto_da_alloc,nobarrier"
 """Without noauto_da_alloc, ext4 makes up for a missing fsync before a rename. Barriers would sync the image file."""
-UNDOING_SHARE: Final = 0.8
-"""How often we choose the names that are lost. Otherwise ext4 does, which also loses moves between directories."""
+UNDOING_PROBABILITY: Final = 0.8
+"""Probability that we choose the lost directory changes. Otherwise ext4 does, and also loses moves."""
 UNDO_S: Final = 60.0
 PHRASES_MAX: Final = 3
-"""How many torn files, and how many directories, the evidence names."""
+"""How many torn files, and how many directories, the evidence lists."""
 
 
 class File(NamedTuple):
-    """A file at one moment. `identity` is its inode and that inode's generation, which a rename does not change."""
+    """A snapshot of a file. `identity` is its inode and that inode's generation, which a rename does not change."""
 
     identity: tuple[int, bytes]
     content: bytes
 
 
 def why_no_loop_device() -> str:
-    """Why root cannot make a volume on this machine, as "problem; remedy"; "" if it can."""
+    """Why root cannot create a volume on this machine, as "problem; remedy"; "" if it can."""
     for program in ("losetup", "mkfs.ext4"):
         if commands.find_program(program) is None:
             return f"{program} is not on this machine; install util-linux and e2fsprogs"
@@ -92,7 +92,7 @@ def why_no_loop_device() -> str:
 
 
 def plan_volumes(ledger: Ledger, nodes: Sequence[str]) -> dict[str, Volume]:
-    """A volume for each node, not yet made, in a new directory that the ledger removes."""
+    """A volume for each node, not yet created, in a new directory that the ledger removes."""
     directory = ledger.make_directory(Path(os.environ.get("SPLITBRAIN_VOLUMES") or "/var/tmp"))  # noqa: S108 (ours alone)
     return {node: Volume(node, directory) for node in nodes}
 
@@ -124,7 +124,7 @@ class Volume:
                 file.truncate(SIZE_BYTES)
             self.directory.mkdir()
         except OSError as error:
-            raise InfrastructureError(f"{self.node}: {self.image} cannot be made: {error.strerror}.") from error
+            raise InfrastructureError(f"{self.node}: {self.image} cannot be created: {error.strerror}.") from error
         self._run("mkfs.ext4", "-q", "-F", "-m", "0", "-E", "lazy_journal_init=1", str(self.image))
         self._run("mount", "--bind", str(self.directory), str(self.directory))
         self._run("mount", "--make-shared", str(self.directory))
@@ -154,12 +154,12 @@ class Volume:
                     raise
 
     def watch_names(self) -> None:
-        """From now on, let a power failure undo names. It returns at once. Call `end_watcher` at the end."""
+        """From now on, let a power loss undo directory changes. Does not block. Call `end_watcher` at the end."""
         self._watches_names = True
         self.resume_watcher()
 
     def resume_watcher(self) -> None:
-        """Start `unsynced_names.py`, if names are to be watched and it does not run. It ends with this process."""
+        """Start `unsynced_names.py`, if it is needed and not running. It ends with this process."""
         if self._watches_names and self._watcher is None:
             command = [sys.executable, "-I", "-S", unsynced_names.__file__, str(self.directory / DATA)]
             self._watcher = subprocess.Popen(  # noqa: S603 - our own program
@@ -172,22 +172,22 @@ class Volume:
             )
 
     def end_watcher(self) -> None:
-        """Forget the earlier names. The watcher keeps the disk busy, and the space of removed files in use."""
+        """Stop the watcher, which keeps the disk busy and the space of removed files in use."""
         watcher, self._watcher = self._watcher, None
         if watcher is not None:
             watcher.kill()
             watcher.communicate()
 
     def lose_power(self) -> int:
-        """Drop what ext4 has not made durable; the server must be gone. Returns the bytes that were lost."""
+        """Drop what ext4 has not made durable; the server must be dead. Returns the bytes that were lost."""
         before = self._read_files()
         self._shut_down()
         return self._count_lost_bytes(before)
 
     def lose_power_tearing(self, seed: int) -> PowerLoss:
-        """Keep a random part of the writes and names that were not synced; the server must be gone."""
+        """Keep a random part of the unsynced writes and directory changes; the server must be dead."""
         streams = Streams(seed)
-        undoes_names = streams.stream("disks/names").random() < UNDOING_SHARE
+        undoes_names = streams.stream("disks/names").random() < UNDOING_PROBABILITY
         undone, blind_spot = self._undo_names(seed) if undoes_names else ([], "")
         random = streams.stream(f"disks/writes/{self.node}")
         before = self._read_files()
@@ -257,7 +257,7 @@ class Volume:
                 raise
 
     def throttle(self, server: ContainerOnHost, bytes_per_s: int) -> None:
-        """Limit the write bandwidth of the server's container; 0 heals the limit."""
+        """Limit the write bandwidth of the server's container; 0 removes the limit."""
         device = (Path("/sys/block") / self.device() / "dev").read_text().strip()
         if has_cgroup_v2():
             limit = server.cgroup("io") / "io.max"
@@ -280,23 +280,29 @@ class Volume:
         self.mount()
 
     def _undo_names(self, seed: int) -> tuple[list[str], str]:
-        """Let the watcher undo names. Returns what it did, and why it could do nothing."""
+        """Let the watcher undo directory changes. Returns what it undid, and the reason if it could not."""
         watcher = self._watcher
         if watcher is None:
             return [], ""
         try:
             output, _ = watcher.communicate(f"{seed}\n", timeout=UNDO_S)
             self._watcher = None
-            answer = json.loads(output)
-        except (subprocess.TimeoutExpired, ValueError) as error:  # it may have stopped halfway: check no server by that
+            result = json.loads(output)
+        except (
+            subprocess.TimeoutExpired,
+            ValueError,
+        ) as error:  # it may have stopped halfway, which must not count against the server
             reason = output[-300:] if isinstance(error, ValueError) else "it took too long"
-            raise InfrastructureError(f"{self.node}: its names could not be undone: {reason}") from error
-        if "blind" in answer:
-            return [], f"only ext4 lost names, because the syncs of directories cannot be seen here ({answer['blind']})"
-        return answer["undone"], ""
+            raise InfrastructureError(f"{self.node}: its directory changes could not be undone: {reason}") from error
+        if "blind" in result:
+            return (
+                [],
+                f"only ext4 dropped directory changes, because their syncs cannot be traced ({result['blind']})",
+            )
+        return result["undone"], ""
 
     def _tear(self, name: str, written: bytes, random: Random) -> str:
-        """Write a part of what a file has lost again. Returns a phrase that says so, or "" if that is none or all."""
+        """Rewrite part of what a file has lost. Returns a description, or "" if that is none or all."""
         path = self.directory / DATA / name
         pieces = choose_kept_pieces(_read_start(path, len(written)), written, random)
         if not pieces:
@@ -312,7 +318,7 @@ class Volume:
                     raise
         if _read_start(path, len(written)) == written:
             return ""
-        return f"{name} is torn: it kept {kept_bytes:,} bytes that were not synced"
+        return f"{name} is torn: it kept {kept_bytes:,} unsynced bytes"
 
     def _find_device(self) -> str | None:
         for loop in Path("/sys/block").glob("loop*"):

@@ -17,7 +17,7 @@ from splitbrain.base import clock, commands
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.clock_methods import (
     describe_unreachable,
-    find_lacking_clocks,
+    find_unsupported_clocks,
     uses_faketime,
 )
 from splitbrain.harness.environments.linux.node_image import DIRECTORY, faketime_clocks, process_clocks
@@ -28,14 +28,14 @@ LIBFAKETIME_DIRECTORIES: Final = ("usr/lib*/faketime", "usr/lib/*/faketime", "us
 """Where distributions and `make install` put it, as globs below the root."""
 
 
-def find_lacking_local_clocks(options: Mapping[str, Any], system: System | None) -> dict[str, str]:
+def find_unsupported_local_clocks(options: Mapping[str, Any], system: System | None) -> dict[str, str]:
     """Return "problem; remedy" for "clocks" or for their "rates", if they cannot be changed on this machine."""
     reasons = {}
     if commands.find_program("gcc") is None:
         reasons = {"clocks": "there is no 'gcc' on this machine; install gcc"}
     elif uses_faketime(options, platform.machine()) and find_libfaketime() is None:
         reasons = {"clocks": "libfaketime is not on this machine; install libfaketime"}
-    return reasons | find_lacking_clocks(options, platform.machine(), system)
+    return reasons | find_unsupported_clocks(options, platform.machine(), system)
 
 
 def find_libfaketime() -> Path | None:
@@ -83,7 +83,7 @@ class LocalClocks:
         await self._change(node, "freeze", int(on))
 
     async def follow_new_processes(self) -> None:
-        """Give a node's wrong clock to each process that starts there, until cancelled."""
+        """Apply a node's clock skew to each process that starts there, until cancelled."""
         while True:
             await asyncio.sleep(process_clocks.POLL_S)
             for node in self._nodes:
@@ -156,7 +156,7 @@ class LocalFaketimeClocks:
     async def offset_ns(self, node: str) -> int:
         local_node = self._nodes[node]
         pids = []
-        for program in local_node.keepers.keys() - local_node.paused:  # a paused one cannot answer
+        for program in local_node.keepers.keys() - local_node.paused:  # a paused one cannot respond
             pids += local_node.list_processes(program)
         try:
             return await asyncio.to_thread(faketime_clocks.measure_offset_ns, self._files[node], pids)

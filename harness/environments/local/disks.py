@@ -18,7 +18,7 @@ from splitbrain.harness.environments.linux.traced_disks import Result, TracedDis
 from splitbrain.harness.environments.linux.volume import Volume, why_no_loop_device
 from splitbrain.harness.environments.local.node import LocalNode
 from splitbrain.harness.environments.local.threads import run_to_completion
-from splitbrain.harness.environments.traced_files import AskTracer
+from splitbrain.harness.environments.traced_files import CallTracer
 
 ONLY_ON_DOCKER: Final = ("disk full", "disk read-only", "disk slow", "disk hung")
 TOOL_S: Final = 30.0
@@ -35,9 +35,9 @@ class LocalDisks(TracedDisks):
     """Also implements `FindsUsedFiles` of `splitbrain.interfaces.protocols`."""
 
     def __init__(
-        self, nodes: Mapping[str, LocalNode], volumes: Mapping[str, Volume], ask_tracer: AskTracer | None
+        self, nodes: Mapping[str, LocalNode], volumes: Mapping[str, Volume], call_tracer: CallTracer | None
     ) -> None:
-        super().__init__(nodes, volumes, ask_tracer)
+        super().__init__(nodes, volumes, call_tracer)
         self._nodes = nodes
 
     async def used_files(self, node: str) -> list[str]:

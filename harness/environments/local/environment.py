@@ -31,7 +31,7 @@ from splitbrain.harness.environments.local.clocks import (
     LocalClocks,
     LocalFaketimeClocks,
     compile_clock_functions,
-    find_lacking_local_clocks,
+    find_unsupported_local_clocks,
 )
 from splitbrain.harness.environments.local.disks import ONLY_ON_DOCKER, LocalDisks, why_no_disks
 from splitbrain.harness.environments.local.namespaces import (
@@ -60,11 +60,11 @@ class LocalEnvironment(Environment):
 
     def __init__(self) -> None:
         self.no_net = why_no_namespaces()
-        """Why links cannot be cut here; "" where they can."""
+        """Why partitions are unavailable here; "" if they are available."""
 
     @property
     def faults(self) -> frozenset[str]:
-        """Network faults need namespaces. `lacking` says which of the others this machine does not allow."""
+        """Network faults need namespaces. `lacking` reports which of the others this machine does not allow."""
         faults = frozenset({"processes", "clocks", "disks", CRASH_POINTS, CLIENTS}) | list_capabilities(
             NodeProcesses, LocalClocks, LocalDisks
         )
@@ -76,20 +76,20 @@ class LocalEnvironment(Environment):
         return None
 
     def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
-        reasons = dict(self._find_lacking_link_faults())
+        reasons = dict(self._find_unsupported_link_faults())
         if reason := why_no_tracing():
             reasons[CRASH_POINTS] = reason
             reasons[TRACER] = reason
         elif CRASH_POINTS in self.needs:
             reasons[TRACER] = ONE_TRACER
-        reasons |= find_lacking_local_clocks(options, self.system)
+        reasons |= find_unsupported_local_clocks(options, self.system)
         if reason := why_no_disks():
             reasons[POWER_OFF] = reason
             reasons["breakages"] = reason
         reasons |= dict.fromkeys(ONLY_ON_DOCKER, "its disks cannot fail in this way; use --on docker --disk loop")
         return reasons
 
-    def _find_lacking_link_faults(self) -> Mapping[str, str]:
+    def _find_unsupported_link_faults(self) -> Mapping[str, str]:
         """All network faults without namespaces; only shapes and clogs without a packet queue or ping."""
         if self.no_net:
             return {"net": self.no_net}
@@ -124,7 +124,7 @@ class LocalEnvironment(Environment):
             ledger = stack.enter_context(Ledger(run_id))
             directory = ledger.make_directory()
 
-            # Make the network and the disks.
+            # Create the network and the disks.
             namespaces = None
             net = None
             if not self.no_net:
@@ -138,7 +138,7 @@ class LocalEnvironment(Environment):
             if "disks" in self.needs:
                 volumes = plan_volumes(ledger, nodes)
             for volume in volumes.values():
-                volume.make()  # not on a thread, which could mount the disk after the clean-up
+                volume.make()  # not on a thread, which could mount the disk after the cleanup
                 stack.callback(volume.end_watcher)
 
             # Start the nodes. libfaketime must be set up first, because programs load it when they start.
@@ -155,9 +155,9 @@ class LocalEnvironment(Environment):
             # Attach the fault interfaces that the plan needs.
             cluster = LocalCluster(local_nodes, members, net, system.find_faulty_port())
             if is_traced:
-                cluster.files = TracedFiles(cluster.ask_tracer)
+                cluster.files = TracedFiles(cluster.call_tracer)
             if volumes:
-                cluster.disks = LocalDisks(local_nodes, volumes, cluster.ask_tracer if is_traced else None)
+                cluster.disks = LocalDisks(local_nodes, volumes, cluster.call_tracer if is_traced else None)
             if faketime is not None:
                 cluster.clocks = faketime
             elif "clocks" in self.needs:
@@ -172,8 +172,8 @@ class LocalEnvironment(Environment):
 class LocalCluster(SupervisedCluster[LocalNode]):
     """Processes of this machine."""
 
-    async def ask_tracer(self, node: str, verb: str, question: bytes) -> str:
-        return self.by_name[node].ask_tracer(verb, question)
+    async def call_tracer(self, node: str, verb: str, question: bytes) -> str:
+        return self.by_name[node].call_tracer(verb, question)
 
     def log_tail(self, node: str) -> str:
         first_log, *_ = self.by_name[node].logs.values()

@@ -33,7 +33,7 @@ KERNEL_SETTINGS: Final = Path("/proc/sys/kernel")
 
 @cache
 def can_make_machines() -> bool:
-    """Whether this process may make a pid namespace, and mount a /proc for it."""
+    """Whether this process may create a pid namespace, and mount a /proc for it."""
     if os.geteuid() != 0 or commands.find_program("unshare") is None:
         return False
     return commands.run(["unshare", "--pid", "--fork", *OWN_PROC, "true"]).returncode == 0
@@ -57,12 +57,12 @@ class Machine:
             self.init = self._thread.submit(_start_init).result()
         except (OSError, subprocess.SubprocessError) as error:
             self._thread.shutdown()
-            raise InfrastructureError(f"A node's pid namespace cannot be made: {error}.") from error
+            raise InfrastructureError(f"A node's pid namespace cannot be created: {error}.") from error
 
     def spawn(self, command: Sequence[str], stdin: IO[bytes], output: IO[bytes]) -> subprocess.Popen[bytes]:
         """Start a command in a new session. `pid` is the host's number for it. It sees 0 as its parent's."""
-        words = [commands.find_program("unshare") or "unshare", *OWN_PROC, *command]
-        child = self._thread.submit(_start_session, words, stdin, output).result()
+        argv = [commands.find_program("unshare") or "unshare", *OWN_PROC, *command]
+        child = self._thread.submit(_start_session, argv, stdin, output).result()
         self._children = [other for other in self._children if other.returncode is None]
         self._children.append(child)
         return child
@@ -76,9 +76,9 @@ class Machine:
         self._thread.shutdown()
 
 
-def _start_session(words: Sequence[str], stdin: IO[bytes], output: IO[bytes]) -> subprocess.Popen[bytes]:
+def _start_session(argv: Sequence[str], stdin: IO[bytes], output: IO[bytes]) -> subprocess.Popen[bytes]:
     return subprocess.Popen(  # noqa: S603 - our own program
-        words, stdin=stdin, stdout=output, stderr=output, start_new_session=True
+        argv, stdin=stdin, stdout=output, stderr=output, start_new_session=True
     )
 
 

@@ -40,7 +40,7 @@ PROGRAMS: Final = ("ip", "iptables", "iptables-restore", "bash")
 LISTENER: Final = NODE_DIRECTORY / "probe_listener.py"
 UNSHARE: Final = ("unshare", "--user", "--map-root-user", "--net", "--mount")
 APPARMOR_SETTING: Final = "kernel.apparmor_restrict_unprivileged_userns"
-"""Ubuntu 24.04 turns it on. A user can then make a user namespace, but has no privileges in it."""
+"""Ubuntu 24.04 turns it on. A user can then create a user namespace, but has no privileges in it."""
 APPARMOR_FILE: Final = Path("/proc/sys", *APPARMOR_SETTING.split("."))
 KILL_ALL: Final = 'for name do kill -KILL $(ip netns pids "$name"); done'
 """Kills what runs in network namespaces. `splitbrain cleanup` cannot see those that belong to a user namespace."""
@@ -59,7 +59,7 @@ def why_no_namespaces() -> str:
     if os.geteuid() != 0 and _is_restricted_by_apparmor():
         return f"AppArmor restricts user namespaces; allow them with `sudo sysctl -w {APPARMOR_SETTING}=0`"
     if os.geteuid() != 0:
-        return "only root can make network namespaces; run as root"
+        return "only root can create network namespaces; run as root"
     for program in PROGRAMS:
         if commands.find_program(program) is None:
             return f"there is no {program!r} on this machine; install iproute2 and iptables"
@@ -87,9 +87,9 @@ def enter_user_namespace() -> None:
     if os.geteuid() == 0 or not can_enter_user_namespace():
         return
     state = os.environ.get("XDG_STATE_HOME") or str(Path("~/.local/state").expanduser())
-    words = [*UNSHARE, "sh", "-c", PREPARE, "inside", *sys.orig_argv]
+    argv = [*UNSHARE, "sh", "-c", PREPARE, "inside", *sys.orig_argv]
     path = f"{os.environ.get('PATH', os.defpath)}:{commands.SEARCH_PATH}"  # a user's PATH often lacks iptables
-    os.execvpe(words[0], words, {**os.environ, "XDG_STATE_HOME": state, "PATH": path})  # noqa: S606 (this program)
+    os.execvpe(argv[0], argv, {**os.environ, "XDG_STATE_HOME": state, "PATH": path})  # noqa: S606 (this program)
 
 
 def list_routes() -> list[IPv4Network]:
@@ -103,7 +103,7 @@ def choose_subnet(routes: Sequence[IPv4Network], start: int) -> IPv4Network:
     """Find a subnet that overlaps no route.
 
     Args:
-        start: Any number. It says where in each range the search begins.
+        start: Any number. It determines where the search starts in each range.
 
     Raises:
         InfrastructureError: There is none.
@@ -140,7 +140,7 @@ class NodeNamespaces:
         self._watchdog = commands.start_watchdog(KILL_ALL, *map(self.namespace, nodes))
 
     def up(self, ledger: Ledger) -> None:
-        """Make switch, namespaces and links.
+        """Create the switch, namespaces and links.
 
         Raises:
             InfrastructureError: A command failed. The ledger lists what was created so far.

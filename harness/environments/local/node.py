@@ -54,12 +54,12 @@ class LocalNode(SupervisedNode):
 
     Args:
         directory: Where the node keeps everything; it is created.
-        prefix: The words that run a command in the node's network namespace; empty if it has none.
-        volume: The disk of its own that holds the data directory; None if it has none.
-        is_traced: Whether to follow the file calls of the programs.
+        prefix: The arguments that run a command in the node's network namespace; empty if it has none.
+        volume: The dedicated disk that holds the data directory; None if it has none.
+        is_traced: Whether to trace the file operations of the programs.
 
     Attributes:
-        directory: Where it keeps everything but a disk of its own.
+        directory: Where it keeps everything but a dedicated disk.
         logs: Each program's log file.
         keepers: The parent process of each program that was started.
         machine: Its pid namespace, from its first command on; None where there can be none.
@@ -136,12 +136,12 @@ class LocalNode(SupervisedNode):
                 pids += map(server.find_living_thread, server.find_descendants(keeper.pid))
         return pids
 
-    def ask_tracer(self, verb: str, question: bytes) -> str:
-        """Carry out a verb of `file_calls.py`, without waiting."""
+    def call_tracer(self, verb: str, question: bytes) -> str:
+        """Execute a verb of `file_calls.py`, without waiting."""
         try:
-            return file_calls.answer(verb, self._tracer_state, question)
+            return file_calls.handle_request(verb, self._tracer_state, question)
         except (OSError, ValueError) as error:
-            raise InfrastructureError(f"{self.name}: its file calls cannot be followed: {error}.") from error
+            raise InfrastructureError(f"{self.name}: its file operations cannot be traced: {error}.") from error
 
     async def _find_data(self) -> bool:
         return any(self._data.iterdir())
@@ -152,7 +152,7 @@ class LocalNode(SupervisedNode):
                 await asyncio.to_thread(shutil.rmtree, path)
             else:
                 path.unlink()
-        await asyncio.to_thread(commands.check, ["sync", self.data])  # or a power failure undoes it
+        await asyncio.to_thread(commands.check, ["sync", self.data])  # or a power loss undoes it
 
     async def _prepare(self, files: Files, starts: Sequence[Start]) -> None:
         require_installed(self.system, list_executables(starts))
@@ -255,7 +255,7 @@ class LocalNode(SupervisedNode):
             return  # a full disk must not keep a program from being restarted
 
     def _spawn(
-        self, start: Start, words: Sequence[str], output: IO[bytes], *, is_traced: bool = False
+        self, start: Start, argv: Sequence[str], output: IO[bytes], *, is_traced: bool = False
     ) -> subprocess.Popen[bytes]:
         """Start a keeper. It dies with the calling thread, so this must be the event loop's."""
         python = [sys.executable, "-I", "-S"]
@@ -269,7 +269,7 @@ class LocalNode(SupervisedNode):
         else:
             keeper = [*self._prefix, *python, server.__file__, "attend", harness]
         with tempfile.TemporaryFile() as description:
-            description.write(build_command(self.system, self, start, words).to_json())
+            description.write(build_command(self.system, self, start, argv).to_json())
             description.seek(0)
             if self.machine is not None:
                 return self.machine.spawn(keeper, description, output)

@@ -20,14 +20,16 @@ class RunningEnvironment(Environment):
 
     name = "running"
     faults = frozenset({CLIENTS})
-    options = (Option("addresses", default="", help="running: HOST:PORT of each server, with commas", separator=","),)
+    options = (
+        Option("addresses", default="", help="running: comma-separated HOST:PORT of each server", separator=","),
+    )
 
     def count(self, options: Mapping[str, Any]) -> int:
         return len(parse_addresses(options["addresses"]))
 
     def refused(self, options: Mapping[str, Any]) -> str | None:
         if self.count(options) == 0:
-            return "no servers; name them with --addresses HOST:PORT,HOST:PORT"
+            return "no servers; specify them with --addresses HOST:PORT,HOST:PORT"
         return None
 
     def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:

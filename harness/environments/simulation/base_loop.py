@@ -50,8 +50,8 @@ from splitbrain.harness.environments.simulation.timers import Timers
 from splitbrain.harness.environments.simulation.trace import FOLD_NUMBERS, Trace
 from splitbrain.harness.environments.simulation.world import World
 from splitbrain.interfaces.recording import Recording
-from splitbrain.randomness.moments import parse_memory, parse_skips, undo_skips
 from splitbrain.randomness.streams import Streams
+from splitbrain.randomness.timed_draws import parse_memory, parse_skips, undo_skips
 
 SPIN_CALLBACKS: Final = 2_000_000
 """This many callbacks in one instant count as a busy loop."""
@@ -95,7 +95,7 @@ class BaseLoop(RejectingLoop):
         self.exposed: dict[str, Callable[[], Mapping[str, Any]]] = {}
         if self.world.draws == "by-moment":
             moment_ns = undo_skips(parse_skips(self.world.skips), self.now_ns)
-            streams.by_moment(moment_ns, parse_memory(self.world.remembered))
+            streams.key_by_time(moment_ns, parse_memory(self.world.remembered))
         elif self.world.draws == "noted":
             streams.remember(self.now_ns)
         self._ready = make_ready_queue(self.world, streams.stream("callbacks"))
@@ -115,7 +115,7 @@ class BaseLoop(RejectingLoop):
     # ── time and callbacks ───────────────────────────────────────────────────────────────────────────────────────────
 
     def now_ns(self) -> int:
-        """Virtual nanoseconds since the loop was made."""
+        """Virtual nanoseconds since the loop was created."""
         return self.virtual_ns
 
     def time(self) -> float:
@@ -144,7 +144,7 @@ class BaseLoop(RejectingLoop):
     ) -> asyncio.Handle:
         """For signal handlers, which run on the loop's own thread; other threads are rejected."""
         if self._thread is not None and self._thread != threading.get_ident():
-            reject("loop.call_soon_threadsafe from another thread", "no seed decides when it comes")
+            reject("loop.call_soon_threadsafe from another thread", "its timing does not depend on the seed")
         return self.call_soon(callback, *args, context=context)
 
     def call_later(
@@ -321,7 +321,7 @@ class BaseLoop(RejectingLoop):
         waiting = ", ".join(names) or "the loop"
         if len(tasks) > len(names):
             waiting += f" and {len(tasks) - len(names)} more"
-        return f"At {self.virtual_ns / 1e9:.6f} s nothing is ready and no timer is set: {waiting} would wait for ever."
+        return f"At {self.virtual_ns / 1e9:.6f} s nothing is ready and no timer is set: {waiting} would wait forever."
 
     def _housekeep(self, steps: int) -> None:
         """Count `steps` more callbacks, and do what is due: hash the trace, collect garbage, sample the states."""
@@ -348,7 +348,7 @@ class BaseLoop(RejectingLoop):
         """Run until the future is done, and return its result or raise its error.
 
         Raises:
-            SimulationError: See `run_forever`. It is a RefusedCallError if a server made a refused call.
+            SimulationError: See `run_forever`. It is a RejectedCallError if a server made a forbidden call.
         """
         is_new_task = not asyncio.isfuture(future)
         main: asyncio.Future[Any] = asyncio.ensure_future(future, loop=self)  # type: ignore[arg-type]  # narrow stub
@@ -412,7 +412,7 @@ class BaseLoop(RejectingLoop):
         return SimTask(coro, loop=self, sequence=self.next_sequence(), name=name, context=context, **options)
 
     def set_task_factory(self, factory: Any) -> None:
-        """Refused, because other task classes hash by address."""
+        """Rejected, because other task classes hash by address."""
         if factory is not None:
             reject("loop.set_task_factory", "tasks must be numbered")
 
@@ -512,6 +512,6 @@ def _format_uncaught_error(context: dict[str, Any]) -> str:
 
 def _describe_busy_loop(now_ns: int, callback: object) -> str:
     return (
-        f"At {now_ns / 1e9:.6f} s the clock stands still: {SPIN_CALLBACKS} callbacks ran in that one instant, "
+        f"At {now_ns / 1e9:.6f} s the clock is stuck: {SPIN_CALLBACKS} callbacks ran in that one instant, "
         f"the last of them {describe_callback(callback)}; something polls without sleeping."
     )

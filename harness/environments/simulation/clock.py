@@ -18,7 +18,7 @@ from __future__ import annotations
 from typing import Final, Protocol
 
 EPOCH_NS: Final = 1_700_000_000_000_000_000
-"""What the harness' wall clock shows when a simulation begins: 14 November 2023."""
+"""The harness's wall clock at the start of a simulation: 14 November 2023."""
 BILLION: Final = 1_000_000_000
 
 

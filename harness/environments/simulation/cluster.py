@@ -1,6 +1,6 @@
 """The nodes of one simulated run.
 
-Faults behave as in a real cluster: connections must detect a cut themselves, written data survives a kill, and a
+Faults behave as in a real cluster: connections must detect a partition themselves, written data survives a kill, and a
 restarted server sees what is on its disk.
 """
 

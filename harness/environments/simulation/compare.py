@@ -34,12 +34,12 @@ class Difference:
 
     def __str__(self) -> str:
         lines = [
-            f"At event {self.index} the two runs part:",
+            f"At event {self.index} the two runs diverge:",
             f"  first run   {_describe(self.first)}",
             f"  second run  {_describe(self.second)}",
         ]
         if self.before:
-            lines.append("what they have in common ends with")
+            lines.append("last common events")
             lines.extend(f"  {_describe(event)}" for event in self.before)
         return "\n".join(lines)
 

@@ -1,7 +1,7 @@
 """A simulated UDP socket, as returned by `loop.create_datagram_endpoint`.
 
-Each datagram travels independently. A cut drops it silently, and the world or a fault may reorder or duplicate it. Like
-a kernel, the socket buffers a limited number of unread datagrams and drops the rest.
+Each datagram travels independently. A partition drops it silently, and the world or a fault may reorder or duplicate
+it. Like a kernel, the socket buffers a limited number of unread datagrams and drops the rest.
 
 Limits: IPv4 only, without broadcast or multicast. As on Linux, only connected sockets learn that a port is unreachable.
 """

@@ -36,7 +36,7 @@ NameChange = tuple[tuple[str, SimFile | None], ...]
 
 
 class SimDisk:
-    """Implements `splitbrain.interfaces.protocols.Disk`; `random` decides what a loss of power leaves."""
+    """Implements `splitbrain.interfaces.protocols.Disk`; `random` decides what survives a power loss."""
 
     def __init__(self, random: Random, capacity_bytes: int = CAPACITY_BYTES, world: World | None = None) -> None:
         self._random = random
@@ -71,7 +71,7 @@ class SimDisk:
         file = self._find(path)
         length = len(file.content)
         if not 0 <= size <= length:
-            raise ValueError(f"{path} has {length} bytes and cannot be cut to {size}.")
+            raise ValueError(f"{path} has {length} bytes and cannot be truncated to {size}.")
         file.change(size, b"")
         self._used_bytes -= length - size
 
@@ -133,7 +133,7 @@ class SimDisk:
         Args:
             pattern: A glob that the file's path must match.
             kind: "truncate" or "bitflip".
-            amount: The number of bytes to cut off, or to flip one bit in.
+            amount: The number of bytes to truncate, or to flip one bit in.
             random: Chooses the file and the bits.
 
         Returns:
@@ -151,7 +151,7 @@ class SimDisk:
             file.synced = bytearray(file.content)
             file.pending = []
             self._used_bytes -= size - len(file.content)
-            return f"{path}: cut from {size} to {len(file.content)} bytes"
+            return f"{path}: truncated from {size} to {len(file.content)} bytes"
 
         offsets = sorted(random.sample(range(size), min(amount, size)))
         for offset in offsets:

@@ -4,8 +4,8 @@ The nemesis injects and heals some failures (`BreaksDisks`): a full, read-only, 
 disk, one that ignores syncs, or one that fails a single call. Others occur at random, at the rates that the world sets:
 an ignored sync, a flipped bit in a read, or a transient error.
 
-A disk call cannot wait in the middle of a callback. So on a slow or hung disk the call completes at once, and then the
-process is blocked: its sends and callbacks are held until the disk would have finished.
+A disk call cannot wait in the middle of a callback. So on a slow or hung disk the call completes immediately, and then
+the process is blocked: its sends and callbacks are held until the disk would have finished.
 
 The effect hook runs before and after every call, and may kill the process there.
 
@@ -39,7 +39,7 @@ SINGLE_FAILURES: Final[dict[str | None, tuple[frozenset[str], int]]] = {
     "sync-EIO": (frozenset({"sync"}), errno.EIO),
     "sync-ENOSPC": (frozenset({"sync"}), errno.ENOSPC),
 }
-"""The breakages that end with the first call that they fail: which calls they wait for, and the errno."""
+"""The one-shot disk faults: which calls they apply to, and the errno."""
 
 _T = TypeVar("_T")
 _Ts = TypeVarTuple("_Ts")

@@ -78,7 +78,7 @@ class SimEnvironment(Environment):
         return None
 
     def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
-        return {"memory limit": "the simulation does not count a process' memory"}
+        return {"memory limit": "the simulation does not track memory use"}
 
     def streams(self) -> Streams:
         return self._current_loop().streams
@@ -87,7 +87,7 @@ class SimEnvironment(Environment):
         """The events of the most recent loop; raises ValueError unless `record` is set."""
         recording = self._current_loop().recording
         if recording is None:
-            raise ValueError("This environment does not record; make it with record=True.")
+            raise ValueError("This environment does not record; create it with record=True.")
         return recording
 
     def note(self, op: Op) -> None:

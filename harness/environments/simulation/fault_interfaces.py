@@ -25,8 +25,8 @@ DAMAGES: Final = ("truncate", "bitflip")
 class SimNet:
     """Implements `Net`, `ShapesLinks`, `ClogsLinks` and `CutsPorts`."""
 
-    encounter = "messages from server to server that met it: {}"
-    no_encounter = "no message from server to server met it (they may use other ports)"
+    encounter = "server-to-server messages affected: {}"
+    no_encounter = "no server-to-server message was affected (they may use other ports)"
 
     def __init__(self, loop: SimLoop) -> None:
         self._loop = loop
@@ -93,7 +93,7 @@ class SimProcesses:
         await self._nodes[node].kill()
 
     async def stop(self, node: str) -> bool:
-        """A simulated server has no handler for SIGTERM, so that ends it at once."""
+        """A simulated server has no handler for SIGTERM, so that ends it immediately."""
         self._nodes[node].strike(power=False)
         return False
 
@@ -118,7 +118,7 @@ class SimProcesses:
 
     async def limit_memory(self, node: str, mebibytes: int) -> None:
         if mebibytes:
-            raise InfrastructureError(f"The memory of {node} cannot be limited: the simulation does not count it.")
+            raise InfrastructureError(f"The memory of {node} cannot be limited: the simulation does not track it.")
 
     async def freeze(self, node: str) -> None:
         self._nodes[node].freeze(on=True)
@@ -149,7 +149,7 @@ class SimDisks:
         return BREAKAGES
 
     async def break_disk(self, node: str, kind: str) -> str:
-        """Replaces any earlier breakage of this disk."""
+        """Replaces any earlier fault on this disk."""
         if kind not in BREAKAGES:
             raise InfrastructureError(f"Unknown disk fault {kind!r}; choose from {', '.join(get_args(Breakage))}.")
         host = self._nodes[node]
@@ -166,11 +166,11 @@ class SimDisks:
 
     async def corrupt(self, node: str, path: str, kind: str, amount: int, seed: int) -> str:
         if kind not in DAMAGES:
-            raise InfrastructureError(f"Unknown kind of damage {kind!r}; choose {' or '.join(DAMAGES)}.")
+            raise InfrastructureError(f"Unknown corruption type {kind!r}; choose {' or '.join(DAMAGES)}.")
         host = self._nodes[node]
         damage = host.disk.damage(path, kind, amount, Streams(seed).stream(f"corrupt/{node}"))
         if damage is None:
-            raise InfrastructureError(f"{node} has no file with anything in it that fits {path!r}.")
+            raise InfrastructureError(f"{node} has no non-empty file that matches {path!r}.")
         host.loop.note("disk", node, damage)
         return damage
 
@@ -180,11 +180,11 @@ class SimDisks:
         failures = host.disk_failures
         error_number = failures.find_breakage_errno("append") or failures.find_breakage_errno("sync")
         if failures.breakage == "hung":
-            result = "no answer"
+            result = "no response"
         elif failures.breakage == "slow":
             result = "done after 100 ms"
         elif failures.breakage == "lying-fsync":
-            result = "synced, and gone after a loss of power"
+            result = "synced, but lost on power loss"
         elif error_number is not None:
             result = os.strerror(error_number)
         else:

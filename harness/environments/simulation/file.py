@@ -9,8 +9,8 @@ changes survive:
   tests/system/harness/environments/simulation/test_power_loss.py compares the two.
 - subset: each piece of each change survives independently. Gaps read as zeros.
 
-The world's `torn` says whether a write tears at a 512-byte sector boundary or at any byte. The pieces of `subset` are
-then its sectors or its halves.
+The world's `torn` determines whether a write tears at a 512-byte sector boundary or at any byte. The pieces of `subset`
+are then its sectors or its halves.
 
 Limits: a file never receives another file's bytes, and synced data never decays.
 """
@@ -46,7 +46,7 @@ class SimFile:
         self.pending: list[Change] = []
 
     def change(self, keep: int, data: bytes) -> None:
-        """Cut to `keep` bytes, then add `data`."""
+        """Truncate to `keep` bytes, then add `data`."""
         apply(self.content, keep, data)
         self.pending.append((keep, data))
 

@@ -8,7 +8,7 @@ their caller. In a simulated process:
 - `os.urandom`, `secrets` and `uuid` are rejected, or draw from the seed if the world has `entropy="seeded"`;
 - threads, subprocesses, sockets, blocking sleeps and writing to files are rejected.
 
-A refused call ends the run and reports the calling line. The harness, the clients and other threads get the real
+A rejected call ends the run and reports the calling line. The harness, the clients and other threads get the real
 functions.
 
 Limits: the guard misses `datetime.now`, C code, and names bound by `from time import time` before the loop started. For
@@ -98,14 +98,14 @@ def _clock_patches() -> Iterator[tuple[Any, str, Replacement]]:
 
 
 def _random_patches(entropy: str) -> Iterator[tuple[Any, str, Replacement]]:
-    instead = "draw from the machine's `random`, or give --world entropy=seeded"
+    instead = "use the machine's `random`, or pass --world entropy=seeded"
     if entropy == "seeded":
         yield os, "urandom", _draw_bytes
         yield random, "_urandom", _draw_bytes
     else:
         yield os, "urandom", _make_rejection("os.urandom", instead)
         yield random, "_urandom", _make_rejection("random.SystemRandom", instead)
-    yield uuid, "uuid1", _make_rejection("uuid.uuid1", "it is made of the real machine's address and clock")
+    yield uuid, "uuid1", _make_rejection("uuid.uuid1", "it is derived from the real machine's address and clock")
     yield random.Random, "seed", _seed_generator
 
     # Functions such as random.choice are bound methods of one hidden generator.

@@ -1,7 +1,7 @@
 """Handles, tasks and futures whose identity is a number, not an address.
 
 asyncio keeps tasks and futures in sets (TaskGroup, `wait`, `as_completed`, `all_tasks`). Their usual hash is their
-address in memory, so the order in which those sets are walked differs from one run to the next, and with it the order
+address in memory, so the order in which those sets are iterated differs from one run to the next, and with it the order
 of cancellations. Here the hash is a sequence number, which is the same in every run.
 
 `asyncio.gather` uses its own future class. While a simulated loop runs, those futures get a number when they are first
@@ -22,7 +22,7 @@ from splitbrain.harness.environments.simulation.process import CURRENT, Process
 
 
 class SimHandle(asyncio.Handle):
-    """A callback that is due now. Leaner than asyncio's: no debugging, no look-ups."""
+    """A callback that is due now. Leaner than asyncio's: no debugging, no lookups."""
 
     __slots__ = ()
     _callback: Any
@@ -115,7 +115,7 @@ class SimTask(asyncio.Task[Any]):
         super().__init__(coro, loop=loop, name=name or f"Task-{self.sequence}", context=context, **options)
 
     def forget(self) -> None:
-        """Don't warn that the task never ended: its process was killed."""
+        """Suppress the warning about an unfinished task: its process was killed."""
         self._log_destroy_pending = False
 
     def __hash__(self) -> int:

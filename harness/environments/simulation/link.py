@@ -2,7 +2,7 @@
 
     plain      everything arrives after its delay; this is the fast path
     cut        messages are dropped silently
-    reset      messages are answered with a reset
+    reset      messages get a reset
     clogged    messages are held, and arrive in a burst when the clog is healed
     shaped     extra delay, limited bandwidth or loss
 
@@ -25,8 +25,8 @@ from splitbrain.interfaces.protocols import LinkShape
 from splitbrain.randomness.streams import Random, Streams
 
 MILLISECOND_NS: Final = 1_000_000
-SLOW_SHARE: Final = 0.01
-"""The share of messages that are delayed by a queue on the way, for up to SLOW_SPAN_NS."""
+SLOW_FRACTION: Final = 0.01
+"""The fraction of messages that are delayed by a queue on the way, for up to SLOW_SPAN_NS."""
 SLOW_SPAN_NS: Final = 20_000_000
 LOOPBACK_MIN_NS: Final = 20_000
 LOOPBACK_SPAN_NS: Final = 40_000
@@ -51,10 +51,10 @@ class Link:
         plain: Whether the fast path applies: nothing but the delay affects a message.
         delay_ns: Draws the delay of the next message.
         cut, reset, clogged, shape: The link's faults; see the module docstring.
-        ports: The blocked ports of the destination, and for each whether it answers with a reset.
+        ports: The blocked ports of the destination, and for each whether it responds with a reset.
         stalled: Whether a process on the source host is blocked, so that its sends must be held.
         encounters: The number of messages that ran into a fault of this link.
-        dropped: The number of TCP segments that the current cut has dropped.
+        dropped: The number of TCP segments that the current partition has dropped.
     """
 
     __slots__ = (
@@ -193,7 +193,7 @@ def make_delay_sampler(delay: DelayDistribution | None, random: Random) -> Calla
     def draw_uniform() -> int:
         share = draw()
         delay_ns = min_ns + int(share * span_ns)
-        if share < SLOW_SHARE:
+        if share < SLOW_FRACTION:
             return delay_ns + int(draw() * SLOW_SPAN_NS)
         return delay_ns
 

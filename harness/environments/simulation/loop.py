@@ -80,4 +80,4 @@ def _reject_options(call: str, options: dict[str, Any], ignored: Container[str] 
     """Reject every option that is set, except the `ignored` ones, which make no difference in a simulation."""
     unsupported = [name for name, value in options.items() if name not in ignored and value not in (None, 0, False)]
     if unsupported:
-        reject(f"loop.{call} with {', '.join(sorted(unsupported))}", "simulated links are plain")
+        reject(f"loop.{call} with {', '.join(sorted(unsupported))}", "simulated links support only plain TCP and UDP")

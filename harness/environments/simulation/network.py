@@ -59,8 +59,8 @@ class Network(Topology):
     async def probe(self, source: str, destination: str) -> bool:
         """Whether a message arrives within PROBE_TIMEOUT_S. No process has to run on either host.
 
-        The message is sent up to PROBES times, so that loss is not mistaken for a cut. For the same reason, the probe
-        waits up to PROBE_LATE_S longer for a message that is still in flight on a slow link.
+        The message is sent up to PROBES times, so that loss is not mistaken for a partition. For the same reason, the
+        probe waits up to PROBE_LATE_S longer for a message that is still in flight on a slow link.
         """
         loop = self.loop
         arrived = asyncio.Event()
@@ -86,14 +86,14 @@ class Network(Topology):
         return False
 
     async def round_trip_ms(self, source: str, destination: str) -> float | None:
-        """Time a datagram's round trip; None if no answer arrives within ROUND_TRIP_TIMEOUT_S."""
+        """Time a datagram's round trip; None if no response arrives within ROUND_TRIP_TIMEOUT_S."""
         started_ns = self.loop.now_ns()
         back = asyncio.Event()
 
-        def answer() -> None:
+        def echo() -> None:
             self._send_echo(destination, source, back.set)
 
-        self._send_echo(source, destination, answer)
+        self._send_echo(source, destination, echo)
         try:
             async with asyncio.timeout(ROUND_TRIP_TIMEOUT_S):
                 await back.wait()
@@ -105,11 +105,11 @@ class Network(Topology):
         """Send `count` numbered datagrams from `source` to `destination`; return the echoes in arrival order."""
         echoed: list[int] = []
 
-        def answer(number: int) -> Callable[[], None]:
+        def echo(number: int) -> Callable[[], None]:
             return lambda: self._send_echo(destination, source, lambda: echoed.append(number))
 
         for number in range(1, count + 1):
-            self._send_echo(source, destination, answer(number))
+            self._send_echo(source, destination, echo(number))
             await asyncio.sleep(BURST_GAP_S)
         await asyncio.sleep(BURST_WAIT_S)
         return echoed
@@ -170,7 +170,7 @@ class Network(Topology):
         raise _make_os_error(errno.ETIMEDOUT, address)
 
     async def _shake_hands(self, source: str, address: Address) -> SimServer | None:
-        """Exchange SYN and SYN-ACK. Returns None if either direction is cut or the backlog is full."""
+        """Exchange SYN and SYN-ACK. Returns None if either direction is partitioned or the backlog is full."""
         destination, port = address
         forward = self.link(source, destination)
         back = self.link(destination, source)

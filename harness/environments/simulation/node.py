@@ -1,9 +1,9 @@
-"""One simulated host: its disk, clocks and log, and its server from each start to the next kill (a `ServerLife`).
+"""One simulated host: its disk, clocks and log, and each incarnation of its server, from start to kill.
 
-A real SIGKILL or power loss can hit between a write and its sync, or between sending a message and logging it. To cover
-that, half of these faults wait up to STRIKE_WAIT_S for an effect (a disk call or a send), and strike right before or
-after it. This exposes servers that rely on unsynced data. With the world's `recovery_crashes`, some starts are killed
-in the same way while the server reads its disk.
+A real SIGKILL or power loss can occur between a write and its sync, or between sending a message and logging it. To
+cover that, half of these faults wait up to CRASH_WAIT_S for an effect (a disk call or a send), and fire right before
+or after it. This exposes servers that rely on unsynced data. With the world's `recovery_crashes`, some starts are
+killed in the same way while the server reads its disk.
 
 Listeners (`interfaces.protocols.ObservesNodes`) receive every log line, and every effect both before ("append", "sync",
 ..., "send") and after it ("append done", ..., "sent"). They may inject a fault at that point.
@@ -27,10 +27,10 @@ from splitbrain.history.servers import LAST_LINES, ServerExit, quote_log
 from splitbrain.interfaces.protocols import Disk, Machine, ProcessState
 from splitbrain.randomness.streams import Random
 
-STRIKE_AT_EFFECT_SHARE: Final = 0.5
-STRIKE_WAIT_S: Final = 0.05
-STRIKE_EFFECTS_MAX: Final = 12
-"""A waiting fault strikes at one of this many next reports. Each effect is reported twice: before and after it."""
+CRASH_AT_EFFECT_PROBABILITY: Final = 0.5
+CRASH_WAIT_S: Final = 0.05
+CRASH_EFFECTS_MAX: Final = 12
+"""A pending fault fires at one of this many next reports. Each effect is reported twice: before and after it."""
 RECOVERY_EFFECTS_MAX: Final = 12
 RECOVERY_NS: Final = 50_000_000
 """How long after its start a server counts as recovering."""
@@ -38,18 +38,18 @@ RESTART_NS: Final = 20_000_000
 """The delay before a restart that follows a recovery crash or a normal exit."""
 AWAITS_IN_FINALLY_MAX: Final = 100
 CPU_PERIOD_NS: Final = 100_000_000
-"""Period of the CPU quota: a limited process runs for its share of each period."""
+"""Period of the CPU quota: a limited process runs for its fraction of each period."""
 
 ServerProgram = Callable[[Machine], Awaitable[None]]
 Listener = Callable[[str, str, str], None]
 """Called with the node's name, the event, and its text: a log line, a path or a peer."""
 
 
-class ServerLife:
+class ServerIncarnation:
     """A process and its tasks.
 
     Attributes:
-        strike: A pending fault, which is called after `effects_to_strike` more effects; None if there is none.
+        strike: A pending fault, which is called after `effects_until_crash` more effects; None if there is none.
         dead_tasks: The tasks that were unfinished when the process died.
     """
 
@@ -59,7 +59,7 @@ class ServerLife:
         self.main: SimTask | None = None
         self.dead_tasks: list[SimTask] = []
         self.strike: Callable[[], None] | None = None
-        self.effects_to_strike = 0
+        self.effects_until_crash = 0
 
 
 class SimNode:
@@ -68,7 +68,7 @@ class SimNode:
     Attributes:
         lines: The log.
         exits: Every end of the server that no fault caused.
-        normal_exits: The exit statuses after which it is started again.
+        normal_exits: The exit statuses after which it is restarted.
         clock, monotonic: The wall clock and the monotonic clock.
         disk, disk_failures: The disk and its current failures.
         cpu_share: The server's CPU limit as a fraction of a core; 0 for no limit.
@@ -97,8 +97,8 @@ class SimNode:
         self.frozen = False
         self._program = program
         self._listeners: list[Listener] = []
-        self._lives: list[ServerLife] = []
-        self._to_restart: ServerLife | None = None
+        self._incarnations: list[ServerIncarnation] = []
+        self._to_restart: ServerIncarnation | None = None
         self._cpu_limit_number = 0  # counts calls of limit_cpu, so that the timers of an earlier limit do nothing
         self._exhausted_ns = 0
         loop.network.add_host(name)
@@ -122,13 +122,13 @@ class SimNode:
 
     def _update_effect_hook(self) -> None:
         """Report effects only while there is a listener, since that costs time with every message."""
-        if self._lives:
-            life = self._lives[-1]
-            wanted = bool(self._listeners) or life.strike is not None
-            life.process.effect_hook = self._on_effect if wanted else None
+        if self._incarnations:
+            incarnation = self._incarnations[-1]
+            wanted = bool(self._listeners) or incarnation.strike is not None
+            incarnation.process.effect_hook = self._on_effect if wanted else None
 
     def _on_effect(self, what: str, when: When, target: str) -> None:
-        life = self._lives[-1]
+        incarnation = self._incarnations[-1]
         if what not in ("read", "list"):
             if when == "before":
                 event = what
@@ -137,10 +137,10 @@ class SimNode:
             else:
                 event = f"{what} done"
             self._notify(event, target)
-        if life.strike is not None and life.process.state != "dead":
-            life.effects_to_strike -= 1
-            if life.effects_to_strike <= 0:
-                life.strike()
+        if incarnation.strike is not None and incarnation.process.state != "dead":
+            incarnation.effects_until_crash -= 1
+            if incarnation.effects_until_crash <= 0:
+                incarnation.strike()
 
     # ── lives ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -164,14 +164,14 @@ class SimNode:
             number=loop.next_sequence(),
             log=self.log,
             wall_ns=self.clock.wall_ns,
-            random=loop.streams.stream(f"node/{self.name}/{len(self._lives)}"),
+            random=loop.streams.stream(f"node/{self.name}/{len(self._incarnations)}"),
             monotonic=self.monotonic,
         )
-        life = ServerLife(process)
-        life.started_s = loop.virtual_ns / 1e9
+        incarnation = ServerIncarnation(process)
+        incarnation.started_s = loop.virtual_ns / 1e9
         if self.exits and self.exits[-1].back_s is None:
-            self.exits[-1].back_s = life.started_s
-        self._lives.append(life)
+            self.exits[-1].back_s = incarnation.started_s
+        self._incarnations.append(incarnation)
         self._log_event("started")
 
         # The main task, and every task that it creates, inherits this context and so belongs to the process.
@@ -179,30 +179,30 @@ class SimNode:
         context.run(CURRENT.set, process)
         disk = MachineDisk(loop, self.disk, process, self.disk_failures)
         machine = SimMachine(self, process, disk)
-        self._maybe_arm_recovery_crash(life)
+        self._maybe_arm_recovery_crash(incarnation)
         self._update_effect_hook()
-        life.main = loop.create_task(
-            self._run_program(life, machine), name=f"{self.name}-{len(self._lives)}", context=context
+        incarnation.main = loop.create_task(
+            self._run_program(incarnation, machine), name=f"{self.name}-{len(self._incarnations)}", context=context
         )
 
-    async def _run_program(self, life: ServerLife, machine: SimMachine) -> None:
+    async def _run_program(self, incarnation: ServerIncarnation, machine: SimMachine) -> None:
         """Run the program. When it returns, its remaining tasks die with it."""
         try:
             await self._program(machine)
             code = 0
-            message = "the server ended by itself"
+            message = "the server exited on its own"
         except SystemExit as error:
             code = _find_exit_status(error)
             message = f"the server ended: SystemExit: {error}"
         except Exception as error:
             code = 1
             message = f"the server ended: {type(error).__name__}: {error}"
-        if life.process.state != "dead":
+        if incarnation.process.state != "dead":
             self._log_event(message)
-            self._end(life, quietly=False)
-            self._record_exit(life, code)
+            self._end(incarnation, quietly=False)
+            self._record_exit(incarnation, code)
 
-    def _record_exit(self, life: ServerLife, code: int) -> None:
+    def _record_exit(self, incarnation: ServerIncarnation, code: int) -> None:
         loop = self.loop
         server_exit = ServerExit(
             node=self.name,
@@ -211,17 +211,17 @@ class SimNode:
             reason=self.lines[-1],  # `_run_program` has just logged it
             is_normal=code in self.normal_exits,
             has_bad_disk=self.disk_failures.has_misbehaved,
-            started_s=life.started_s,
+            started_s=incarnation.started_s,
             noticed_s=loop.virtual_ns / 1e9,
         )
         self.exits.append(server_exit)
         if server_exit.is_normal:
-            self._schedule_restart(life)
+            self._schedule_restart(incarnation)
 
-    def _schedule_restart(self, life: ServerLife) -> None:
+    def _schedule_restart(self, incarnation: ServerIncarnation) -> None:
         loop = self.loop
-        self._to_restart = life
-        loop.call_at_ns(loop.virtual_ns + RESTART_NS, self._restart, (life,), loop.kernel_context)
+        self._to_restart = incarnation
+        loop.call_at_ns(loop.virtual_ns + RESTART_NS, self._restart, (incarnation,), loop.kernel_context)
 
     def pause(self) -> None:
         """SIGSTOP."""
@@ -238,7 +238,7 @@ class SimNode:
             self.loop.resume(process)
 
     def freeze(self, on: bool) -> None:
-        """Freeze or thaw the whole machine. A frozen machine neither sends nor answers."""
+        """Freeze or thaw the whole machine. A frozen machine neither sends nor responds."""
         process = self._current_process()
         if process is None or process.state == "dead" or on == self.frozen:
             return
@@ -256,18 +256,18 @@ class SimNode:
         if self.state() != "stopped":
             event = "power lost" if power else "killed"
             self._log_event(event)
-            self._end(self._lives[-1], quietly=power)
+            self._end(self._incarnations[-1], quietly=power)
 
     async def kill(self) -> None:
         """SIGKILL. Written data survives, even if it was not synced."""
         await self._crash(power=False)
 
     async def power_off(self) -> int:
-        """Cut the power; return the bytes lost."""
+        """Simulate a power loss; return the bytes lost."""
         await self._crash(power=True)
         self.loop.network.set_power(self.name, on=False)
         lost = self.disk.lose_power()
-        self._log_event(f"{lost} bytes that were not synced are gone")
+        self._log_event(f"{lost} unsynced bytes were lost")
         return lost
 
     async def _crash(self, power: bool) -> None:
@@ -275,29 +275,29 @@ class SimNode:
         self._to_restart = None
         if self.state() == "stopped":
             return
-        life = self._lives[-1]
+        incarnation = self._incarnations[-1]
         struck = asyncio.Event()
 
         def strike() -> None:
             self.strike(power=power)
             struck.set()
 
-        # A stream for each moment, so that one fault does not change what another draws.
+        # A separate stream for each virtual time, so that one fault does not change what another draws.
         draws = self.loop.streams.stream(f"blows/{self.name}/{self.loop.virtual_ns}")
-        if draws.random() < STRIKE_AT_EFFECT_SHARE:
-            life.effects_to_strike = 1 + draws.randrange(STRIKE_EFFECTS_MAX)
-            life.strike = strike
+        if draws.random() < CRASH_AT_EFFECT_PROBABILITY:
+            incarnation.effects_until_crash = 1 + draws.randrange(CRASH_EFFECTS_MAX)
+            incarnation.strike = strike
             self._update_effect_hook()
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(STRIKE_WAIT_S):
+                async with asyncio.timeout(CRASH_WAIT_S):
                     await struck.wait()
-            life.strike = None
+            incarnation.strike = None
             self._update_effect_hook()
-        if life.process.state != "dead":
+        if incarnation.process.state != "dead":
             strike()
 
-    def _maybe_arm_recovery_crash(self, life: ServerLife) -> None:
-        """Maybe kill the server while it reads its disk, and start it again a little later."""
+    def _maybe_arm_recovery_crash(self, incarnation: ServerIncarnation) -> None:
+        """Maybe kill the server while it reads its disk, and restart it shortly afterwards."""
         loop = self.loop
         probability = loop.world.recovery_crashes
         if not probability:
@@ -308,63 +308,63 @@ class SimNode:
 
         def strike() -> None:
             self.strike(power=False)
-            self._schedule_restart(life)
+            self._schedule_restart(incarnation)
 
-        loop.call_at_ns(loop.virtual_ns + RECOVERY_NS, self._disarm, (life, strike), loop.kernel_context)
-        life.strike = strike
-        life.effects_to_strike = 1 + stream.randrange(RECOVERY_EFFECTS_MAX)
+        loop.call_at_ns(loop.virtual_ns + RECOVERY_NS, self._disarm, (incarnation, strike), loop.kernel_context)
+        incarnation.strike = strike
+        incarnation.effects_until_crash = 1 + stream.randrange(RECOVERY_EFFECTS_MAX)
 
-    def _disarm(self, life: ServerLife, strike: Callable[[], None]) -> None:
+    def _disarm(self, incarnation: ServerIncarnation, strike: Callable[[], None]) -> None:
         """Cancel a recovery crash that has not happened within RECOVERY_NS."""
-        if life.strike is strike:
-            life.strike = None
+        if incarnation.strike is strike:
+            incarnation.strike = None
             self._update_effect_hook()
 
-    def _restart(self, life: ServerLife) -> None:
+    def _restart(self, incarnation: ServerIncarnation) -> None:
         """Restart after a recovery crash or a normal exit, unless a fault has taken the node down in the meantime."""
-        if self._to_restart is life:
+        if self._to_restart is incarnation:
             self._to_restart = None
             self.start()
 
     async def wait_until_recovered(self) -> None:
         """Wait until no recovery crash or restart is pending."""
-        while self._to_restart is not None or self._lives[-1].strike is not None:  # noqa: ASYNC110 - there is no event for it
+        while self._to_restart is not None or self._incarnations[-1].strike is not None:  # noqa: ASYNC110 - there is no event for it
             await asyncio.sleep(RESTART_NS / 1e9)
 
-    def _end(self, life: ServerLife, quietly: bool) -> None:
+    def _end(self, incarnation: ServerIncarnation, quietly: bool) -> None:
         """Kill the process, but keep its tasks until the run ends: dropping them would run their `finally` blocks."""
-        self.loop.end(life.process, quietly)
-        life.strike = None
+        self.loop.end(incarnation.process, quietly)
+        incarnation.strike = None
         self.loop.exposed.pop(self.name, None)
         self.frozen = False
         tasks = (task for task in asyncio.all_tasks(self.loop) if isinstance(task, SimTask))
-        life.dead_tasks = [task for task in tasks if task.process is life.process]
-        life.dead_tasks.sort(key=lambda task: task.sequence)
-        for task in life.dead_tasks:
+        incarnation.dead_tasks = [task for task in tasks if task.process is incarnation.process]
+        incarnation.dead_tasks.sort(key=lambda task: task.sequence)
+        for task in incarnation.dead_tasks:
             task.forget()
 
     def _current_process(self) -> Process | None:
-        return self._lives[-1].process if self._lives else None
+        return self._incarnations[-1].process if self._incarnations else None
 
     def _log_event(self, message: str) -> None:
         self.loop.note("process", self.name, message)
         self.log(message)
 
     def tear_down(self) -> None:
-        """Kill the server and release the tasks of all its lives. Their cleanup code has no effect."""
+        """Kill the server and release the tasks of all its incarnations. Their cleanup code has no effect."""
         if self.state() != "stopped":
-            self._end(self._lives[-1], quietly=True)
-        for life in self._lives:
+            self._end(self._incarnations[-1], quietly=True)
+        for incarnation in self._incarnations:
             context = copy_context()
-            context.run(CURRENT.set, life.process)
-            for task in life.dead_tasks:
+            context.run(CURRENT.set, incarnation.process)
+            for task in incarnation.dead_tasks:
                 context.run(_close_coroutine, task.get_coro())
-            life.dead_tasks.clear()
+            incarnation.dead_tasks.clear()
 
     # ── limits and repairs ───────────────────────────────────────────────────────────────────────────────────────────
 
     def limit_cpu(self, share: float) -> None:
-        """Limit the server to a fraction of the time; 0 or 1 heals the limit."""
+        """Limit the server to a fraction of the time; 0 or 1 removes the limit."""
         self.cpu_share = share if 0 < share < 1 else 0.0
         self._cpu_limit_number += 1
         self._throttle(self._cpu_limit_number)

@@ -1,14 +1,14 @@
 """One direction of a simulated TCP connection.
 
 Bytes arrive in order: each segment has its own delay, but never overtakes an earlier one. All writes of one instant
-form one segment. A cut link causes no immediate error. Segments are held and retransmitted after 0.2 s, 0.4 s,
+form one segment. A partitioned link causes no immediate error. Segments are held and retransmitted after 0.2 s, 0.4 s,
 0.8 s, ... up to two minutes, and the connection dies after fifteen attempts. So held data does not flow as soon as a
 link heals, which is why long-lived connections recover slowly.
 
-A link that answers with a reset closes the sender's side at once, and leaves the other side half-open.
+A link that responds with a reset closes the sender's side immediately, and leaves the other side half-open.
 
-Acknowledgements use the opposite link. If only that link is cut, data arrives until the first timeout, and then the
-sender stalls, too.
+Acknowledgements use the opposite link. If only that link is partitioned, data arrives until the first timeout, and then
+the sender stalls, too.
 
     quiet ──sent, unacknowledged──▶ waiting ──timeout──▶ stalled ──both ways open at a timeout──▶ quiet
 
@@ -31,7 +31,7 @@ from splitbrain.harness.environments.simulation.topology import Topology
 
 RETRANSMIT_MAX_NS: Final = 120_000_000_000
 RETRANSMISSIONS_MAX: Final = 15
-"""Linux' tcp_retries2: a connection is given up after about 15 minutes."""
+"""Linux' tcp_retries2: a connection times out after about 15 minutes."""
 
 HEADER_BYTES: Final = 64
 """Overhead per segment on a bandwidth-limited link."""
@@ -141,7 +141,7 @@ class Pipe:
         self._send(Segment("end", parts=[], sent_ns=self._loop.virtual_ns))
 
     def reset(self) -> None:
-        """Discard held segments and send a reset. It is not retransmitted, so a cut link loses it."""
+        """Discard held segments and send a reset. It is not retransmitted, so a partitioned link loses it."""
         self.silence()
         if self._process is not None and self._process.blocked:
             self._process.outbox.append(self._reset_now)
@@ -237,7 +237,7 @@ class Pipe:
         self._retransmissions = 0
 
     def _retransmit(self) -> None:
-        """Send the held segments if both directions answer again. Otherwise back off, and finally give up."""
+        """Send the held segments if both directions are open again. Otherwise back off, and finally give up."""
         passages = {self._forward.passage(self._port), self._back.passage(self._sender.port)}
         if "silent" not in passages:
             self._reset_timer()
@@ -264,7 +264,7 @@ class Pipe:
             self._sender.resume_if_drained()
 
     def reject(self, segment: Segment, arrival_ns: int) -> None:
-        """Answer a segment for a closed port with a reset, if the return link is open."""
+        """Reset a segment for a closed port, if the return link is open."""
         if segment.kind in ("open", "data") and self._back.passage(self._sender.port) == "open":
             back_ns = arrival_ns + self._back.delay_ns()
             self._loop.call_at_ns(back_ns, self._sender.kernel_lost, (errno.ECONNRESET,), self._loop.kernel_context)

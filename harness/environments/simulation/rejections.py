@@ -21,16 +21,16 @@ STANDARD_LIBRARY: Final = (sysconfig.get_paths()["stdlib"], "<frozen")
 
 
 class SimulationError(SplitbrainError):
-    """The simulated run cannot go on: a bug in the harness, a client or a server, not an outcome."""
+    """The simulated run cannot continue: a bug in the harness, a client or a server, not an outcome."""
 
 
-class RefusedCallError(SimulationError, NotImplementedError):
-    """The code asked for something that would let the real world into the simulation."""
+class RejectedCallError(SimulationError, NotImplementedError):
+    """The code made a call that would make the simulation nondeterministic."""
 
     def __init__(self, call: str, instead: str = "") -> None:
         line, library_call = find_caller(sys._getframe())
         if library_call and library_call != call:
-            # Name the function that the user called, and mention the refused one that it calls in turn.
+            # Name the function that the user called, and mention the rejected one that it calls in turn.
             reason = f"it calls {call}"
             instead = f"{reason}; {instead}" if instead else reason
             call = library_call
@@ -47,13 +47,13 @@ class DeadlockError(SimulationError):
 
 
 def reject(call: str, instead: str = "") -> NoReturn:
-    """Raise RefusedCallError. In a server, also end the run: the server may swallow the error and never become ready.
+    """Raise RejectedCallError. In a server, also end the run: the server may swallow the error and never become ready.
 
     Args:
         call: The function's name, as the program wrote it.
         instead: What the program can do instead.
     """
-    error = RefusedCallError(call, instead)
+    error = RejectedCallError(call, instead)
     process = CURRENT.get()
     if process is not None and process.state != "dead":
         loop = asyncio.get_running_loop()
@@ -97,7 +97,7 @@ class RejectingLoop(asyncio.AbstractEventLoop):
     """Rejects all event loop methods that would reach the real world.
 
     Attributes:
-        rejection: The first refused call or spin of a server, which ends the run.
+        rejection: The first rejected call or spin of a server, which ends the run.
     """
 
     rejection: SimulationError | None = None
@@ -116,7 +116,7 @@ class RejectingLoop(asyncio.AbstractEventLoop):
     sock_accept = _make_rejecting_method("loop.sock_accept", _USE_STREAMS)
     sock_sendfile = _make_rejecting_method("loop.sock_sendfile", _USE_STREAMS)
     sendfile = _make_rejecting_method("loop.sendfile", "write the bytes to the transport")
-    start_tls = _make_rejecting_method("loop.start_tls", "simulated links are plain")
+    start_tls = _make_rejecting_method("loop.start_tls", "simulated links support only plain TCP and UDP")
     connect_accepted_socket = _make_rejecting_method("loop.connect_accepted_socket", _USE_STREAMS)
     create_unix_connection = _make_rejecting_method("loop.create_unix_connection", _USE_STREAMS)
     create_unix_server = _make_rejecting_method("loop.create_unix_server", _USE_STREAMS)

@@ -1,12 +1,12 @@
 """Schedulers, which choose the next ready callback.
 
 asyncio runs callbacks first in, first out, and so does the default scheduler (`fifo`, a plain deque). In a real
-cluster, work that becomes ready on several machines at once runs in any order. Two other queues model that:
+cluster, work that becomes ready on several machines simultaneously runs in any order. Two other queues model that:
 
 - `RandomQueue` picks at random. The callbacks of one owner (a task or a connection) keep their order.
 - `PctQueue` is the scheduler of Burckhardt et al. (ASPLOS 2010). Each owner gets a random priority, and the ready owner
   with the highest priority runs. At d - 1 random steps, the running owner drops below all others. In a run with k steps
-  and n owners, it hits a bug that needs d ordering constraints with probability at least 1 / (n k^(d-1)).
+  and n owners, it finds a bug that needs d ordering constraints with probability at least 1 / (n k^(d-1)).
 
 Both draw from the stream "callbacks".
 

@@ -1,11 +1,11 @@
-"""Ends a run whose servers keep computing while the virtual clock hardly moves.
+"""Aborts a run whose servers spin without letting virtual time advance.
 
-The cause is a loop that never awaits, or a storm of messages. A timer of the operating system interrupts the
+The cause is a loop that never awaits, or a message storm. An OS timer interrupts the
 simulation every TICK_S of CPU time, and checks whose code is running. Only the servers' time counts, because
 the harness may take long to process a long history.
 
 Limits: only the main thread can handle signals, and not while it is inside C code. A server that catches BaseException
-and goes on cannot be ended.
+and continues cannot be interrupted.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from splitbrain.harness.environments.simulation.process import CURRENT, Killed
 from splitbrain.harness.environments.simulation.rejections import RejectingLoop, SimulationError, find_caller
 
 SPIN_S: Final = 10.0
-"""Processor seconds that the servers may use before the clock has advanced by PROGRESS_NS."""
+"""CPU seconds that the servers may use before the clock has advanced by PROGRESS_NS."""
 PROGRESS_NS: Final = 10_000_000
 TICK_S: Final = 0.1
 
@@ -44,7 +44,7 @@ def interrupt_spins(loop: RejectingLoop, now_ns: Callable[[], int]) -> Iterator[
         if process is None:
             return
         spent_s += TICK_S
-        # After the first spin, interrupt the other servers at once, so that the cleanup doesn't wait for each.
+        # After the first spin, interrupt the other servers immediately, so that the cleanup doesn't wait for each.
         if spent_s < SPIN_S and not isinstance(loop.rejection, SpinError):
             return
         if loop.rejection is None:

@@ -1,10 +1,10 @@
 """The hosts of a simulation, the links between them, and the faults on those links.
 
-There is one `Link` for each ordered pair of hosts, so a cut applies equally to connections, handshakes, datagrams and
-probes. A cut drops messages that are sent while it is active; those already in flight arrive. Each link has its own
-random stream, so traffic on one link does not shift the delays of another.
+There is one `Link` for each ordered pair of hosts, so a partition applies equally to connections, handshakes, datagrams
+and probes. A partition drops messages that are sent while it is active; those already in flight arrive. Each link has
+its own random stream, so traffic on one link does not shift the delays of another.
 
-Limits: a port cut affects traffic to the port, but not replies from it.
+Limits: a blocked port affects traffic to the port, but not replies from it.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class Topology:
         if name in LOCAL_NAMES:
             return current_host()
         if name not in self._hosts:
-            raise socket.gaierror(socket.EAI_NONAME, f"{name!r} is no host of this simulation")
+            raise socket.gaierror(socket.EAI_NONAME, f"{name!r} is not a host in this simulation")
         return name
 
     def link(self, source: str, destination: str) -> Link:
@@ -61,17 +61,17 @@ class Topology:
         return link
 
     def set_cuts(self, cuts: Iterable[HostPair]) -> None:
-        """Cut exactly these links."""
+        """Partition exactly these links."""
         self._set_on_all_links("cut", dict.fromkeys(cuts, True), False)
 
     def add_cuts(self, cuts: Iterable[HostPair]) -> None:
-        """Cut these links in addition, until the next `set_cuts`."""
+        """Partition these links in addition, until the next `set_cuts`."""
         for pair in cuts:
             self.link(*pair).cut = True
         self._refresh_links()
 
     def set_resets(self, cuts: Iterable[HostPair]) -> None:
-        """Answer with a reset on exactly these links."""
+        """Send resets on exactly these links."""
         self._set_on_all_links("reset", dict.fromkeys(cuts, True), False)
 
     def set_clogs(self, pairs: Iterable[HostPair]) -> None:
@@ -95,7 +95,7 @@ class Topology:
         """Set an attribute of every link: to its value in `wanted`, or else to `default`."""
         for host in set(itertools.chain.from_iterable(wanted)):
             if host == CONTROL or host not in self._hosts:
-                raise ValueError(f"{host!r} is no node whose links can be cut.")
+                raise ValueError(f"{host!r} is not a node, so its links cannot be partitioned.")
         for pair in wanted:
             self.link(*pair)  # creates it if necessary
         for pair, link in self._links.items():
@@ -103,7 +103,7 @@ class Topology:
         self._refresh_links()
 
     def set_power(self, host: str, on: bool) -> None:
-        """A host without power, or frozen, neither sends nor answers."""
+        """A host without power, or frozen, neither sends nor responds."""
         is_on = host not in self._dead_hosts
         if on == is_on:
             return
@@ -132,5 +132,5 @@ class Topology:
         return sum(link.encounters for link in self._links.values())
 
     def count_dropped_segments(self) -> int:
-        """Count the TCP segments that the current cuts have dropped. Probes are not counted."""
+        """Count the TCP segments that the current partitions have dropped. Probes are not counted."""
         return sum(link.dropped for link in self._links.values())

@@ -34,7 +34,7 @@ class SimTransport(asyncio.Transport):
         host, port: The local address.
         context: The context in which protocol callbacks run.
         process: The owner; None for the harness and the clients.
-        gone: Whether the socket is closed. Further segments are answered with a reset.
+        gone: Whether the socket is closed. Further segments get a reset.
         writing_paused: Whether the protocol was asked to pause writing.
         outgoing, incoming: The two directions.
     """

@@ -1,8 +1,8 @@
-"""The settings of a simulation: its scheduler, and how links, disks and clocks behave without injected faults.
+"""A simulation's "world": its scheduler, and how links, disks and clocks behave without injected faults.
 
-The world defines what can happen, and the seed decides what does. Temporary faults, such as cuts, kills and full
-disks, belong to the nemesis. The default is an ordinary cluster: short delays with rare outliers, first-in-first-out
-scheduling, disks that keep a prefix of unsynced writes, and slightly drifting clocks.
+The world defines what can happen, and the seed determines what does. Temporary faults, such as partitions, kills and
+full disks, belong to the nemesis. The default is an ordinary cluster: short delays with rare outliers,
+first-in-first-out scheduling, disks that keep a prefix of unsynced writes, and slightly drifting clocks.
 
     SimEnvironment(7, world=World(scheduler="pct", delay=DelayDistribution("heavy-tail"), survivors="subset"))
 
@@ -19,7 +19,7 @@ from typing import Any, Final, Literal
 import msgspec
 
 from splitbrain.base.errors import PlanError, suggest_name
-from splitbrain.randomness.moments import parse_skips
+from splitbrain.randomness.timed_draws import parse_skips
 
 PROBABILITY_FIELDS: Final = (
     "loss",
@@ -73,7 +73,7 @@ class World(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tru
         recovery_crashes: Probability that a starting server is killed while it reads its disk. It restarts 20 ms later.
         entropy: Whether `os.urandom`, `secrets` and `uuid` are "refused" on nodes, or "seeded".
         draws: "in-turn" draws sequentially, "noted" also records the time of each draw, and "by-moment" keys draws by
-            time (`splitbrain/randomness/moments.py`).
+            time (`splitbrain/randomness/timed_draws.py`).
         remembered: Recorded draws for "by-moment".
         skips: Time that shrinking removed, for "by-moment".
         state_steps: The number of callbacks between two samples of the nodes' state for the digest; 0 for never.

@@ -5,7 +5,7 @@
         await cluster.net.cut([("n1", "n2")])
 
 If a machine cannot be prepared, the others are cleaned, and the run fails with its name and the reason. An idempotent
-command is retried after a lost connection. Other commands are not, and their fault remains unproven.
+command is retried after a lost connection. Other commands are not, and their fault remains unverified.
 
 Limits: one run at a time on a machine; nodes find each other under the addresses by which this machine reaches them.
 """
@@ -68,7 +68,7 @@ class SshEnvironment(Environment):
         except UsageError as error:
             return str(error).removesuffix(".")
         if not machines:
-            return "no machines; name them with --machines or --machines-file"
+            return "no machines; specify them with --machines or --machines-file"
         return None
 
     def count(self, options: Mapping[str, Any]) -> int:

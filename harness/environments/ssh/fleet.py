@@ -39,7 +39,7 @@ REFUSED: Final = 3
 
 
 class Fleet:
-    """The machines of one run, or of a clean-up."""
+    """The machines of one run, or of a cleanup."""
 
     def __init__(self, machines: Mapping[str, SshMachine], settings: SshSettings, threads: ThreadPoolExecutor) -> None:
         logins = {node: settings.login(machine) for node, machine in machines.items()}
@@ -154,7 +154,7 @@ class SshCluster(SupervisedCluster[SshNode]):
 
 
 def clean_machines(machines: Sequence[SshMachine], settings: SshSettings) -> list[str]:
-    """Remove from machines what a killed harness left there; one sentence for each machine that answers.
+    """Remove from machines what a killed harness left there; one sentence for each machine that responds.
 
     Raises:
         InfrastructureError: Some machines could not be cleaned. The others are clean.

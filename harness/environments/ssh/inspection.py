@@ -58,19 +58,19 @@ def inspect_machines(machines: Sequence[SshMachine], settings: SshSettings) -> l
 async def _inspect(fleet: Fleet, name: str) -> MachineStatus:
     try:
         command = ["sh", "-s", "--", *PROGRAMS]
-        answer = await fleet.remotes[name].check(command, timeout_s=INSPECT_S, stdin=INSPECT_SCRIPT)
+        output = await fleet.remotes[name].check(command, timeout_s=INSPECT_S, stdin=INSPECT_SCRIPT)
     except InfrastructureError as error:
         remedy = "check that `ssh` can log in with the same user and key"
         return MachineStatus(name, description=str(error), remedy=remedy)
 
-    lines = [line.strip() for line in answer.splitlines()]
+    lines = [line.strip() for line in output.splitlines()]
     uid, missing, run_id, *_ = [*lines, "", "", ""]  # lines at the end may be absent
     if uid != "0":
-        return MachineStatus(name, description="it answers, but not as root", remedy="give --sudo, or log in as root")
+        return MachineStatus(name, description="reachable, but not as root", remedy="pass --sudo, or log in as root")
     if missing:
-        description = f"it answers; missing there: {missing}"
+        description = f"reachable; missing programs: {missing}"
         return MachineStatus(name, description=description, remedy=f"install {missing} there")
     if run_id:
         description = f"it is in use by the run {run_id}"
-        return MachineStatus(name, description=description, remedy="splitbrain cleanup --on ssh, if that is over")
-    return MachineStatus(name, description="it answers as root, and has all programs", remedy="")
+        return MachineStatus(name, description=description, remedy="splitbrain cleanup --on ssh, if that run has ended")
+    return MachineStatus(name, description="reachable as root, with all required programs", remedy="")

@@ -1,9 +1,10 @@
 """Logs in to a machine like the user's own `ssh`: with keys, agent, jump host, known hosts and ~/.ssh/config.
 
-Host keys are checked strictly by default: a machine that ~/.ssh/known_hosts does not know is rejected, with
-the command that makes it known. Keys are tried in this order: the ones given, the agent's, the usual files of ~/.ssh.
+Host keys are checked strictly by default: a machine that ~/.ssh/known_hosts does not know is rejected, with the command
+that adds it. Keys are tried in this order: the ones given, the agent's, the usual files of ~/.ssh.
 
-Limits: keys with a passphrase come from an agent; passwords are not supported, so that none is ever asked for or kept.
+Limits: keys with a passphrase come from an agent; passwords are not supported, so that none is ever prompted for or
+stored.
 """
 
 from __future__ import annotations
@@ -121,10 +122,10 @@ class MachineLogin:
         known = self.settings.host_keys.lookup(name)
         if known is None:
             command = f"ssh-keyscan -p {port} {host} >> ~/.ssh/known_hosts"
-            return f"an SSH host key that is not known (compare it with the machine's, then: {command})"
+            return f"an unknown SSH host key (compare it with the machine's, then: {command})"
         if host_key.get_name() in known and known[host_key.get_name()] == host_key:
             return ""
-        return "another SSH host key than the known one (the machine was reinstalled, or is being impersonated)"
+        return "a changed SSH host key (the machine was reinstalled, or is being impersonated)"
 
     def authenticate(self, transport: paramiko.Transport) -> None:
         """Try each key until one is accepted.
@@ -160,7 +161,7 @@ class MachineLogin:
             transport.auth_timeout = timeout_s
             transport.start_client(timeout=timeout_s)
             if reason := login.why_distrusted(transport.get_remote_server_key()):
-                raise InfrastructureError(f"The jump host {login.machine.host} answers with {reason}.")
+                raise InfrastructureError(f"The jump host {login.machine.host} presented {reason}.")
             login.authenticate(transport)
         except BaseException:
             transport.close()

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Prepares a machine for a run, and cleans it afterwards. The harness sends this script over SSH and runs it as root.
 #
-#     machine.sh prepare RUN CHAIN PORT    reject a machine that is in use, make directories and the chain for cuts
+#     machine.sh prepare RUN CHAIN PORT    reject a machine that is in use, make directories and the chain for partitions
 #     machine.sh listen PORT               start the listener that records which probes reach this machine
 #     machine.sh clean CHAIN               kill the programs, remove the directories and chains, and print "clean"
 #
@@ -31,7 +31,7 @@ verb=$1
 shift
 case $verb in
     prepare)
-        [ "$(id -u)" -eq 0 ] || { echo "not root here; give --sudo, or log in as root" >&2; exit 3; }
+        [ "$(id -u)" -eq 0 ] || { echo "not root here; pass --sudo, or log in as root" >&2; exit 3; }
         for program in python3 iptables iptables-restore tar setsid bash pkill ping; do
             command -v "$program" >/dev/null || { echo "there is no $program here; install it" >&2; exit 3; }
         done

@@ -77,7 +77,8 @@ class SshNode(SupervisedNode):
         changed = {name: content for name, content in files.items() if self._written.get(name) != content}
         if changed:
             packed = await asyncio.to_thread(pack_files, changed)
-            # With a stricter umask, a program that runs as another user could not enter the directories that tar makes.
+            # With a stricter umask, a program that runs as another user could not enter the directories that tar
+            # creates.
             unpack = ["sh", "-c", 'umask 022 && exec "$@"', "unpack", *UNPACK, FILES]
             await self._remote.check(unpack, timeout_s=COPY_S, stdin=packed)
             self._written = files
@@ -104,21 +105,21 @@ class SshNode(SupervisedNode):
         await self._run_verb(action, program)
 
     async def _read_state(self, program: str) -> ProcessState:
-        answer = (await self._run_verb("state", program)).strip()
-        if answer not in get_args(ProcessState):
-            raise InfrastructureError(f"{self.name}: asked for its server's state, it said {answer!r}.")
-        return cast("ProcessState", answer)
+        output = (await self._run_verb("state", program)).strip()
+        if output not in get_args(ProcessState):
+            raise InfrastructureError(f"{self.name}: its server's state is unrecognized: {output!r}.")
+        return cast("ProcessState", output)
 
     async def _find_exit(self, program: str) -> ProgramExit | None:
-        answer = await self._run_verb("exit", program)
-        code, _, log = answer.partition("\n")
-        if not code.removeprefix("-").isdecimal():  # the answer is empty while the program runs
+        output = await self._run_verb("exit", program)
+        code, _, log = output.partition("\n")
+        if not code.removeprefix("-").isdecimal():  # the response is empty while the program runs
             return None
         return ProgramExit(code=int(code), log=log)
 
     async def _write_to_log(self, program: str, line: str) -> None:
         await self._run_verb("note", program, line)
 
-    async def _run_verb(self, *words: str, stdin: bytes = b"") -> str:
+    async def _run_verb(self, *argv: str, stdin: bytes = b"") -> str:
         """Run `server.py` on the machine, and return its output."""
-        return await self._control.check(self.name, [*SERVER, *words], stdin=stdin, repeatable=True)
+        return await self._control.check(self.name, [*SERVER, *argv], stdin=stdin, repeatable=True)

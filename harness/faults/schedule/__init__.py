@@ -1,7 +1,7 @@
-"""Represents a run's faults and operations as plain lists, so that a run can be edited and repeated.
+"""Represents a run's faults and operations as plain lists, so that a run can be edited and reproduced.
 
 - `sampling`   turns a plan that names fault types into a list of faults
-- `scenarios`   the table of short chains of aimed faults, from which the default run and hunts draw
+- `scenarios`   short sequences of targeted faults, which default runs and hunts sample
 - `validation` checks the lists before the run
 - `script`     the generator that executes a list of faults
 - `pacing`     measures how fast the system elects and recovers, which scenarios wait for

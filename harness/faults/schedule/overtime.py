@@ -6,13 +6,13 @@
                                           partition ├──────────┤
                                                       overtime ↑ the main phase ends here
 
-A run that misses one of its kinds would be untested. In the simulation, faults keep their times, so there is no
+A run that misses one of its types would be untested. In the simulation, faults keep their times, so there is no
 overtime.
 
 On real nodes an injection can take seconds. The clients also keep working until the current injection has ended, or the
 fault would meet idle servers. Likewise, they keep working until a rolling upgrade is over.
 
-Limits: overtime is at most as long as the main phase itself.
+Limitations: overtime is at most as long as the main phase itself.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from collections.abc import Callable, Sequence
 import msgspec
 
 from splitbrain.generator import BUSY, Context, Generator
-from splitbrain.generator.lift import Next, ask
+from splitbrain.generator.lift import Next, next_op
 from splitbrain.generator.timing import TimeLimit
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.upgrades import UPGRADE_OVER
@@ -33,10 +33,10 @@ class WithOvertime(msgspec.Struct, frozen=True):
 
     Attributes:
         limited: The generator of client operations and faults, with its time limit.
-        missing: Kinds that were neither started within the time limit nor healed in overtime.
-        awaits_injection: Whether an injection that is under way is a reason for overtime.
+        missing: Fault types that were neither started within the time limit nor healed in overtime.
+        awaits_injection: Whether an injection that is in progress is a reason for overtime.
         is_injecting: Whether there is such an injection.
-        awaits_upgrade: Whether a rolling upgrade is still under way.
+        awaits_upgrade: Whether a rolling upgrade is still in progress.
         is_overtime: Whether overtime has begun.
     """
 
@@ -61,7 +61,7 @@ class WithOvertime(msgspec.Struct, frozen=True):
         return msgspec.structs.replace(self, limited=restarted, is_overtime=True).op(ctx)
 
     def update(self, ctx: Context, event: Op) -> Generator:
-        """Remove a kind from `missing` when it starts in regular time, or is healed in overtime."""
+        """Remove a type from `missing` when it starts in regular time, or is healed in overtime."""
         if self.awaits_upgrade and event.f == UPGRADE_OVER:
             return msgspec.structs.replace(self, awaits_upgrade=False)
         missing = self.missing
@@ -79,8 +79,8 @@ class WithOvertime(msgspec.Struct, frozen=True):
         return msgspec.structs.replace(self, limited=limited, missing=missing, is_injecting=is_injecting)
 
 
-class HealAtOnce(msgspec.Struct, frozen=True):
-    """Follows the main generator, and heals the active faults while clients still wait for their answers.
+class HealImmediately(msgspec.Struct, frozen=True):
+    """Follows the main generator, and heals the active faults while clients still wait for their responses.
 
     Attributes:
         list_ops: Returns the operations that heal them.
@@ -91,7 +91,7 @@ class HealAtOnce(msgspec.Struct, frozen=True):
     def op(self, ctx: Context) -> Next:
         if not ctx.is_free(NEMESIS):
             return BUSY, self  # it is about to change which faults are active
-        return ask(self.list_ops(), ctx)
+        return next_op(self.list_ops(), ctx)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         return self

@@ -1,10 +1,10 @@
-"""Measures how fast a system elects and recovers, so that scenarios can keep its pace.
+"""Measures how fast a system elects and recovers, so that scenarios adapt to its speed.
 
-    cut the leader ├── successor elected ── its first write ── duration_s ──┤ first write ── pause ──├ next scenario
+    isolate leader ├── successor elected ── its first write ── duration_s ──┤ first write ── pause ──├ next scenario
 
 The system serves when a write is acknowledged. After a long outage, the next scenario pauses about as long. So a system
 that recovers slowly gets fewer faults, and still has time to serve. On real nodes, where seconds count, that pause ends
-once the cluster has worked again: all nodes that took writes before take them again. A new cluster gets such a pause
+once the cluster has recovered: all nodes that took writes before take them again. A new cluster gets such a pause
 too, since it may be slow at first. Every wait is bounded, so even a system that never elects or recovers gets faults.
 """
 
@@ -20,16 +20,16 @@ from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.plan.script import PlannedFault
 
 WAIT_SHARE: Final = 1 / 3
-"""The largest share of the main phase that one wait may take."""
+"""The largest fraction of the main phase that one wait may take."""
 ELECTION_NS_MAX: Final = 120 * SECOND_NS
 USUAL_OUTAGE_NS: Final = SECOND_NS
 """An outage up to this length causes no extra pause."""
 REST_DECAY: Final = 2 / 3
-"""The share of an extra pause that is kept for the next scenario. Otherwise long and short pauses would alternate."""
+"""The fraction of an extra pause that carries over, so that long and short pauses do not alternate."""
 RESTED_WRITES: Final = 30
 """How many writes a real cluster must acknowledge before an extra pause ends early."""
 HIDDEN_ELECTION_SHARE: Final = 0.2
-"""Where no leader can be seen, an election is assumed to take at least this share of the longest wait for one."""
+"""Where no leader can be seen, an election is assumed to take at least this fraction of the longest wait for one."""
 
 
 class Pace(msgspec.Struct, frozen=True, kw_only=True):
@@ -39,16 +39,16 @@ class Pace(msgspec.Struct, frozen=True, kw_only=True):
         wait_max_ns: The limit of every wait.
         elect_ns: How long to wait for a successor.
         recover_ns: How long to wait for service after a scenario.
-        elects: Whether the system replaces a leader by itself.
+        elects: Whether the system fails over automatically.
         longest_election_ns: None before the first election.
         written_ns: When the last write was acknowledged.
         outage_ns: The longest time between two acknowledged writes since the last recovery.
         rest_ns: The extra pause before the next scenario, because of recent outages.
-        may_cut_rest: Whether that pause ends once the cluster has worked again.
+        may_end_pause_early: Whether that pause ends once the cluster has recovered.
         recoveries: How often the system has begun to serve, including its first write.
         rest_writes, rest_nodes: How many writes were acknowledged since the last recovery, and by which nodes.
         writing_nodes: The most nodes that have acknowledged writes in one pause.
-        rested_ns: When the cluster had worked again; None if it has not since the last recovery.
+        rested_ns: When the cluster had recovered; None if it has not since the last recovery.
     """
 
     wait_max_ns: int
@@ -59,7 +59,7 @@ class Pace(msgspec.Struct, frozen=True, kw_only=True):
     written_ns: int = 0
     outage_ns: int = 0
     rest_ns: int = 0
-    may_cut_rest: bool = False
+    may_end_pause_early: bool = False
     recoveries: int = 0
     rest_writes: int = 0
     rest_nodes: frozenset[str | None] = frozenset()
@@ -75,7 +75,7 @@ class Pace(msgspec.Struct, frozen=True, kw_only=True):
             elect_ns=min(wait_max_ns, to_ns(lifecycle.elect_s)),
             recover_ns=min(wait_max_ns, to_ns(lifecycle.recovery.seconds)),
             elects=lifecycle.elects,
-            may_cut_rest=is_real,
+            may_end_pause_early=is_real,
         )
 
     @property
@@ -119,7 +119,7 @@ class Pace(msgspec.Struct, frozen=True, kw_only=True):
 
     def with_write_in_pause(self, node: str | None, now_ns: int) -> Pace:
         """Count a write that this node acknowledged between a recovery and the next scenario."""
-        if not self.may_cut_rest:
+        if not self.may_end_pause_early:
             return self
         nodes = self.rest_nodes | {node}
         writing_nodes = max(self.writing_nodes, len(nodes))
@@ -131,7 +131,7 @@ class Pace(msgspec.Struct, frozen=True, kw_only=True):
 
     def limit_rest_ns(self, recovered_ns: int | None) -> int:
         """Return how long the extra pause lasts after a recovery at this time; None if there was none."""
-        is_new = self.may_cut_rest and self.recoveries == 1
+        is_new = self.may_end_pause_early and self.recoveries == 1
         rest_ns = self.wait_max_ns // 2 if is_new else self.rest_ns
         if recovered_ns is None or self.rested_ns is None:
             return rest_ns

@@ -18,7 +18,7 @@ def build_exact_plan(plan: Plan, faults: Sequence[PlannedFault], events: Sequenc
     """Return a copy of the plan that lists every fault and operation.
 
     Args:
-        faults: The faults as they were drawn or listed.
+        faults: The faults as they were sampled or listed.
         events: The whole history.
         final_index: Index of the first event of the final phase; `len(events)` if there was none.
     """
@@ -56,7 +56,7 @@ def _list_operations(plan: Plan, events: Sequence[Op], final_index: int) -> tupl
 
 
 def _list_faults(faults: Sequence[PlannedFault], events: Sequence[Op]) -> tuple[PlannedFault, ...]:
-    """Cut the list after the last fault that the run tried or waited for, and note what each fault hit.
+    """Truncate the list after the last fault that the run tried or waited for, and note what each fault affected.
 
     No earlier fault is removed, so the indexes in the history fit the new list. Faults that never happened can still
     affect the timing: a failed attempt takes time, and a trigger that never fired, or the scenario that was to come

@@ -1,12 +1,12 @@
 """Turns a plan that names fault types into a list of faults, before the run starts.
 
 Pauses and durations vary between 0.5 and 1.5 times their mean, so that faults do not synchronize with the system's
-timers. By default one fault is active at a time. With `combine`, each kind has its own schedule, and faults may
-overlap. Every kind that the plan names is drawn at least once. A plan with `scenarios` draws those instead.
+timers. By default one fault is active at a time. With `combine`, each type has its own schedule, and faults may
+overlap. Every kind that the plan names is sampled at least once. A plan with `scenarios` samples those instead.
 
 >>> from splitbrain.plan import Plan
 >>> from splitbrain.randomness.streams import Streams
->>> [fault.kind for fault in draw_faults(Plan(nemesis=("kill",), time_limit_s=7), Streams(1))]
+>>> [fault.kind for fault in sample_faults(Plan(nemesis=("kill",), time_limit_s=7), Streams(1))]
 ['kill']
 """
 
@@ -16,41 +16,41 @@ from collections.abc import Sequence
 
 import msgspec
 
-from splitbrain.harness.faults.schedule.scenarios import FAULTS_MAX, draw_scenarios, find_scenario
+from splitbrain.harness.faults.schedule.scenarios import FAULTS_MAX, find_scenario, sample_scenarios
 from splitbrain.history.profile import Profile
 from splitbrain.plan import Plan
 from splitbrain.plan.script import PlannedFault, split_target
 from splitbrain.randomness.streams import Random, Streams
 
 
-def draw_faults(plan: Plan, streams: Streams) -> tuple[PlannedFault, ...]:
-    """Return the plan's listed faults, or draw a list in chronological order."""
+def sample_faults(plan: Plan, streams: Streams) -> tuple[PlannedFault, ...]:
+    """Return the plan's listed faults, or sample a list in chronological order."""
     if plan.faults is not None:
         return plan.faults
     if not plan.nemesis or split_target(plan.target)[0] == "none":
         return ()
     scenarios = [name for name in plan.scenarios if find_scenario(name).kinds.issubset(plan.nemesis)]
     if scenarios:
-        return draw_scenarios(scenarios, Profile(), plan.time_limit_s, streams.stream("schedule"))
+        return sample_scenarios(scenarios, Profile(), plan.time_limit_s, streams.stream("schedule"))
     if not plan.combine:
-        return tuple(_draw_sequence(plan, plan.nemesis, streams.stream("schedule")))
+        return tuple(_sample_sequence(plan, plan.nemesis, streams.stream("schedule")))
     faults = []
     for kind in plan.nemesis:
-        faults += _draw_sequence(plan, (kind,), streams.stream(f"schedule/{kind}"))
+        faults += _sample_sequence(plan, (kind,), streams.stream(f"schedule/{kind}"))
     return tuple(sorted(faults, key=lambda fault: fault.at_s))
 
 
-def _draw_sequence(plan: Plan, kinds: tuple[str, ...], random: Random) -> list[PlannedFault]:
-    """Draw consecutive faults up to the time limit. The first ones cover every kind, even in a short run."""
+def _sample_sequence(plan: Plan, kinds: tuple[str, ...], random: Random) -> list[PlannedFault]:
+    """Sample consecutive faults up to the time limit. The first ones cover every type, even in a short run."""
     faults: list[PlannedFault] = []
     unused = list(kinds)
-    time_s = _draw_around(plan.interval_s, random)
+    time_s = _sample_around(plan.interval_s, random)
     while (time_s < plan.time_limit_s or unused) and len(faults) < FAULTS_MAX:
         if unused:
             kind = unused.pop(random.randrange(len(unused)))
         else:
             kind = kinds[random.randrange(len(kinds))]
-        duration_s = _draw_around(plan.duration_s, random)
+        duration_s = _sample_around(plan.duration_s, random)
         fault = PlannedFault(
             kind=kind,
             at_s=time_s,
@@ -60,7 +60,7 @@ def _draw_sequence(plan: Plan, kinds: tuple[str, ...], random: Random) -> list[P
             draw=random.getrandbits(32),
         )
         faults.append(fault)
-        time_s += duration_s + _draw_around(plan.interval_s, random)
+        time_s += duration_s + _sample_around(plan.interval_s, random)
     if faults[-1].at_s >= plan.time_limit_s:
         return _scale_times(faults, plan.time_limit_s / time_s)
     return faults
@@ -76,6 +76,6 @@ def _scale_times(faults: Sequence[PlannedFault], share: float) -> list[PlannedFa
     return scaled
 
 
-def _draw_around(mean_s: float, random: Random) -> float:
-    """Draw 0.5 to 1.5 times the mean, rounded to microseconds so that a stored plan reproduces it exactly."""
+def _sample_around(mean_s: float, random: Random) -> float:
+    """Sample 0.5 to 1.5 times the mean, rounded to microseconds so that a stored plan reproduces it exactly."""
     return round(mean_s * (0.5 + random.random()), 6)

@@ -1,10 +1,10 @@
-"""Scenarios: short chains of aimed, overlapping faults. Each provokes a known mistake of leader-follower systems.
+"""Fault scenarios: short sequences of targeted, overlapping faults. Each provokes a known replication bug.
 
-The default run and every round of a hunt draw their faults from this one table. A fault is aimed by role when it
-begins, and most faults last until a successor serves. So the same list suits fast and slow systems (`pacing.py`).
+Default runs and hunts sample their faults from this table. A fault targets a role, which is resolved when it starts,
+and most faults last until a successor serves. So the same list suits fast and slow systems (`pacing.py`).
 
 >>> from splitbrain.randomness.streams import Streams
->>> faults = draw_scenarios(["kill-in-partition"], Profile(), 10.0, Streams(1).stream("schedule"))
+>>> faults = sample_scenarios(["kill-in-partition"], Profile(), 10.0, Streams(1).stream("schedule"))
 >>> [(fault.scenario, fault.kind, fault.target) for fault in faults[:2]]
 [('kill-in-partition#1', 'partition', 'leader'), ('kill-in-partition#1', 'kill', 'there')]
 """
@@ -21,7 +21,7 @@ from msgspec.structs import replace
 
 from splitbrain.base.errors import PlanError, suggest_name
 from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.harness.faults.fault import draw_log_uniform
+from splitbrain.harness.faults.fault import sample_log_uniform
 from splitbrain.harness.faults.targets import VOTER
 from splitbrain.history.profile import Profile
 from splitbrain.plan.script import CATCH_UP, START, THERE, Cue, PlannedFault, Until
@@ -32,7 +32,7 @@ FAULTS_MAX: Final = 100_000
 PAUSE_S: Final = (0.4, 0.7)
 """Range of the shortest pause between two scenarios. During it, clients read back the recent writes."""
 STALE_READS_S: Final = 0.4
-"""How long clients need to ask an old leader for what its successor has written."""
+"""How long clients need to read from an old leader after its successor has written."""
 ELECTION_S_MIN: Final = 0.4
 PHASE_S: Final = 0.5
 """How long a fault that is a phase lasts after its injection. Servers may finish the work in the background."""
@@ -43,16 +43,16 @@ MINOR: Final = 0.3
 LAG_WRITES: Final = 500
 """By how many writes a follower must lag to need a snapshot, if nothing is known."""
 OUTAGE_S: Final = (1.0, 4.0)
-"""How long a service is away: longer than many timeouts of applications, and shorter than their retries go on."""
+"""How long a service is away: longer than many timeouts of applications, and shorter than their retry periods."""
 RECONNECT_S: Final = (1.0, 2.0)
-"""How long an application gets to connect again before the next service is hit."""
+"""How long an application gets to connect again before the next service is targeted."""
 QUORUM_NODES: Final = 3
 """The smallest cluster that can lose a node and still have a majority."""
 
 
 @dataclass(frozen=True)
 class FaultMaker:
-    """Draws the faults of a scenario.
+    """Samples the faults of a scenario.
 
     Attributes:
         election_s: The time that an election takes.
@@ -64,8 +64,8 @@ class FaultMaker:
     lag_writes: int = LAG_WRITES
 
     def elections(self, low: float, high: float) -> float:
-        """Draw a duration between `low` and `high` election times, log-uniformly. Returns seconds."""
-        count = draw_log_uniform(self.random, (low, high))
+        """Sample a duration between `low` and `high` election times, log-uniformly. Returns seconds."""
+        count = sample_log_uniform(self.random, (low, high))
         return round(count * self.election_s, 6)
 
     def fault(
@@ -92,7 +92,7 @@ class FaultMaker:
         )
 
     def replace_leader(self, kind: str, *, cue: Cue = "started", at_s: float = 0.0) -> PlannedFault:
-        """Hit the leader until a successor serves, and a little longer, so that clients can see both."""
+        """Target the leader until a successor serves, and a little longer, so that clients can see both."""
         duration_s = max(STALE_READS_S, self.elections(0.7, 1.5))
         return self.fault(kind, "leader", duration_s, until="served", cue=cue, at_s=at_s)
 
@@ -102,7 +102,7 @@ class FaultMaker:
         return replace(self.fault(kind, "follower-1", self.elections(0.1, 0.3), until=until), writes=writes)
 
     def promote_first_follower(self, wait: tuple[float, float]) -> list[PlannedFault]:
-        """Make the first follower lead. `wait` is the range of election times that it gets to catch up before."""
+        """Make the first follower the leader. `wait` is the range of election times that it gets to catch up before."""
         # The other follower misses the last writes, so it cannot win the election.
         duration_s = self.elections(0.5, 0.7)
         rival = self.fault("partition", "follower-2", duration_s, cue="healed", at_s=self.elections(*wait))
@@ -118,7 +118,7 @@ class Scenario:
     """One scenario of the table.
 
     Attributes:
-        kinds: The kinds of its faults.
+        kinds: The types of its faults.
         build: Draws its faults, in order.
         weight: How often a hunt tries it. One that is mostly contained in others has less than 1.
         needs_disk: Whether a correct system survives it only if its nodes keep their data when they restart.
@@ -175,244 +175,244 @@ def _scenario(
 
 
 @_scenario("partition-leader", "partition", suits="both")
-def _partition_leader(draw: FaultMaker) -> list[PlannedFault]:
-    """Cut the leader off until its successor serves.
+def _partition_leader(maker: FaultMaker) -> list[PlannedFault]:
+    """Isolate the leader until its successor serves.
 
-    The old leader may go on reading, or acknowledge what it has not replicated. The new one may serve before it has
+    The old leader may continue reading, or acknowledge what it has not replicated. The new one may serve before it has
     applied its log.
     """
-    return [draw.fault("partition", "leader", draw.elections(1.0, 2.5), until="served")]
+    return [maker.fault("partition", "leader", maker.elections(1.0, 2.5), until="served")]
 
 
 @_scenario("partition-then-kill", "partition kill", weight=MINOR, nodes_min=QUORUM_NODES)
-def _partition_then_kill(draw: FaultMaker) -> list[PlannedFault]:
-    """Cut the leader off, then kill its successor.
+def _partition_then_kill(maker: FaultMaker) -> list[PlannedFault]:
+    """Isolate the leader, then kill its successor.
 
-    This is the one kill that a store without a disk must survive. The cut shows that it can replace a leader at all.
-    The dead node returns empty only after the others have elected and committed without it, so its forgotten vote and
-    log decide nothing.
+    This is the one kill that a store without a disk must survive. The partition shows that it can replace a leader at
+    all. The dead node returns empty only after the others have elected and committed without it, so its forgotten vote
+    and log decide nothing.
     """
-    cut = draw.replace_leader("partition")
+    cut = maker.replace_leader("partition")
     assert cut.duration_s is not None
-    kill_at_s = round(cut.duration_s + draw.elections(0.5, 1.5), 6)
-    return [cut, draw.replace_leader("kill", cue="replaced", at_s=kill_at_s)]
+    kill_at_s = round(cut.duration_s + maker.elections(0.5, 1.5), 6)
+    return [cut, maker.replace_leader("kill", cue="replaced", at_s=kill_at_s)]
 
 
 @_scenario("kill-leader", "kill", needs_disk=True, nodes_min=1, suits="both")
-def _kill_leader(draw: FaultMaker) -> list[PlannedFault]:
+def _kill_leader(maker: FaultMaker) -> list[PlannedFault]:
     """Kill the leader, and start it again when another is elected."""
-    return [draw.fault("kill", "leader", draw.elections(0.1, 1.0), until="elected")]
+    return [maker.fault("kill", "leader", maker.elections(0.1, 1.0), until="elected")]
 
 
 @_scenario("clock-in-partition", "partition clock-skew")
-def _clock_in_partition(draw: FaultMaker) -> list[PlannedFault]:
-    """Cut the leader off and set its clock back, so that a lease on the wall clock outlives the election."""
-    cut = draw.fault("partition", "leader", draw.elections(1.0, 2.0), until="served")
+def _clock_in_partition(maker: FaultMaker) -> list[PlannedFault]:
+    """Isolate the leader and set its clock back, so that a lease on the wall clock outlives the election."""
+    cut = maker.fault("partition", "leader", maker.elections(1.0, 2.0), until="served")
     assert cut.duration_s is not None
-    jump = draw.fault("clock-skew", THERE, cut.duration_s, until="served")
-    offset_ms = -round(draw.random.uniform(*JUMP_MS))
+    jump = maker.fault("clock-skew", THERE, cut.duration_s, until="served")
+    offset_ms = -round(maker.random.uniform(*JUMP_MS))
     return [cut, replace(jump, offset_ms=offset_ms)]
 
 
 @_scenario("partition-successors", "partition")
-def _partition_successors(draw: FaultMaker) -> list[PlannedFault]:
-    """Cut the leader off, then each successor as soon as it is elected.
+def _partition_successors(maker: FaultMaker) -> list[PlannedFault]:
+    """Isolate the leader, then each successor as soon as it is elected.
 
     The logs diverge, and entries of old generations are committed or overwritten (figure 8 of the Raft paper).
     """
-    first = draw.fault("partition", "leader", draw.elections(0.02, 0.5), until="elected")
-    second = draw.fault("partition", "leader", draw.elections(0.02, 0.5), until="elected", cue="healed")
-    return [first, second, draw.replace_leader("partition", cue="healed")]
+    first = maker.fault("partition", "leader", maker.elections(0.02, 0.5), until="elected")
+    second = maker.fault("partition", "leader", maker.elections(0.02, 0.5), until="elected", cue="healed")
+    return [first, second, maker.replace_leader("partition", cue="healed")]
 
 
 @_scenario("pause-leader", "pause", weight=0.6, nodes_min=1)
-def _pause_leader(draw: FaultMaker) -> list[PlannedFault]:
-    """Pause the leader until its successor serves. It wakes up among old requests, and believes that it leads."""
-    return [draw.replace_leader("pause")]
+def _pause_leader(maker: FaultMaker) -> list[PlannedFault]:
+    """Pause the leader until its successor serves. It resumes with old requests, believing it is still the leader."""
+    return [maker.replace_leader("pause")]
 
 
 @_scenario("wake-in-partition", "pause partition", weight=0.6)
-def _wake_in_partition(draw: FaultMaker) -> list[PlannedFault]:
-    """Pause the leader, and let it wake up behind a cut, where nobody can tell it of its successor."""
-    pause = draw.fault("pause", "leader", draw.elections(0.2, 0.5), until="served")
-    cut = draw.fault("partition", THERE, draw.elections(1.2, 2.0), until="served")
+def _wake_in_partition(maker: FaultMaker) -> list[PlannedFault]:
+    """Pause the leader, and resume it inside a partition, where it cannot learn of its successor."""
+    pause = maker.fault("pause", "leader", maker.elections(0.2, 0.5), until="served")
+    cut = maker.fault("partition", THERE, maker.elections(1.2, 2.0), until="served")
     return [pause, cut]
 
 
 # ── nodes restart ────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _crash_all_after_cut(draw: FaultMaker, kind: str) -> list[PlannedFault]:
-    cut = draw.replace_leader("partition")
-    crash = draw.fault(kind, "all", draw.elections(0.05, 0.3), cue="healed", at_s=draw.elections(0.05, 1.5))
+def _crash_all_after_partition(maker: FaultMaker, kind: str) -> list[PlannedFault]:
+    cut = maker.replace_leader("partition")
+    crash = maker.fault(kind, "all", maker.elections(0.05, 0.3), cue="healed", at_s=maker.elections(0.05, 1.5))
     return [cut, crash]
 
 
 @_scenario("kill-all-after-partition", "partition kill", weight=1.5, needs_disk=True)
-def _kill_all_after_partition(draw: FaultMaker) -> list[PlannedFault]:
-    """Kill all nodes right after a cut, while the old leader repairs its log. Each must recover from its own disk."""
-    return _crash_all_after_cut(draw, "kill")
+def _kill_all_after_partition(maker: FaultMaker) -> list[PlannedFault]:
+    """Kill all nodes right after a partition, while the old leader repairs its log. Each must recover from disk."""
+    return _crash_all_after_partition(maker, "kill")
 
 
 @_scenario("power-all", "power", weight=1.5, needs_disk=True, nodes_min=1)
-def _power_all(draw: FaultMaker) -> list[PlannedFault]:
-    """Cut the power of all nodes under load. What was acknowledged before it was synced is gone."""
-    return [draw.fault("power", "all", draw.elections(0.05, 0.3))]
+def _power_all(maker: FaultMaker) -> list[PlannedFault]:
+    """Power off all nodes under load. What was acknowledged before it was synced is gone."""
+    return [maker.fault("power", "all", maker.elections(0.05, 0.3))]
 
 
 @_scenario("restart-voter", "partition kill", weight=0.6, needs_disk=True, nodes_min=QUORUM_NODES)
-def _restart_voter(draw: FaultMaker) -> list[PlannedFault]:
-    """Restart the node that has voted for a successor, then cut the successor off instead of the old leader.
+def _restart_voter(maker: FaultMaker) -> list[PlannedFault]:
+    """Restart the node that has voted for a successor, then isolate the successor instead of the old leader.
 
     A voter that forgets its generation obeys the old leader again.
     """
-    cut = draw.fault("partition", "leader", draw.elections(0.4, 0.8), until="served")
-    restart = draw.fault("kill", VOTER, draw.elections(0.8, 1.0), cue="replaced", at_s=draw.elections(0.1, 0.3))
-    # The voter is still down when the cut moves, so the successor cannot remind it.
-    moved = draw.fault("partition", "leader", draw.elections(3.0, 4.0), at_s=draw.elections(0.7, 0.8))
+    cut = maker.fault("partition", "leader", maker.elections(0.4, 0.8), until="served")
+    restart = maker.fault("kill", VOTER, maker.elections(0.8, 1.0), cue="replaced", at_s=maker.elections(0.1, 0.3))
+    # The voter is still down when the partition moves, so the successor cannot remind it.
+    moved = maker.fault("partition", "leader", maker.elections(3.0, 4.0), at_s=maker.elections(0.7, 0.8))
     return [cut, restart, moved]
 
 
 @_scenario("lagging-successor", "partition kill", weight=1.5, needs_disk=True, nodes_min=QUORUM_NODES)
-def _lagging_successor(draw: FaultMaker) -> list[PlannedFault]:
-    """Let a follower fall far behind and catch up, perhaps from a snapshot. Then make it lead."""
-    behind = draw.fault("kill", "follower-1", draw.elections(4.0, 8.0))
-    return [behind, *draw.promote_first_follower(wait=(2.0, 3.0))]
+def _lagging_successor(maker: FaultMaker) -> list[PlannedFault]:
+    """Let a follower fall far behind and catch up, perhaps from a snapshot. Then make it the leader."""
+    behind = maker.fault("kill", "follower-1", maker.elections(4.0, 8.0))
+    return [behind, *maker.promote_first_follower(wait=(2.0, 3.0))]
 
 
 @_scenario("kill-in-partition", "partition kill", weight=0.6, needs_disk=True)
-def _kill_in_partition(draw: FaultMaker) -> list[PlannedFault]:
-    """Cut the leader off, and restart it there, with entries that nobody else has."""
-    cut = draw.fault("partition", "leader", draw.elections(1.0, 2.0), until="served")
-    restart = draw.fault("kill", THERE, draw.elections(0.05, 0.5), at_s=draw.elections(0.2, 1.2))
+def _kill_in_partition(maker: FaultMaker) -> list[PlannedFault]:
+    """Isolate the leader, and restart it inside the partition, with entries that nobody else has."""
+    cut = maker.fault("partition", "leader", maker.elections(1.0, 2.0), until="served")
+    restart = maker.fault("kill", THERE, maker.elections(0.05, 0.5), at_s=maker.elections(0.2, 1.2))
     return [cut, restart]
 
 
 @_scenario("restart-in-election", "partition kill", weight=MINOR, needs_disk=True, nodes_min=QUORUM_NODES)
-def _restart_in_election(draw: FaultMaker) -> list[PlannedFault]:
-    """Restart a voter quickly during an election. One that forgets its vote gives it twice."""
-    cut = draw.replace_leader("partition")
-    restart = draw.fault("kill", VOTER, duration_s=0.0, at_s=draw.elections(0.5, 1.2))
+def _restart_in_election(maker: FaultMaker) -> list[PlannedFault]:
+    """Restart a voter quickly during an election. One that forgets its vote votes twice."""
+    cut = maker.replace_leader("partition")
+    restart = maker.fault("kill", VOTER, duration_s=0.0, at_s=maker.elections(0.5, 1.2))
     return [cut, restart]
 
 
 @_scenario("kill-all", "kill", weight=1.5, needs_disk=True, nodes_min=1, causes=START, suits="both")
-def _kill_all(draw: FaultMaker) -> list[PlannedFault]:
+def _kill_all(maker: FaultMaker) -> list[PlannedFault]:
     """Kill all nodes under load."""
-    return [draw.fault("kill", "all", draw.elections(0.05, 0.5))]
+    return [maker.fault("kill", "all", maker.elections(0.05, 0.5))]
 
 
 @_scenario("kill-successors", "kill", weight=0.6, needs_disk=True)
-def _kill_successors(draw: FaultMaker) -> list[PlannedFault]:
+def _kill_successors(maker: FaultMaker) -> list[PlannedFault]:
     """Kill the leader, then each successor as soon as it is elected."""
-    first = draw.fault("kill", "leader", duration_s=0.0, until="elected")
-    second = draw.fault("kill", "leader", duration_s=0.0, until="elected", cue="healed")
-    return [first, second, draw.replace_leader("kill", cue="healed")]
+    first = maker.fault("kill", "leader", duration_s=0.0, until="elected")
+    second = maker.fault("kill", "leader", duration_s=0.0, until="elected", cue="healed")
+    return [first, second, maker.replace_leader("kill", cue="healed")]
 
 
 @_scenario("power-all-after-partition", "partition power", weight=0.6, needs_disk=True)
-def _power_all_after_partition(draw: FaultMaker) -> list[PlannedFault]:
-    """Cut the power of all nodes right after a cut. A vote or a repair of the log that was not synced is undone."""
-    return _crash_all_after_cut(draw, "power")
+def _power_all_after_partition(maker: FaultMaker) -> list[PlannedFault]:
+    """Power off all nodes right after a partition. A vote or a repair of the log that was not synced is undone."""
+    return _crash_all_after_partition(maker, "power")
 
 
 @_scenario("power-followers", "partition power", weight=MINOR, needs_disk=True, nodes_min=QUORUM_NODES)
-def _power_followers(draw: FaultMaker) -> list[PlannedFault]:
-    """Cut the power of the followers, and let them elect without the leader. They must have what they confirmed."""
-    power_failure = draw.fault("power", "followers", draw.elections(0.3, 0.5))
-    return [power_failure, draw.replace_leader("partition")]
+def _power_followers(maker: FaultMaker) -> list[PlannedFault]:
+    """Power off the followers, and let them elect without the leader. They must have what they acked."""
+    power_failure = maker.fault("power", "followers", maker.elections(0.3, 0.5))
+    return [power_failure, maker.replace_leader("partition")]
 
 
-# ── links fail in part ───────────────────────────────────────────────────────────────────────────────────────────────
+# ── partial link failures ─────────────────────────────────────────────────────────────────────────────────────────────
 
 
 @_scenario("lost-replies", "partition", weight=0.6)
-def _lost_replies(draw: FaultMaker) -> list[PlannedFault]:
-    """Drop what the leader sends, briefly and then for good.
+def _lost_replies(maker: FaultMaker) -> list[PlannedFault]:
+    """Drop what the leader sends, briefly and then permanently.
 
     It executes forwarded requests, but its replies are lost, so followers retry.
     """
-    brief = draw.fault("partition", "leader", draw.elections(0.3, 0.8), shape="mute")
-    duration_s = draw.elections(0.3, 1.0)
-    at_s = draw.elections(0.3, 0.8)
-    lasting = draw.fault("partition", "leader", duration_s, until="served", cue="healed", at_s=at_s, shape="mute")
+    brief = maker.fault("partition", "leader", maker.elections(0.3, 0.8), shape="mute")
+    duration_s = maker.elections(0.3, 1.0)
+    at_s = maker.elections(0.3, 0.8)
+    lasting = maker.fault("partition", "leader", duration_s, until="served", cue="healed", at_s=at_s, shape="mute")
     return [brief, lasting]
 
 
 @_scenario("deaf-leader", "partition")
-def _deaf_leader(draw: FaultMaker) -> list[PlannedFault]:
+def _deaf_leader(maker: FaultMaker) -> list[PlannedFault]:
     """Drop what the leader receives. Followers store its entries, but it never sees their acknowledgements."""
-    return [draw.fault("partition", "leader", draw.elections(0.5, 1.5), until="elected", shape="deaf")]
+    return [maker.fault("partition", "leader", maker.elections(0.5, 1.5), until="elected", shape="deaf")]
 
 
 @_scenario("bridge", "partition", weight=MINOR, nodes_min=QUORUM_NODES)
-def _bridge(draw: FaultMaker) -> list[PlannedFault]:
+def _bridge(maker: FaultMaker) -> list[PlannedFault]:
     """Let two sides see each other only through one follower, so that each can have a majority."""
-    return [draw.fault("partition", VOTER, draw.elections(0.5, 1.5), until="elected", shape="bridge")]
+    return [maker.fault("partition", VOTER, maker.elections(0.5, 1.5), until="elected", shape="bridge")]
 
 
 @_scenario("partition-follower", "partition", weight=MINOR)
-def _partition_follower(draw: FaultMaker) -> list[PlannedFault]:
-    """Cut a follower off, and the leader as soon as the follower is back. The follower must not serve or win."""
-    behind = draw.fault("partition", VOTER, draw.elections(1.0, 3.0))
-    return [behind, draw.replace_leader("partition", cue="healed")]
+def _partition_follower(maker: FaultMaker) -> list[PlannedFault]:
+    """Isolate a follower, and the leader as soon as the follower is back. The follower must not serve or win."""
+    behind = maker.fault("partition", VOTER, maker.elections(1.0, 3.0))
+    return [behind, maker.replace_leader("partition", cue="healed")]
 
 
 @_scenario("splits", "partition", weight=MINOR)
-def _splits(draw: FaultMaker) -> list[PlannedFault]:
+def _splits(maker: FaultMaker) -> list[PlannedFault]:
     """Split the cluster three times in a row, at random. That soon separates every pair (Majumdar and Niksic, 2018)."""
     shapes = ("random-halves", "random-halves", "majorities-ring", "blocks", "one-way")
     splits = []
     for _ in range(3):
-        duration_s = draw.elections(0.5, 4.0)
-        shape = draw.random.choice(shapes)
-        splits.append(draw.fault("partition", "random", duration_s, cue="healed", shape=shape))
+        duration_s = maker.elections(0.5, 4.0)
+        shape = maker.random.choice(shapes)
+        splits.append(maker.fault("partition", "random", duration_s, cue="healed", shape=shape))
     return splits
 
 
 @_scenario("skew-clocks", "partition clock-skew", weight=0.6)
-def _skew_clocks(draw: FaultMaker) -> list[PlannedFault]:
-    """Cut the leader off while the clocks of the others are wrong. Leases end early, and timestamps go backwards."""
-    jump = draw.fault("clock-skew", "followers", draw.elections(1.0, 2.0), until="served")
-    offset_ms = draw.random.choice((-1, 1)) * round(draw.random.uniform(*JUMP_MS))
-    return [replace(jump, offset_ms=offset_ms), draw.replace_leader("partition")]
+def _skew_clocks(maker: FaultMaker) -> list[PlannedFault]:
+    """Isolate the leader while the clocks of the others are wrong. Leases end early, and timestamps go backwards."""
+    jump = maker.fault("clock-skew", "followers", maker.elections(1.0, 2.0), until="served")
+    offset_ms = maker.random.choice((-1, 1)) * round(maker.random.uniform(*JUMP_MS))
+    return [replace(jump, offset_ms=offset_ms), maker.replace_leader("partition")]
 
 
 @_scenario("partition-with-slow-links", "partition latency")
-def _partition_with_slow_links(draw: FaultMaker) -> list[PlannedFault]:
+def _partition_with_slow_links(maker: FaultMaker) -> list[PlannedFault]:
     """Replace the leader while links are slow, which widens every gap between storing, committing and applying."""
-    slow = draw.fault("latency", "all", draw.elections(1.0, 2.0), until="served")
-    return [slow, draw.replace_leader("partition", at_s=draw.elections(0.5, 1.0))]
+    slow = maker.fault("latency", "all", maker.elections(1.0, 2.0), until="served")
+    return [slow, maker.replace_leader("partition", at_s=maker.elections(0.5, 1.0))]
 
 
 @_scenario("partition-everyone", "partition")
-def _partition_everyone(draw: FaultMaker) -> list[PlannedFault]:
-    """Cut all links. The leader gives up its pending writes, but may be elected again and commit them after all."""
-    return [draw.fault("partition", "all", draw.elections(1.0, 3.0))]
+def _partition_everyone(maker: FaultMaker) -> list[PlannedFault]:
+    """Isolate every node. The leader abandons its pending writes, but may be re-elected and commit them after all."""
+    return [maker.fault("partition", "all", maker.elections(1.0, 3.0))]
 
 
 # ── a node that has missed writes returns to an election ─────────────────────────────────────────────────────────────
 
 
 @_scenario("stale-candidate", "partition pause", nodes_min=QUORUM_NODES)
-def _stale_candidate(draw: FaultMaker) -> list[PlannedFault]:
-    """Pause a follower, and wake it up just after the leader is cut off. It has had no time to catch up."""
-    behind = draw.fault("pause", VOTER, draw.elections(0.02, 0.5), until="last")
-    return [behind, draw.replace_leader("partition", at_s=draw.elections(0.7, 1.5))]
+def _stale_candidate(maker: FaultMaker) -> list[PlannedFault]:
+    """Pause a follower, and wake it up just after the leader is isolated. It has had no time to catch up."""
+    behind = maker.fault("pause", VOTER, maker.elections(0.02, 0.5), until="last")
+    return [behind, maker.replace_leader("partition", at_s=maker.elections(0.7, 1.5))]
 
 
 @_scenario("stale-after-restart", "partition kill pause", needs_disk=True, nodes_min=QUORUM_NODES)
-def _stale_after_restart(draw: FaultMaker) -> list[PlannedFault]:
-    """After an election, cut a follower off and restart all nodes. It returns just when the next leader is paused.
+def _stale_after_restart(maker: FaultMaker) -> list[PlannedFault]:
+    """After an election, isolate a follower and restart all nodes. It returns just when the next leader is paused.
 
     If generations start again after the restart, the follower's old log looks newer than the others. This needs the
     election: without it, the old log may have only the first generation, too.
     """
-    election = draw.fault("pause", "leader", draw.elections(0.1, 0.3), until="served")
-    caught_up_s = draw.elections(0.5, 1.0)
-    behind = draw.fault("partition", VOTER, draw.elections(0.02, 0.3), until="last", cue="healed", at_s=caught_up_s)
-    restart = draw.fault("kill", "all", draw.elections(0.05, 0.3), at_s=draw.elections(0.2, 0.5))
-    return [election, behind, restart, draw.replace_leader("pause", cue="healed", at_s=draw.elections(2.5, 3.5))]
+    election = maker.fault("pause", "leader", maker.elections(0.1, 0.3), until="served")
+    caught_up_s = maker.elections(0.5, 1.0)
+    behind = maker.fault("partition", VOTER, maker.elections(0.02, 0.3), until="last", cue="healed", at_s=caught_up_s)
+    restart = maker.fault("kill", "all", maker.elections(0.05, 0.3), at_s=maker.elections(0.2, 0.5))
+    return [election, behind, restart, maker.replace_leader("pause", cue="healed", at_s=maker.elections(2.5, 3.5))]
 
 
 # ── nodes lag, catch up and recover ──────────────────────────────────────────────────────────────────────────────────
@@ -421,98 +421,101 @@ _hunted_scenario = partial(_scenario, needs_disk=True, nodes_min=QUORUM_NODES, i
 
 
 @_hunted_scenario("snapshot-successor", "partition kill", weight=1.5, causes=CATCH_UP)
-def _snapshot_successor(draw: FaultMaker) -> list[PlannedFault]:
-    """Keep a follower down until it needs a snapshot. Then make it lead, so that clients read what it has received."""
-    return [draw.lag("kill"), *draw.promote_first_follower(wait=(3.0, 6.0))]
+def _snapshot_successor(maker: FaultMaker) -> list[PlannedFault]:
+    """Keep a follower down until it needs a snapshot. Then make it the leader, so that clients read its data."""
+    return [maker.lag("kill"), *maker.promote_first_follower(wait=(3.0, 6.0))]
 
 
 @_hunted_scenario("snapshot-after-restart", "partition kill", weight=1.5, causes=CATCH_UP)
-def _snapshot_after_restart(draw: FaultMaker) -> list[PlannedFault]:
-    """Cut a follower off, and restart the others, which forget the entries before their last snapshot.
+def _snapshot_after_restart(maker: FaultMaker) -> list[PlannedFault]:
+    """Isolate a follower, and restart the others, which forget the entries before their last snapshot.
 
     A leader often keeps thousands of older entries in its memory, and would send these instead of a snapshot.
     """
-    behind = draw.lag("partition", share=0.5)
-    # The cut ends while all are down.
-    restart = draw.fault("kill", "all", draw.elections(0.3, 0.5), cue="lagged")
+    behind = maker.lag("partition", share=0.5)
+    # The partition ends while all are down.
+    restart = maker.fault("kill", "all", maker.elections(0.3, 0.5), cue="lagged")
     return [behind, restart]
 
 
 @_hunted_scenario("kill-in-catch-up", "partition kill", causes=CATCH_UP)
-def _kill_in_catch_up(draw: FaultMaker) -> list[PlannedFault]:
-    """Cut a follower off until it needs a snapshot. While it catches up, kill it, or the leader that sends."""
-    behind = draw.lag("partition")
-    target = draw.random.choice((THERE, "leader"))
-    return [behind, draw.fault("kill", target, draw.elections(0.05, 0.5), cue="healed", at_s=draw.elections(0.02, 1.0))]
+def _kill_in_catch_up(maker: FaultMaker) -> list[PlannedFault]:
+    """Isolate a follower until it needs a snapshot. While it catches up, kill it, or the leader that sends."""
+    behind = maker.lag("partition")
+    target = maker.random.choice((THERE, "leader"))
+    return [
+        behind,
+        maker.fault("kill", target, maker.elections(0.05, 0.5), cue="healed", at_s=maker.elections(0.02, 1.0)),
+    ]
 
 
 @_hunted_scenario("uneven-lag", "partition pause kill")
-def _uneven_lag(draw: FaultMaker) -> list[PlannedFault]:
-    """Let one follower lag far and another a little, and kill the leader as both return. The fresher one must win."""
-    far = draw.lag("pause", share=draw_log_uniform(draw.random, (0.02, 0.5)), until="last")
-    near = draw.fault("partition", "follower-2", draw.elections(0.1, 0.3), until="last", cue="lagged")
-    return [far, near, draw.replace_leader("kill", at_s=draw.elections(0.05, 0.5))]
+def _uneven_lag(maker: FaultMaker) -> list[PlannedFault]:
+    """Let one follower lag far and another a little, and kill the leader as both return. The latter must win."""
+    far = maker.lag("pause", share=sample_log_uniform(maker.random, (0.02, 0.5)), until="last")
+    near = maker.fault("partition", "follower-2", maker.elections(0.1, 0.3), until="last", cue="lagged")
+    return [far, near, maker.replace_leader("kill", at_s=maker.elections(0.05, 0.5))]
 
 
 @_hunted_scenario("kill-in-recovery", "kill", weight=0.6, nodes_min=1, causes=START)
-def _kill_in_recovery(draw: FaultMaker) -> list[PlannedFault]:
+def _kill_in_recovery(maker: FaultMaker) -> list[PlannedFault]:
     """Kill a node, and twice more while it starts."""
-    faults = [draw.fault("kill", "one", draw.elections(0.05, 0.3))]
+    faults = [maker.fault("kill", "one", maker.elections(0.05, 0.3))]
     for _ in range(2):
-        faults.append(draw.fault("kill", THERE, duration_s=0.0, cue="healed", at_s=draw.elections(0.02, 1.0)))
+        faults.append(maker.fault("kill", THERE, duration_s=0.0, cue="healed", at_s=maker.elections(0.02, 1.0)))
     return faults
 
 
 @_hunted_scenario("kill-in-membership-change", "membership kill", weight=0.6)
-def _kill_in_membership_change(draw: FaultMaker) -> list[PlannedFault]:
-    """Remove a follower and restart the leader at once, which must remember the change. Then add the follower again."""
-    removal = draw.fault("membership", "follower-1", draw.elections(3.0, 4.0), until="last")
-    return [removal, draw.fault("kill", "leader", draw.elections(0.05, 0.3), at_s=draw.elections(0.01, 0.3))]
+def _kill_in_membership_change(maker: FaultMaker) -> list[PlannedFault]:
+    """Remove a follower, restart the leader, which must remember the change, and then re-add the follower."""
+    removal = maker.fault("membership", "follower-1", maker.elections(3.0, 4.0), until="last")
+    return [removal, maker.fault("kill", "leader", maker.elections(0.05, 0.3), at_s=maker.elections(0.01, 0.3))]
 
 
 @_hunted_scenario("kill-after-failed-write", "disk-failed-write kill", weight=1.5, nodes_min=1)
-def _kill_after_failed_write(draw: FaultMaker) -> list[PlannedFault]:
+def _kill_after_failed_write(maker: FaultMaker) -> list[PlannedFault]:
     """Fail one write on every node, and kill all soon. A server that ignored the error had that data only in memory."""
-    failure = draw.fault("disk-failed-write", "all", draw.elections(0.1, 0.3))
-    return [failure, draw.fault("kill", "all", draw.elections(0.05, 0.3), cue="healed")]
+    failure = maker.fault("disk-failed-write", "all", maker.elections(0.1, 0.3))
+    return [failure, maker.fault("kill", "all", maker.elections(0.05, 0.3), cue="healed")]
 
 
 # ── an application loses the services behind it ──────────────────────────────────────────────────────────────────────
 
 
-def _hit_services(draw: FaultMaker, kind: str, shape: str = "auto") -> list[PlannedFault]:
-    """Hit three times, and let the application connect again in between. Without a leader, the nodes take turns."""
+def _hit_services(maker: FaultMaker, kind: str, shape: str = "auto") -> list[PlannedFault]:
+    """Inject three faults, and let the application reconnect in between. Without a leader, the nodes take turns."""
     faults = []
     for target in ("leader", "leader", "one"):
-        duration_s = round(draw_log_uniform(draw.random, OUTAGE_S), 6)
-        pause_s = round(draw.random.uniform(*RECONNECT_S), 6)
-        faults.append(draw.fault(kind, target, duration_s, cue="healed", at_s=pause_s, shape=shape))
+        duration_s = round(sample_log_uniform(maker.random, OUTAGE_S), 6)
+        pause_s = round(maker.random.uniform(*RECONNECT_S), 6)
+        faults.append(maker.fault(kind, target, duration_s, cue="healed", at_s=pause_s, shape=shape))
     return faults
 
 
 @_scenario("mute-services", "partition", weight=3.0, suits="services")
-def _mute_services(draw: FaultMaker) -> list[PlannedFault]:
+def _mute_services(maker: FaultMaker) -> list[PlannedFault]:
     """Drop what one service after another sends. It executes requests, but the application retries them."""
-    return _hit_services(draw, "partition", "mute")
+    return _hit_services(maker, "partition", "mute")
 
 
 @_scenario("partition-services", "partition", weight=2.0, suits="services")
-def _partition_services(draw: FaultMaker) -> list[PlannedFault]:
-    """Cut one service after another off. A cache misses an invalidation, and a standby falls behind."""
-    return _hit_services(draw, "partition")
+def _partition_services(maker: FaultMaker) -> list[PlannedFault]:
+    """Isolate one service after another. A cache misses an invalidation, and a standby falls behind."""
+    return _hit_services(maker, "partition")
 
 
 @_scenario("pause-services", "pause", weight=1.5, suits="services")
-def _pause_services(draw: FaultMaker) -> list[PlannedFault]:
+def _pause_services(maker: FaultMaker) -> list[PlannedFault]:
     """Pause one service after another. It wakes up and executes requests that the application has given up."""
-    return _hit_services(draw, "pause")
+    return _hit_services(maker, "pause")
 
 
-# ── drawing ──────────────────────────────────────────────────────────────────────────────────────────────────────────
+# ── sampling─────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def find_scenario(name: str) -> Scenario:
-    """Return a scenario of the table, or the one that injects a single fault of the kind `name`.
+    """Return a scenario of the table, or the one that injects a single fault of the type `name`.
 
     Raises:
         PlanError: There is neither.
@@ -524,12 +527,12 @@ def find_scenario(name: str) -> Scenario:
     except PlanError as error:
         raise PlanError(f"There is no scenario {name!r}.{suggest_name(name, SCENARIOS)}") from error
 
-    def draw_single_fault(draw: FaultMaker) -> list[PlannedFault]:
-        target = draw.random.choice(("leader", "leader", "one"))  # the leader two times in three
+    def sample_single_fault(maker: FaultMaker) -> list[PlannedFault]:
+        target = maker.random.choice(("leader", "leader", "one"))  # the leader two times in three
         if kind.effect == "disturbs clients":
             target = "all"  # clients may call any node, or never the leader
-        duration_s = PHASE_S if kind.is_phase else draw.elections(0.5, 6.0)
-        return [draw.fault(name, target, duration_s)]
+        duration_s = PHASE_S if kind.is_phase else maker.elections(0.5, 6.0)
+        return [maker.fault(name, target, duration_s)]
 
     ends_process = kind.facts.crashes or (kind.holds and kind.effect != "pauses")
     loses_node = kind.changes_members or (kind.effect == "kills" and kind.damage == "permanent")
@@ -537,7 +540,7 @@ def find_scenario(name: str) -> Scenario:
     is_in_table = any(name in scenario.kinds for scenario in SCENARIOS.values())
     return Scenario(
         kinds=frozenset({name}),
-        build=draw_single_fault,
+        build=sample_single_fault,
         weight=MINOR if is_in_table else 1.0,
         needs_disk=ends_process or "disks" in kind.needs,
         nodes_min=QUORUM_NODES if loses_node else nodes_min,
@@ -564,12 +567,12 @@ def list_feasible(kinds: Collection[str], *, nodes: int, keeps_data: bool, has_r
     return names
 
 
-def draw_scenarios(
+def sample_scenarios(
     names: Sequence[str], profile: Profile, length_s: float, random: Random, lag_writes: int = LAG_WRITES
 ) -> tuple[PlannedFault, ...]:
-    """Draw the faults of a run: more scenarios than fit, because nobody knows how long each will take.
+    """Sample the faults of a run: more scenarios than fit, because nobody knows how long each will take.
 
-    The scenarios come in the given order first, and then in shuffled rounds. So none is repeated before all were tried.
+    The scenarios come in the given order first, and then in shuffled passes. So none is repeated before all were tried.
 
     Args:
         names: The scenarios, as `find_scenario` takes them.
@@ -579,9 +582,9 @@ def draw_scenarios(
     """
     if not names:
         return ()
-    draw = FaultMaker(election_s=max(ELECTION_S_MIN, profile.election_s), random=random, lag_writes=lag_writes)
+    maker = FaultMaker(election_s=max(ELECTION_S_MIN, profile.election_s), random=random, lag_writes=lag_writes)
     # With its pause, hardly any scenario is shorter than two elections.
-    count = max(len(names), math.ceil(length_s / (2 * draw.election_s)))
+    count = max(len(names), math.ceil(length_s / (2 * maker.election_s)))
     waiting = list(names)
     faults: list[PlannedFault] = []
     for number in range(1, count + 1):
@@ -590,7 +593,7 @@ def draw_scenarios(
         if not waiting:
             waiting = random.sample(names, len(names))
         name = waiting.pop(0)
-        first, *others = find_scenario(name).build(draw)
+        first, *others = find_scenario(name).build(maker)
         pause_s = random.uniform(*PAUSE_S)
         if faults:  # before the first scenario, no node has anything to recover from
             pause_s = max(pause_s, profile.recovery_s)

@@ -1,6 +1,6 @@
 """The generator that starts and stops the faults of a list. Like all generators, it is an immutable value.
 
-    waiting ──▶ starting ──▶ in force ──▶ stopping ──▶ over
+    waiting ──▶ starting ──▶ active ──▶ stopping ──▶ over
        ▲─refused───┤            ▲────refused──┘
                    └──▶ given up
 
@@ -11,10 +11,10 @@ A fault waits for one of three things (`plan/script.py` explains the fields):
     the fault before it  `cue`, in a scenario. A scenario's first fault waits until the system serves again
 
 The faults of a scenario overlap as they are listed. Any other fault waits until none outside a scenario is active or,
-if faults may overlap, none of its kind. A fault's duration counts from the end of its injection, or from its `until`.
+if faults may overlap, none of its type. A fault's duration counts from the end of its injection, or from its `until`.
 
 The nemesis does one thing at a time, in chronological order. If several things are overdue, stops come first. What it
-rejects, for example because there is no leader, is tried again. The history records each rejection.
+rejects, for example because there is no leader, is retried. The history records each rejection.
 
 >>> from splitbrain.generator.simulate import quick
 >>> script = FaultScript.of([PlannedFault(kind="kill", at_s=1.0, duration_s=0.5)], Lifecycle(), time_limit_s=10)
@@ -64,8 +64,9 @@ class FaultState(msgspec.Struct, frozen=True, kw_only=True):
         tried_ns: The first attempt to start it.
         rejections: How often its start was rejected.
         began_ns, ended_ns: When it took effect, and when it was healed. Both are set when it is given up.
-        node: The first node that it hit.
-        leader: Who led when it took effect. Of several leaders, the one that it hit; None if it hit not just one.
+        node: The first node that it affected.
+        leader: The leader when it took effect. Of several leaders, the one that it affected; None if it affected not
+            just one.
         elected_ns, served_ns: When another leader was seen, and when a write was acknowledged after that.
         missed_writes, lagged_ns: How many writes were acknowledged since it took effect, up to the fault's `writes`,
             and when the last of these was.
@@ -149,8 +150,8 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         """Build the script for a system with this `lifecycle`, and a main phase of this length.
 
         Args:
-            overlap: Whether faults of different kinds may be active at the same time, outside scenarios too.
-            keeps_pauses: Whether a timed fault that ends late delays the next by as much, once every kind has happened.
+            overlap: Whether faults of different types may be active at the same time, outside scenarios too.
+            keeps_pauses: Whether a timed fault that ends late delays the next by as much, once every type has happened.
             is_real: Whether the nodes are real, so that pauses cost time (`pacing.py`).
         """
         in_scenarios = [index for index, fault in enumerate(faults) if fault.scenario]
@@ -181,8 +182,8 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             return BUSY, self
         chosen = self._choose_next(ctx.time_ns)
         if chosen is None:
-            # After the last scenario, too, the phase goes on. Healing must begin at the same time whether the clients'
-            # operations are drawn or listed, or the run would not repeat.
+            # After the last scenario, too, the phase continues. Healing must begin at the same time whether the
+            # clients' operations are sampled or listed, or the run would not be reproducible.
             if self.follows_system or any(state.stage == "waiting" for state in self.states.values()):
                 return AWAITING_EVENT, self
             return None
@@ -212,7 +213,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         return stop if stop.at_ns <= max(start.at_ns, now_ns) else start
 
     def _plan_next(self) -> FaultScript:
-        """Find the next start and the next stop. Only an event changes them, and `op` is asked far more often."""
+        """Find the next start and the next stop. Only an event changes them, and `op` is called far more often."""
         active_kinds = self._find_kinds(("starting", "in force", "stopping"))
         starts = []
         stops = []
@@ -228,7 +229,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         return replace(self, next_start=min(starts, default=None), next_stop=min(stops, default=None))
 
     def _find_kinds(self, stages: Sequence[Stage]) -> set[str]:
-        """Return the kinds of the faults outside scenarios that are in one of these stages."""
+        """Return the types of the faults outside scenarios that are in one of these stages."""
         kinds = set()
         for index, state in self.states.items():
             if state.stage in stages and not self.faults[index].scenario:
@@ -236,7 +237,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         return kinds
 
     def _is_blocked(self, index: int, active_kinds: set[str]) -> bool:
-        """Whether another fault must end before this one starts. Two cuts, for example, cannot be told apart."""
+        """Whether another fault must end before this one starts. Two partitions cannot be verified separately."""
         fault = self.faults[index]
         if fault.scenario:
             unfinished = [other for other in self.scenario if other < index and self.states[other].ended_ns is None]
@@ -264,7 +265,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         delay_ns = to_ns(fault.at_s)
         if fault.cue == "replaced":
             if previous.served_ns is None:
-                # If the previous fault ends without a successor, this one is due at once, and is then given up.
+                # If the previous fault ends without a successor, this one is due immediately, and is then given up.
                 return previous.ended_ns
             start_ns = previous.served_ns + delay_ns
             if fault.until and start_ns + self.pace.spare_ns > self.end_ns:
@@ -379,7 +380,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         return script
 
     def _find_state_after(self, index: int, completion: Op) -> FaultState:
-        """Return a fault's state after the nemesis has answered its start or stop."""
+        """Return a fault's state after the nemesis has completed its start or stop."""
         state = self.states[index]
         now_ns = completion.time or 0
         if completion.type == "fail" and completion.error != NOTHING_TO_HEAL:
@@ -394,7 +395,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
 
         nodes = completion.value.get("nodes")
         node = nodes[0] if nodes else None
-        # A successor may have been seen during the injection. Then the leader that was hit is already replaced.
+        # A successor may have been seen during the injection. Then the leader that was targeted is already replaced.
         has_hit_leader = completion.value.get("roles") == ["leader"]
         only_leader = min(self.leaders) if len(self.leaders) == 1 else None
         leader = node if has_hit_leader else only_leader
@@ -404,15 +405,15 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         return state
 
     def _gives_up(self, index: int, now_ns: int) -> bool:
-        """Whether a start that was just refused is not tried again. It is tried for as long as an election may take."""
+        """Whether a start that was just rejected is not retried. It is tried for as long as an election may take."""
         fault = self.faults[index]
         state = self.states[index]
         if fault.scenario:
             trying_ns = now_ns - (state.tried_ns or 0)
             return self._has_missed_its_cue(index) or trying_ns >= self.pace.elect_ns
         if not self._was_injected(fault.kind):
-            return False  # a run that misses one of its kinds is untested
-        is_crash_point = fault.after is not None and fault.after.is_file_call  # its moment has passed
+            return False  # a run that misses one of its types is untested
+        is_crash_point = fault.after is not None and fault.after.is_file_call  # it is too late
         return is_crash_point or state.rejections >= self.rejections_max
 
     def _was_injected(self, kind: str) -> bool:
@@ -453,7 +454,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         if not successors:
             return self
         first = successors[0]
-        # A delay could push a kind that has not happened yet beyond the end of the run.
+        # A delay could push a type that has not happened yet beyond the end of the run.
         remaining_kinds = {fault.kind for fault in self.faults[first:]}
         if not all(self._was_injected(kind) for kind in remaining_kinds):
             return self

@@ -1,8 +1,8 @@
 """Counts events of nodes and clients, and fires the triggers of faults.
 
 If the cluster implements `ObservesNodes`, log lines, disk calls and sends are reported as they happen. A kill, power
-loss or exact partition can then strike before the disk call or send takes effect. In other environments the leader is
-polled, which is enough for the event "elected". Client events are available everywhere. `faults/crash_points.py`
+loss or exact partition can then be injected before the disk call or send takes effect. In other environments the leader
+is polled, which is enough for the event "elected". Client events are available everywhere. `faults/crash_points.py`
 handles the file calls of real servers.
 """
 
@@ -107,7 +107,7 @@ class TriggerWatch:
         """Count a history event if it is a successful client operation, or names a leader that no log announces."""
         if op.process == NEMESIS and op.f == LEADER_SEEN and op.value["known_by"] != "log":
             if self.leader is None:
-                self.leader = op.value["node"]  # it has led since before the main phase
+                self.leader = op.value["node"]  # it has been the leader since before the main phase
             self.note_leader(op.value["node"])
         if self._triggers and op.type == "ok" and op.process != NEMESIS:
             self._count_event(ACKNOWLEDGED, op.node or "")
@@ -163,14 +163,14 @@ class TriggerWatch:
         return is_new
 
     def _fire(self, waiting: _TriggerCount, node: str) -> None:
-        if self._try_strike(waiting.fault, waiting.trigger, node):
+        if self._try_inject_now(waiting.fault, waiting.trigger, node):
             self.struck.append((waiting.index, node))
             self._phases.strikes += 1
         value = {"planned": waiting.index, "node": node}
         self._announce(Op(process=NEMESIS, type="info", f=TRIGGERED, time=self._now_ns(), value=value))
 
-    def _try_strike(self, fault: PlannedFault, trigger: Trigger, node: str) -> bool:
-        """Inject the fault now if its trigger is a disk call or a send. The nemesis proves it afterwards."""
+    def _try_inject_now(self, fault: PlannedFault, trigger: Trigger, node: str) -> bool:
+        """Inject the fault now if its trigger is a disk call or a send. The nemesis verifies it afterwards."""
         if self._observed is None or trigger.event not in EFFECTS or trigger.delay_s:
             return False
         kind = find_fault(fault.kind)

@@ -57,12 +57,12 @@ def check_targets(plan: Plan, operations: Collection[str]) -> None:
 
 
 def check_programs(plan: Plan, system: System) -> None:
-    """Raise PlanError if a target names a program that the system lacks, or that no fault can hit by itself.
+    """Raise PlanError if a target names a program that the system lacks, or that no fault can target separately.
 
     The holder of a lease is a program too, so that target is rejected for a system without one.
     """
-    drawn_kinds = plan.nemesis if plan.faults is None else ()
-    _check_program(plan.target, drawn_kinds, system, plan.on)
+    sampled_kinds = plan.nemesis if plan.faults is None else ()
+    _check_program(plan.target, sampled_kinds, system, plan.on)
     for index, fault in enumerate(plan.faults or ()):
         try:
             _check_program(fault.target, [fault.kind], system, plan.on)
@@ -73,9 +73,9 @@ def check_programs(plan: Plan, system: System) -> None:
 def _check_program(target: str, kinds: Collection[str], system: System, on: str) -> None:
     nodes, program = split_target(target)
     if LEASE_HOLDER in nodes.split(",") and not system.has_lease:
-        raise PlanError(f"Target {target!r}: {system.name} has no lease holder; aim at leader.")
+        raise PlanError(f"Target {target!r}: {system.name} has no lease holder; target the leader instead.")
     if nodes in system.programs and nodes not in NAMED:
-        raise PlanError(f"Target {target!r}: say on which nodes, as in leader:{nodes} or random:{nodes}.")
+        raise PlanError(f"Target {target!r}: specify the nodes, as in leader:{nodes} or random:{nodes}.")
     if ":" not in target:
         return
     if program not in system.programs:
@@ -83,11 +83,13 @@ def _check_program(target: str, kinds: Collection[str], system: System, on: str)
         raise PlanError(f"Target {target!r}: {system.name} has no program {program!r}. Its programs: {known}.")
     any_hits_programs = any(find_fault(kind).hits_programs for kind in kinds)
     if any_hits_programs and len(system.programs) > 1 and environment_traits(on).attaches:
-        raise PlanError(f"Target {target!r}: the {on} environment can only hit whole nodes; leave out ':{program}'.")
+        raise PlanError(f"Target {target!r}: the {on} environment can only target whole nodes; remove ':{program}'.")
     # A plan may mix faults, and a system may have a program in its default target. So one fault that fits is enough.
     if kinds and not any_hits_programs and target != system.defaults.get("target"):
         suitable = ", ".join(name for name, kind in general_faults().items() if kind.hits_programs)
-        raise PlanError(f"Target {target!r}: {', '.join(kinds)} cannot hit one program. These faults can: {suitable}.")
+        raise PlanError(
+            f"Target {target!r}: {', '.join(kinds)} cannot target a single program. These faults can: {suitable}."
+        )
 
 
 def _check_operation(plan: Plan, system: System, op: PlannedOp, where: str) -> None:
@@ -95,7 +97,7 @@ def _check_operation(plan: Plan, system: System, op: PlannedOp, where: str) -> N
         last = plan.concurrency - 1
         raise PlanError(f"{where}: there is no worker {op.worker}; the concurrency makes {last} the last.")
     if op.at_s < 0:
-        raise PlanError(f"{where}: at_s must not be below zero, found {op.at_s:g}.")
+        raise PlanError(f"{where}: at_s must not be negative, found {op.at_s:g}.")
     if op.f not in system.operations:
         raise PlanError(f"{where}: the system offers no {op.f!r}.{suggest_name(op.f, system.operations)}")
     if op.node is not None and op.node not in plan.node_names():
@@ -104,14 +106,14 @@ def _check_operation(plan: Plan, system: System, op: PlannedOp, where: str) -> N
 
 def _check_fault(plan: Plan, fault: PlannedFault) -> None:
     if fault.at_s < 0 or (fault.duration_s is not None and fault.duration_s < 0):
-        raise PlanError("at_s and duration_s must not be below zero.")
+        raise PlanError("at_s and duration_s must not be negative.")
     nodes, _ = split_target(fault.target)
     if fault.scenario and (fault.after is not None or fault.duration_s is None):
         raise PlanError("in a scenario, it needs a duration_s and cannot have a trigger.")
     if not fault.scenario and (fault.until or fault.cue != "started"):
         raise PlanError("only a fault of a scenario can have a cue or an until.")
     if fault.writes < 0 or (fault.until == "lagged" and not fault.writes):
-        raise PlanError(f"writes must say by how many writes its node lags, found {fault.writes}.")
+        raise PlanError(f"writes must specify by how many writes its node lags, found {fault.writes}.")
     if nodes == THERE and fault.is_timed:
         raise PlanError(f"the target {THERE!r} is where a trigger happened, and it has none.")
     if nodes != THERE:

@@ -12,7 +12,7 @@ The loop has three steps:
 2. Start every operation that is due.
 3. Sleep until the next completion, deadline or operation. Only a generator that is pending without a time is polled.
 
-Limits: a client that blocks the thread blocks the run. `benchmarks/runs/interpreter.py` measures the throughput.
+Limitations: a client that blocks the thread blocks the run. `benchmarks/runs/interpreter.py` measures the throughput.
 """
 
 from __future__ import annotations
@@ -26,18 +26,18 @@ from typing import Final
 
 from splitbrain.base.errors import SplitbrainError
 from splitbrain.generator.context import ThreadContext
-from splitbrain.generator.lift import ask, tell
+from splitbrain.generator.lift import apply_event, next_op
 from splitbrain.generator.protocol import BUSY, Generator, Pending
 from splitbrain.harness.runs.interpreter.timeouts import Timeouts
 from splitbrain.harness.runs.interpreter.worker import ClientInvoker, Invoker, NemesisInvoker, OpenClient, Worker
-from splitbrain.history.answers import AnswerCheck
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.recorder import Recorder
+from splitbrain.history.responses import ResponseCheck
 from splitbrain.interfaces.protocols import Nemesis
 from splitbrain.randomness.streams import Random
 
 POLL_NS: Final = 1_000_000
-"""How soon to ask a generator again that is pending and does not say until when."""
+"""The polling interval for a generator that is pending without a wake-up time."""
 FLUSH_INTERVAL_S: Final = 0.1
 CLOSE_TIMEOUT_S: Final = 2.0
 FOREVER_S: Final = 1e9
@@ -55,7 +55,7 @@ class Interpreter:
         nemesis: Runs fault operations; None for a run without faults.
         random: The stream for all random choices of generators.
         op_timeout_s, nemesis_timeout_s: After this time, an operation of a client or the nemesis ends `info`.
-        answers: Turns malformed answers into `info`.
+        answers: Turns malformed responses into `info`.
 
     Attributes:
         problems: Up to `MAX_PROBLEMS` distinct messages about misbehaving clients, for the log.
@@ -72,7 +72,7 @@ class Interpreter:
         random: Random,
         op_timeout_s: float,
         nemesis_timeout_s: float = 60.0,
-        answers: AnswerCheck | None = None,
+        answers: ResponseCheck | None = None,
     ) -> None:
         self.problems: list[str] = []
         self.timeouts = Timeouts(op_timeout_s)
@@ -180,7 +180,7 @@ class Interpreter:
         while True:
             had_events = self._process_events(self._recorder.elapsed_ns())
             if had_events:
-                self._upcoming = None  # the events may have changed the generator, so ask it again
+                self._upcoming = None  # the events may have changed the generator, so poll it again
             wake_ns = self._start_due_operations()
             if wake_ns is None and self._is_idle():
                 return
@@ -193,7 +193,7 @@ class Interpreter:
             if self._is_stopped():
                 self._upcoming = None
                 return None
-            step = self._upcoming or self._ask_generator(now_ns)
+            step = self._upcoming or self._poll_generator(now_ns)
             self._upcoming = None
             if step is None:
                 return None
@@ -203,7 +203,9 @@ class Interpreter:
                 if answer.until_ns is None:
                     return now_ns + POLL_NS
                 if answer.until_ns == BUSY.until_ns and self._is_idle():
-                    raise SplitbrainError("The generator waits for a thread, and all of them are free: it is stuck.")
+                    raise SplitbrainError(
+                        "The generator is stuck: it is waiting for a thread, but all threads are free."
+                    )
                 return answer.until_ns
             due_ns = answer.time or 0
             if due_ns > now_ns:
@@ -211,10 +213,10 @@ class Interpreter:
                 return due_ns
             now_ns = self._start_operation(answer, rest)
 
-    def _ask_generator(self, now_ns: int) -> tuple[Op | Pending, Generator] | None:
+    def _poll_generator(self, now_ns: int) -> tuple[Op | Pending, Generator] | None:
         if self._ctx.time_ns != now_ns:
             self._ctx = self._ctx.at(now_ns)
-        return ask(self._generator, self._ctx)
+        return next_op(self._generator, self._ctx)
 
     def _is_stopped(self) -> bool:
         return self._disk_failed or (self._stop is not None and self._stop.is_set())
@@ -235,7 +237,7 @@ class Interpreter:
         now_ns = recorded.time or 0
         ctx = ctx.busy(thread, now_ns)
         self._ctx = ctx
-        self._generator = tell(rest, ctx, recorded)
+        self._generator = apply_event(rest, ctx, recorded)
         if isinstance(thread, int):
             timeout_ns = round(self.timeouts.seconds(thread, op.process) * 1e9)
             heapq.heappush(self._deadlines, (now_ns + timeout_ns, recorded.index, recorded))
@@ -250,7 +252,7 @@ class Interpreter:
         """Process announcements, completions and timeouts. Returns whether there were any."""
         had_events = bool(self._announcements)
         while self._announcements:
-            self._generator = tell(self._generator, self._ctx, self._announcements.popleft())
+            self._generator = apply_event(self._generator, self._ctx, self._announcements.popleft())
         while self._completions:
             worker, op = self._completions.popleft()
             if not worker.abandoned:
@@ -274,7 +276,7 @@ class Interpreter:
             op = self._answers.sanitize(self._invocations[thread], op)
         recorded = self._recorder.record(op)
         self._ctx = self._ctx.freed(thread, recorded.time or 0)
-        self._generator = tell(self._generator, self._ctx, recorded)
+        self._generator = apply_event(self._generator, self._ctx, recorded)
         if not isinstance(thread, int):  # the nemesis
             return
         if recorded.type == "info":

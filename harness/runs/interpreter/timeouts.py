@@ -1,4 +1,4 @@
-"""Decides how long each client waits for an answer.
+"""Decides how long each client waits for a response.
 
 An impatient client waits a few times as long as a success usually takes. A fixed short timeout would make every write
 to a slow system indeterminate, and such writes show nothing and make the check slow.

@@ -21,7 +21,7 @@ from splitbrain.interfaces.protocols import Client, Nemesis
 OpenClient = Callable[[int, int], Client]
 """(worker, process) → a fresh client."""
 MAX_ERROR_CHARACTERS: Final = 300
-"""An error is cut to this length in the history."""
+"""An error is truncated to this length in the history."""
 
 
 class Supervisor(Protocol):
@@ -90,7 +90,7 @@ class Worker:
                         description += f", in {place}"
                     completion = op.info(description[:MAX_ERROR_CHARACTERS])
                     self._supervisor.problem(f"{op.f} raised {description}")
-                    system_files.report_mistake(error)
+                    system_files.report_bug_in_file(error)
                 if not self.abandoned:
                     self._inbox = self._loop.create_future()
                     self.op = None

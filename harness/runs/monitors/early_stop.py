@@ -1,11 +1,10 @@
 """Ends the main phase at the first violation. `checkers.core.watching` does the checking.
 
-In the simulation, time stands still during a check, so it is made at once, and the run stays repeatable. On real nodes,
+In the simulation, virtual time stops during a check, so it runs inline, and the run stays deterministic. On real nodes,
 a check in this process would delay the clients, and the pause would look like an outage. So another process follows the
 history file.
 
-An anomaly that is allowed must not end a run before it shows a bug. So only the checkers of what is guaranteed take
-part.
+An anomaly that is allowed must not end a run before it shows a bug. So only guaranteed properties are checked.
 """
 
 from __future__ import annotations
@@ -29,16 +28,16 @@ from splitbrain.plan import Plan
 
 EXIT_POLL_S: Final = 0.5
 AFTER_EXIT_S: Final = 2.0
-"""How long the main phase goes on after a crash, since the same cause often ends other servers too."""
-ASK_EVERY_NS: Final = 20_000_000
-"""How often the other process is asked for its result. That takes a system call."""
+"""How long the main phase continues after a crash, since the same cause often ends other servers too."""
+POLL_EVERY_NS: Final = 20_000_000
+"""How often the other process is polled for its result. That takes a system call."""
 
 FindViolation = Callable[[Op], str]
 """Takes each recorded event. Returns a sentence if the history so far has a violation, and "" otherwise."""
 
 
 class StopAtViolation(Monitor):
-    """Implements `--stop-on-violation`. If the check itself fails, the run goes on without it."""
+    """Implements `--stop-on-violation`. If the check itself fails, the run continues without it."""
 
     @staticmethod
     def applies_to(plan: Plan) -> bool:
@@ -83,7 +82,7 @@ class StopAtCrash(Monitor):
         server_exit = None
         while server_exit is None:
             await asyncio.sleep(EXIT_POLL_S)
-            server_exit = self.run.servers.find_unexcused_exit(self.run.recorder.events)
+            server_exit = self.run.servers.find_unexpected_exit(self.run.recorder.events)
         await asyncio.sleep(AFTER_EXIT_S)
         self.run.end_main_phase(f"the server of {server_exit.node} exited.")
 
@@ -102,15 +101,15 @@ def watch_for_violation(test: Test, history_path: Path) -> Iterator[FindViolatio
     call = BackgroundCall(partial(follow_file, history_path, header, checkers))
     next_question_ns = 0
 
-    def ask_other_process(op: Op) -> str:
+    def poll_other_process(op: Op) -> str:
         nonlocal next_question_ns
         now_ns = op.time or 0
         if now_ns < next_question_ns:
             return ""
-        next_question_ns = now_ns + ASK_EVERY_NS
+        next_question_ns = now_ns + POLL_EVERY_NS
         return call.poll() or ""
 
     try:
-        yield ask_other_process
+        yield poll_other_process
     finally:
         call.kill()

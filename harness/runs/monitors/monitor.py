@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import ClassVar
 
-from splitbrain.harness.health.recorded_run import Requirement
+from splitbrain.harness.health.recorded_run import CoverageRequirement
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.recovery import Probe
 from splitbrain.plan import Plan
@@ -16,11 +16,11 @@ class Monitor:
     """A feature that runs beside the workload. Each run creates its own instance. Every member has a default.
 
     Attributes:
-        requirements: The evidence that a valid run with this monitor needs, by a name for reports. They are checked
+        requirements: The coverage requirements of a run with this monitor, by their name in reports. They are checked
             after the run, also by `splitbrain check`, so they see only what was recorded.
     """
 
-    requirements: ClassVar[Mapping[str, Requirement]] = {}
+    requirements: ClassVar[Mapping[str, CoverageRequirement]] = {}
 
     def __init__(self, run: Controls) -> None:
         self.run = run

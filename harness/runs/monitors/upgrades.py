@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from typing import ClassVar
 
 from splitbrain.harness.faults.catalogue import find_needs
-from splitbrain.harness.health.recorded_run import Requirement
+from splitbrain.harness.health.recorded_run import CoverageRequirement
 from splitbrain.harness.health.upgrade import UPGRADED
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.monitors.monitor import Monitor
@@ -17,9 +17,9 @@ from splitbrain.plan import Plan
 
 
 class UpgradeMonitor(Monitor):
-    """Replaces node after node during the main phase."""
+    """Upgrades one node at a time during the main phase."""
 
-    requirements: ClassVar[Mapping[str, Requirement]] = {"upgrade": UPGRADED}
+    requirements: ClassVar[Mapping[str, CoverageRequirement]] = {"upgrade": UPGRADED}
 
     def __init__(self, run: Controls) -> None:
         super().__init__(run)

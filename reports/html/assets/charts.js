@@ -206,7 +206,7 @@ function drawQuantiles(state, ctx, histograms) {
 
   const overall = findQuantiles(model, latency, left, right);
   if (!overall) return;
-  const text = `half within ${durationText(overall[0])}, 99 % within ${durationText(overall[1])}`;
+  const text = `p50 ${durationText(overall[0])}, p99 ${durationText(overall[1])}`;
   ctx.fillStyle = palette.surface;
   ctx.globalAlpha = 0.8;
   ctx.fillRect(gutter + 2, tops.latency + 1, text.length * 6 + 6, 14);

@@ -49,7 +49,7 @@ function showDetails(state, actions) {
 
 /** The sentence of an anomaly, and buttons that show more or less of the history around it. */
 function describeAnomaly(actions, anomaly, row) {
-  const lead = anomaly.row === row ? "This gives an anomaly away. " : "Part of an anomaly. ";
+  const lead = anomaly.row === row ? "This reveals an anomaly. " : "Part of an anomaly. ";
   const buttons = [
     makeButton("whole", "", () => actions.widen()),
     makeButton("window", "", () => actions.widen(anomaly.rows)),

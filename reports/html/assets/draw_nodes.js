@@ -38,7 +38,7 @@ function drawNode(state, ctx, node, top) {
   });
 }
 
-/** The left and right edge of a period, cut off just outside the plot. A period without a stop lasts forever. */
+/** The left and right edge of a period, clipped just outside the plot. A period without a stop lasts forever. */
 function findEdges(state, { start_ns, stop_ns }) {
   const left = Math.max(state.gutter - 4, state.x(start_ns / 1000));
   const right = Math.min(state.gutter + state.plotWidth + 4, state.x((stop_ns ?? Infinity) / 1000));
@@ -83,7 +83,8 @@ function drawDowntime(state, ctx, trouble, middle) {
   ctx.strokeRect(left + 0.5, middle - BAR / 2 + 0.5, right - left - 1, BAR - 1);
   ctx.setLineDash([]);
   const textLeft = Math.max(left, gutter);
-  drawText(ctx, trouble.condition, textLeft + 5, middle + 0.5, right - textLeft - 8, palette.soft);
+  const label = { "cut off": "partitioned", off: "down" }[trouble.condition] ?? trouble.condition;
+  drawText(ctx, label, textLeft + 5, middle + 0.5, right - textLeft - 8, palette.soft);
 }
 
 /** Draws the period in which a node ran one version. The version after an upgrade is coloured. */
@@ -95,7 +96,7 @@ function drawVersion(state, ctx, period, y) {
   ctx.fillStyle = isNew ? palette.accent : palette["line-strong"];
   ctx.fillRect(left, y, right - left, VERSION - 1);
   const textLeft = Math.max(left, gutter);
-  const text = period.is_proven ? `version ${period.version}` : `version ${period.version}, unproven`;
+  const text = period.is_proven ? `version ${period.version}` : `version ${period.version}, unverified`;
   drawText(ctx, text, textLeft + 5, y + VERSION / 2, right - textLeft - 8, isNew ? palette.surface : palette.ink);
 }
 

@@ -150,7 +150,7 @@ function describeEffect(model, { steps, at, row }) {
   const place = findPlace(model, row);
   const possible = place < 0 ? 0 : model["order.possible"][place];
   if (possible) {
-    const reason = `No order allows this answer. The value could only be ${model.states.at(possible)}.`;
+    const reason = `No linearization allows this response. The value could only be ${model.states.at(possible)}.`;
     return el("p", { class: "bad" }, el("b", {}, "Impossible here. "), reason);
   }
   if (steps[at].misfit) return el("p", { class: "bad" }, "It does not fit here.");
@@ -167,11 +167,11 @@ function orderText(model, { steps, at, row, length, behind, next, longest }) {
   let relation = "that contains it";
   if (steps[at].misfit) relation = at > 0 ? "before it" : "behind it";
   let size = length === 1 ? "1 operation" : `${countText(length)} operations`;
-  if (behind) size += " since the last impossible answer";
+  if (behind) size += " since the last impossible response";
 
   const last = steps.at(-1);
   let ending = "";
-  if (next < 0) ending = "It explains every answer to the end.";
+  if (next < 0) ending = "It explains every response.";
   else if (last.row !== row) ending = `After it, ${orderStepText(model, last).slice(0, 60)} does not fit.`;
   return `Shown: ${kind} ${relation}, ${size}. ${ending}`;
 }

@@ -97,7 +97,7 @@ function finishTimeline() {
 function showFailure(error) {
   byId("unable").textContent =
     `The timeline cannot be drawn here: ${error.message}. It needs a browser from 2023 or later.` +
-    " The rest of the page is complete.";
+    " The rest of the report is complete.";
   byId("unable").hidden = false;
   byId("no-script").hidden = true;
 }

@@ -54,7 +54,7 @@ function showLogs(state, actions) {
   const after = firstAtLeast(times.length, (entry) => times[entry] > view.to);
   byId("log-view").hidden = !times.length;
   byId("log-note").textContent =
-    `${countText(after - first)} of ${countText(times.length)} lines, those of the time shown above`;
+    `${countText(after - first)} of ${countText(times.length)} lines, for the visible time range`;
 
   const chosenEvents = model.faults[state.fault]?.events ?? [];
   const items = [];

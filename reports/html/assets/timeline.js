@@ -387,7 +387,7 @@ function showLegend(state, counts) {
       actions.applyFilter();
     });
   }
-  if (model.anomalies.length) addLabel("bad", "gives an anomaly away");
+  if (model.anomalies.length) addLabel("bad", "reveals an anomaly");
   for (const kind of listFaultKinds(model)) {
     const faults = model.faults.filter((fault) => fault.kind === kind);
     const isShown = faults.some((fault) => !state.hidden.has(fault));

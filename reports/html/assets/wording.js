@@ -51,7 +51,7 @@ function clientText(model, code) {
   return /^\d+$/.test(name) ? `p${name}` : name;
 }
 
-const faultText = (fault) => (fault.proven ? fault.name : `${fault.name}, unproven`);
+const faultText = (fault) => (fault.proven ? fault.name : `${fault.name}, unverified`);
 
 /** The steps of a transaction in words; null for anything else. */
 function stepsText(text, brief = false) {

@@ -2,15 +2,15 @@
 
     edn                 the notation of Jepsen's history.edn
     jepsen_text         history.txt and jepsen.log
-    jepsen_directory       what else a run directory says: the level, the workload, the verdict
+    jepsen_directory    what else a run directory says: the level, the workload, the verdict
     jepsen_kafka        the Kafka workload of Jepsen and Maelstrom
     jepsen_long_fork    transactions that are called read and write
     jepsen_nemesis      its faults
     jepsen_versions     registers whose values are [version value]
     records             other names for the fields, and one record for each operation
     advice              what --names should say about a file that is rejected for its fields
-    answers             what the changes in such records answered
-    porcupine           the operations in its page
+    results             the results of the writes in such records
+    porcupine           the operations in its HTML visualization
     maelstrom           broadcast and echo
     final_reads         finds the final reads where none is marked
     initial_value       finds the value at which registers seem to start

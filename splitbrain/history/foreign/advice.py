@@ -1,8 +1,8 @@
-"""Says what `--names` should be for a file that is rejected for its fields.
+"""Suggests a value of `--names` for a file that is rejected for its fields.
 
 People paste what a rejection suggests, so a wrong guess becomes a wrong verdict. A role is suggested only if one field
-alone fits it, and a name counts for more than how the values run. Whatever stays open is asked, with the fields that
-are free. To ignore a field is never suggested.
+alone fits it, and a name counts for more than the pattern of the values. Anything unresolved becomes a question, with
+the unmapped fields. Ignoring a field is never suggested.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from splitbrain.history.key_value import USUAL_FUNCTIONS
 from splitbrain.history.op import NEMESIS
 from splitbrain.history.validate import ASKS, MODELS
 
-NAME_OUTCOMES: Final = "say in --names what each value means, with ok=VALUE, fail=VALUE or unknown=VALUE"
+NAME_OUTCOMES: Final = "map each value in --names, with ok=VALUE, fail=VALUE or unknown=VALUE"
 _FUNCTIONS: Final = frozenset(USUAL_FUNCTIONS).union(*MODELS.values())
 _STATUSES: Final = frozenset({"invoke", *OUTCOMES, *NOT_FOUND})
 _LIKELY_NAMES: Final = {
@@ -26,13 +26,13 @@ _LIKELY_NAMES: Final = {
     "ok": ("ack", "acked", "acknowledged", "succeeded", "successful", "committed", "swapped"),
     "unknown": ("timeout", "timedout", "istimeout"),
 }
-"""Names that suggest a role, but are not usual enough to get it unasked."""
+"""Names that suggest a role, but are not usual enough to get it automatically."""
 _LISTED_MAX: Final = 8
 _ASKED_MAX: Final = 3
 
 
 class Advice(NamedTuple):
-    """What to tell the owner of a refused file.
+    """Advice for a rejected file.
 
     Attributes:
         doubts: The fields for which it is rejected.
@@ -47,22 +47,22 @@ class Advice(NamedTuple):
     free: Sequence[str]
 
     def describe(self) -> str:
-        """Write the rejection. It has an option to paste only if nothing is open."""
-        problem = f"fields that are not understood could decide the verdict ({_list_words(self.doubts)})"
+        """Write the rejection. It has an option to paste only if nothing is unresolved."""
+        problem = f"unrecognized fields could affect the verdict ({_list_words(self.doubts)})"
         pairs = ",".join(f"{role}={quote_name(name)}" for name, role in self.meanings.items())
         if not self.questions:
             return f"{problem}; add --names {pairs} if that is what the file means"
         sentences = [problem]
         if pairs:
-            sentences.append(f"Clear for --names: {pairs}")
-        sentences.append(f"Still open: {'; '.join(self.questions)}")
+            sentences.append(f"Suggested for --names: {pairs}")
+        sentences.append(f"Unresolved: {'; '.join(self.questions)}")
         if self.free:
-            sentences.append(f"Free fields: {_list_words(self.free)}")
+            sentences.append(f"Unmapped fields: {_list_words(self.free)}")
         return ". ".join(sentences)
 
 
 def advise(records: Sequence[Record], given: Names) -> Advice:
-    """Find out what can be said about records that have doubtful fields."""
+    """Build the advice for records that have doubtful fields."""
     draft = _Draft(records, given)
     draft.suggest_function()
     draft.suggest_by_name("process")
@@ -237,7 +237,7 @@ class _Draft:
                 questions.append(f"what the operations {_list_words(unknown)} are (such as get=NAME,put=NAME)")
         if doubts.keys:
             questions.append(
-                f"whether {_list_words(doubts.keys)} tells objects apart (key=FIELD, or ignore=FIELD if not;"
+                f"whether {_list_words(doubts.keys)} is the key (key=FIELD, or ignore=FIELD if not;"
                 " a key of several fields must be joined in the file)"
             )
         questions += map(self._ask_for_answer, doubts.answers[:_ASKED_MAX])
@@ -250,7 +250,7 @@ class _Draft:
             return f"when operations ended: {fields.ADD_ENDS}"
         return (
             "when operations began and ended (start=FIELD,end=FIELD if a line is a whole operation;"
-            " type=FIELD,invoke=VALUE,ok=VALUE if it is a request or an answer)"
+            " type=FIELD,invoke=VALUE,ok=VALUE if it is a request or a response)"
         )
 
     def _ask_for_answer(self, name: str) -> str:

@@ -164,7 +164,7 @@ def read_edn(text: str) -> Edn:
         elif kind == "character":
             _add(stack, _join_surrogates(_parse_character(token[1:]), offset))
         elif '"' not in text[offset + 1 :]:
-            return _keep_complete(stack, text, starts)  # a string that never ends: the file was cut inside it
+            return _keep_complete(stack, text, starts)  # a string that never ends: the file is truncated inside it
         else:
             raise EdnError(offset, f"found {token!r}")
     if len(stack) > 1:
@@ -206,9 +206,9 @@ def _close(stack: list[_OpenForm], token: str, offset: int, starts: dict[int, in
     form = stack[-1]
     if _CLOSING_BRACKETS.get(form.kind) != token:
         if not form.kind:
-            raise EdnError(offset, f"found {token!r}, wanted a value")
+            raise EdnError(offset, f"found {token!r}, expected a value")
         wanted = _CLOSING_BRACKETS.get(form.kind, "value")
-        raise EdnError(offset, f"found {token!r}, wanted the {wanted!r} of {form.kind!r}")
+        raise EdnError(offset, f"found {token!r}, expected the {wanted!r} of {form.kind!r}")
     stack.pop()
     if form.kind == "#{":
         _add(stack, _sort_set(form.items))
@@ -263,12 +263,12 @@ def _parse_atom(token: str, offset: int) -> Any:
 def _parse_number(token: str, offset: int) -> int | float | str:
     match = _NUMBER.match(token)
     if match is None:
-        raise EdnError(offset, f"found {token[:40]!r}, wanted a number")
+        raise EdnError(offset, f"found {token[:40]!r}, expected a number")
     if match["divisor"]:
         dividend, _, divisor = token.partition("/")
         denominator = _parse_integer(divisor, offset)
         if denominator == 0:
-            raise EdnError(offset, f"found {token[:40]!r}, wanted a number")
+            raise EdnError(offset, f"found {token[:40]!r}, expected a number")
         return _convert_ratio(Fraction(_parse_integer(dividend, offset), denominator))
     if match["hex"]:
         return int(token, 16)
@@ -283,7 +283,7 @@ def _parse_integer(token: str, offset: int) -> int:
     try:
         return int(token)
     except ValueError as error:
-        raise EdnError(offset, f"found a number of {len(token):,} digits, wanted a shorter one") from error
+        raise EdnError(offset, f"found a number of {len(token):,} digits, expected a shorter one") from error
 
 
 def _convert_ratio(exact: Fraction) -> int | float | str:
@@ -309,7 +309,7 @@ def _join_surrogates(text: str, offset: int) -> str:
     try:
         return text.encode("utf-16", "surrogatepass").decode("utf-16")
     except UnicodeDecodeError as error:
-        raise EdnError(offset, "found half of a surrogate pair, wanted a whole character") from error
+        raise EdnError(offset, "found half of a surrogate pair, expected a whole character") from error
 
 
 def _unescape(inside: str) -> str:

@@ -4,8 +4,8 @@ Jepsen's text files leave out `:final?`, and some workloads never set it. A test
 
     add, read, add, read …      all clients sleep, mostly for 10 s      each client reads once
 
-A run that was cut off has no such end. It gets no final reads, so that a read that merely lags is never blamed. Nor
-does one whose last fault was not healed before the sleep.
+An interrupted run has no such end. It gets no final reads, so that a read that merely lags is never a false positive.
+Nor does one whose last fault was not healed before the sleep.
 """
 
 from __future__ import annotations

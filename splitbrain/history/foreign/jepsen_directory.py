@@ -3,7 +3,7 @@
     jepsen.log      begins with the command line and the options of the test: the workload, and the isolation level
     results.edn     the verdict, and figures whose names show which checker gave it
 
-Either may be missing, cut off or full of printed objects. Then it says less, but that is never an error.
+Either may be missing, truncated or full of printed objects. Then it says less, but that is never an error.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _READ_BYTES: Final = 64 << 20
 _OPTIONS_BYTES: Final = 4 << 20
 _ELLE_OPTIONS: Final = ("expected-consistency-model", "consistency-models")
 _LEVEL_OPTIONS: Final = (*_ELLE_OPTIONS, "consistency-model", "isolation")
-"""The options by which tests name a level. `isolation` is what the database was asked for, so it comes last."""
+"""The options by which tests name a level. `isolation` is the level requested from the database, so it comes last."""
 _WORKLOADS: Final = {
     "broadcast": "eventual-set",
     "g-set": "eventual-set",
@@ -52,10 +52,10 @@ class Directory:
     """The settings and the verdict of a run.
 
     Attributes:
-        levels: The isolation levels that its owner asked for.
+        levels: The isolation levels that the test requested.
         models: The models that fit its workload or its checker.
         verdict: "valid", "invalid" or "unknown"; "" if the directory has none.
-        failed_parts: The names of the checkers in `results.edn` whose answer is not "valid".
+        failed_parts: The names of the checkers in `results.edn` whose result is not "valid".
         reads_uncommitted: Whether the consumers of Kafka were configured to read uncommitted messages.
         initial: The value at which registers start, None if they start empty; UNSET if the directory does not show it.
         shows_registers: Whether `results.edn` has the state of a register.
@@ -70,7 +70,7 @@ class Directory:
     shows_registers: bool = False
 
     def choose_levels(self) -> list[str]:
-        """Choose the levels to check: those that were asked for, that we know, and that no other of them implies.
+        """Choose the levels to check: those that were requested, that we know, and that no other of them implies.
 
         A level that no checker decides is replaced by the next weaker one.
         """
@@ -140,7 +140,9 @@ def _find_levels(log: str) -> tuple[str, ...]:
         # Tests use the other two options for other things too, such as a database's own modes.
         is_about_elle = option in _ELLE_OPTIONS
         if option == "isolation" and names == ("repeatable-read",):
-            return ("snapshot-isolation",)  # what PostgreSQL and others mean by it; Adya's level would blame them
+            return (
+                "snapshot-isolation",
+            )  # what PostgreSQL and others mean by it; Adya's level would give false positives
         if names and (is_about_elle or level_of(names) is not None):
             return names
     return ()
@@ -174,7 +176,7 @@ def _find_initial(log: str, results: str) -> Any:
 
 
 def _find_verdict(results: str) -> tuple[str, tuple[str, ...]]:
-    """Find the verdict in the text of `results.edn`, and the checkers that did not answer "valid"."""
+    """Find the verdict in the text of `results.edn`, and the checkers that did not return "valid"."""
     fields = _parse_results(results)
     if "valid?" in fields:
         parts = {name: part for name, part in fields.items() if isinstance(part, dict)}

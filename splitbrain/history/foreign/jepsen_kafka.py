@@ -6,7 +6,7 @@
     assign [3]                                      assign {"3": null}
     assign [3], in a text file                      assign {}, then assign {"3": null}: it may have been a seek
     subscribe [3]                                   subscribe {"3": null}: the member may begin anywhere
-    [:poll] as an answer                            ["poll", {}]
+    [:poll] as a result                             ["poll", {}]
     :rebalance-log [{:keys [3]}]                    ["rebalance", ["3"]] around every poll, since its place is unknown
     a failed transaction that polled key 3          ends with ["rebalance", ["3"]], since their client may not rewind
     crash, debug-topic-partitions                   left out

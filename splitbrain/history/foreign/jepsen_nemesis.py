@@ -1,13 +1,14 @@
-"""Jepsen's nemesis, which logs each action as two `info` events: what it was asked to do, and what it did.
+"""Jepsen's nemesis, which logs each action as two `info` events: the request and the result.
 
     theirs                                                      ours
     start-partition, stop-partition, and any start-X, stop-X    the same
     kill, start                                                 start-kill, stop-kill
     pause, resume                                               start-pause, stop-pause
     bump-clock or strobe-clock, reset-clock                     start-clock-skew, stop-clock-skew
-    start, stop                                                 whichever fault the answer to the start shows
+    start, stop                                                 whichever fault the result of the start shows
 
-One stop heals all faults of its kind. No fault is proven, since Jepsen does not probe. Other actions stay as they are.
+One stop heals all faults of its type. No fault is verified, since Jepsen does not probe. Other actions stay as they
+are.
 
 Sources: jepsen.nemesis, jepsen.nemesis.combined and jepsen.nemesis.time.
 """
@@ -36,7 +37,7 @@ _ACTIONS: Final = {
     "strobe-clock": "start-clock-skew",
     "reset-clock": "stop-clock-skew",
 }
-_KINDS_BY_ANSWER: Final = {"isolated": "partition", "Cut off": "partition", "killed": "kill", "paused": "pause"}
+_KINDS_BY_RESULT: Final = {"isolated": "partition", "Cut off": "partition", "killed": "kill", "paused": "pause"}
 _FACTS: Final = {
     "partition": FaultFacts(effect="cuts", noun="partition"),
     "kill": FaultFacts(effect="kills", noun="kill"),
@@ -45,7 +46,7 @@ _FACTS: Final = {
 }
 """What the faults of Jepsen's own nemeses do."""
 _OLD_PARTITION: Final = "Cut off "
-"""Begins the answer of older versions, which is a string."""
+"""The prefix of the result in older versions, which is a string."""
 
 
 def translate(events: list[WrittenEvent]) -> list[WrittenEvent]:
@@ -55,15 +56,15 @@ def translate(events: list[WrittenEvent]) -> list[WrittenEvent]:
         return events
     translated = list(events)
     translator = _ActionTranslator({events[row].f for row in rows})
-    for request_row, answer_row in _pair(events, rows):
-        answer = events[answer_row]
-        f = translator.translate(answer)
+    for request_row, completion_row in _pair(events, rows):
+        completion = events[completion_row]
+        f = translator.translate(completion)
         if not f:
             continue
         if request_row is not None:
             translated[request_row] = replace(events[request_row], type="invoke", f=f)
-        outcome: Any = "info" if answer.error else "ok"
-        translated[answer_row] = replace(answer, type=outcome, f=f, value=_build_value(f, answer))
+        outcome: Any = "info" if completion.error else "ok"
+        translated[completion_row] = replace(completion, type=outcome, f=f, value=_build_value(f, completion))
     return translated
 
 
@@ -84,7 +85,7 @@ def _is_in_jepsens_form(event: WrittenEvent | Op) -> bool:
 
 
 def _pair(events: Sequence[WrittenEvent], rows: Sequence[int]) -> Iterator[tuple[int | None, int]]:
-    """Yield the rows of each request and its answer. An event that stands alone counts as an answer."""
+    """Yield the rows of each invocation and its completion. An unpaired event counts as a completion."""
     waiting = None
     for row in rows:
         if waiting is not None and events[waiting].f == events[row].f:
@@ -105,17 +106,17 @@ class _ActionTranslator:
         self._functions = functions
         self._started_kind = ""
 
-    def translate(self, answer: WrittenEvent) -> str:
+    def translate(self, completion: WrittenEvent) -> str:
         """Return `start-<kind>` or `stop-<kind>`; "" if the action is unknown."""
-        verb, _, target = answer.f.partition("-")
-        if answer.f in _ACTIONS:
-            return _ACTIONS[answer.f]
-        if answer.f == "start":
-            kind = _find_kind(answer.value)
+        verb, _, target = completion.f.partition("-")
+        if completion.f in _ACTIONS:
+            return _ACTIONS[completion.f]
+        if completion.f == "start":
+            kind = _find_kind(completion.value)
             if kind:
                 self._started_kind = kind
                 return f"start-{kind}"
-        if answer.f == "stop":
+        if completion.f == "stop":
             return f"stop-{self._started_kind}" if self._started_kind else ""
         matching_kill = f"kill-{target}".rstrip("-")  # `start` undoes `kill`, and `start-pd` undoes `kill-pd`
         if verb == "start" and matching_kill in self._functions:
@@ -123,26 +124,26 @@ class _ActionTranslator:
         if verb in ("kill", "pause", "resume"):  # as in kill-pd, which names a program
             return _ACTIONS[verb]
         if verb in ("start", "stop") and target:
-            return f"{verb}-partition" if target.startswith("partition") else answer.f
+            return f"{verb}-partition" if target.startswith("partition") else completion.f
         return ""
 
 
 def _find_kind(value: Any) -> str:
-    """Find the fault type that the answer to a bare `start` shows; "" if it shows none."""
+    """Find the fault type that the result of a bare `start` shows; "" if it shows none."""
     if value is msgspec.UNSET:
         return ""
     text = msgspec.json.encode(value).decode()
-    for word, kind in _KINDS_BY_ANSWER.items():
+    for word, kind in _KINDS_BY_RESULT.items():
         if word in text:
             return kind
     return ""
 
 
-def _build_value(f: str, answer: WrittenEvent) -> dict[str, Any]:
+def _build_value(f: str, completion: WrittenEvent) -> dict[str, Any]:
     """Build the value of a completion; see `splitbrain.history.faults`."""
-    value = None if answer.value is msgspec.UNSET else answer.value
-    quoted = answer.error or quote_value(value)
-    fields: dict[str, Any] = {"evidence": f"Jepsen's nemesis answered {answer.f} with {quoted}."}
+    value = None if completion.value is msgspec.UNSET else completion.value
+    quoted = completion.error or quote_value(value)
+    fields: dict[str, Any] = {"evidence": f"Jepsen's nemesis completed {completion.f} with {quoted}."}
     if f.startswith("stop-"):
         fields["all"] = True
     elif f == "start-partition":
@@ -153,7 +154,7 @@ def _build_value(f: str, answer: WrittenEvent) -> dict[str, Any]:
 
 
 def _find_grudge(value: Any) -> dict[str, set[str]]:
-    """Find Jepsen's "grudge": for each node, the nodes whose packets it drops. Empty if the answer has none."""
+    """Find Jepsen's "grudge": for each node, the nodes whose packets it drops. Empty if the result has none."""
     if isinstance(value, str) and value.startswith(_OLD_PARTITION):
         try:
             value = read_edn(value.removeprefix(_OLD_PARTITION)).values

@@ -7,7 +7,7 @@ One line is one event: process, type, function, value and perhaps an error, with
     INFO [2024-01-06 15:07:52,664] jepsen worker 3 - jepsen.print 3	:invoke	:cas	[1 2]          the console
     INFO  jepsen.util - 3	:info	:cas	:timed-out                                                     Porcupine
 
-The value is EDN and the error is any text. Both may go on for several lines. A keyword instead of the value of a
+The value is EDN and the error is any text. Both may span several lines. A keyword instead of the value of a
 failure is its error.
 By Porcupine's convention, a failed compare-and-set in its files means that the register held another value.
 
@@ -110,7 +110,7 @@ def read_text(text: str) -> ParsedText:
             match = _EVENT.match(line.rstrip())
             moment = None
         if second_run_line:
-            raise TextError(second_run_line, "a second run begins here; wanted one run in each file, so split it")
+            raise TextError(second_run_line, "a second run starts here; split the file into one run per file")
 
         # Its value may continue in the next lines.
         if match is not None:
@@ -173,11 +173,13 @@ def _parse_time(prefix: str) -> datetime | None:
 
 def _parse_event(number: int, line: str, match: re.Match[str] | None) -> WrittenEvent:
     if match is None:
-        raise TextError(number, f"found {quote_value(line.encode())}; wanted a process, a type, a function and a value")
+        raise TextError(
+            number, f"found {quote_value(line.encode())}; expected a process, a type, a function and a value"
+        )
     is_nemesis = match["process"] == ":nemesis"
     if match["type"] not in _TYPES or not _PROCESS.fullmatch(match["process"]):
         found = f"process {quote_value(match['process'].encode())} and type :{match['type']}"
-        raise TextError(number, f"found {found}; wanted a number or :nemesis, and :invoke, :ok, :fail or :info")
+        raise TextError(number, f"found {found}; expected a number or :nemesis, and :invoke, :ok, :fail or :info")
     kind: Any = match["type"]
     if is_nemesis:
         try:

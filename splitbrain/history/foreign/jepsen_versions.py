@@ -21,7 +21,7 @@ _UNKNOWN: Final = [None, None]
 
 
 def has_versions(events: Sequence[WrittenEvent], functions: Set[str]) -> bool:
-    """Whether each read asks for a version and a value, and no invocation knows its version."""
+    """Whether each read requests a version and a value, and no invocation knows its version."""
     if "read" not in functions or not functions <= _FUNCTIONS:
         return False
     invocations = [event for event in events if event.type == "invoke" and event.is_client()]

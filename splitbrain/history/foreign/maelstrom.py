@@ -1,4 +1,4 @@
-"""The workloads of Maelstrom that have words of their own.
+"""The workloads of Maelstrom that have their own function names.
 
 `broadcast` adds a message to a set that is eventually consistent. `echo` stores nothing. Its counters, sets, ids,
 registers and transactions are written as Jepsen's are, and its logs are in `jepsen_kafka`.

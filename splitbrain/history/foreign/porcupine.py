@@ -1,6 +1,6 @@
-"""Reads the operations in a page that Porcupine has drawn. It is all that a failed test of many courses leaves.
+"""Reads the operations in a Porcupine HTML visualization, often the only artifact of a failed test.
 
-The page has each operation as a client, two times and a description:
+The file has each operation as a client, two times and a description:
 
     put('a', 'x')        get('a') -> 'x'        append('a', 'y')        cas(1, 2) -> ok        read() -> null
 
@@ -36,7 +36,7 @@ def read_page(text: str) -> tuple[list[Record], int]:
     """
     match = _DATA.search(text)
     if match is None:
-        raise MalformedError("this page has no operations in it; wanted a history, or a page of Porcupine")
+        raise MalformedError("this HTML file has no operations; expected a history or a Porcupine visualization")
     records = []
     try:
         data, _ = json.JSONDecoder().raw_decode(text, match.end())
@@ -52,13 +52,13 @@ def read_page(text: str) -> tuple[list[Record], int]:
                 }
                 records.append(record | _parse_description(element["Description"]))
     except (ValueError, LookupError, TypeError) as error:
-        raise MalformedError("the operations in this page of Porcupine are cut off or damaged") from error
+        raise MalformedError("the operations in this Porcupine visualization are truncated or corrupt") from error
     return records, text.count("\n", 0, match.end()) + 1
 
 
 def _parse_description(description: str) -> Record:
     rejection = MalformedError(
-        f"the page describes an operation as {quote_value(description)}; wanted one such as put('k', 'v'),"
+        f"the visualization describes an operation as {quote_value(description)}; expected one such as put('k', 'v'),"
         " append('k', 'v'), delete('k'), cas('k', 'old', 'new') -> ok or get('k') -> 'v'"
     )
     match = _DESCRIPTION.fullmatch(description)

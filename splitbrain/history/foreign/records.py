@@ -24,22 +24,22 @@ from splitbrain.base.deadline import with_checkpoints
 from splitbrain.history import fields
 from splitbrain.history.fields import NOT_FOUND, OUTCOMES, Names, Record, join_words
 from splitbrain.history.foreign.advice import NAME_OUTCOMES, Advice, advise
-from splitbrain.history.foreign.answers import Answers, find_function, separate_fields
+from splitbrain.history.foreign.results import ResultReader, find_function, separate_fields
 from splitbrain.history.validate import ASKS, MalformedError, parse_event, quote_value
 
 _TIME_ROLES: Final = ("time", "start", "end")
 _NANOSECONDS: Final = {"ns": 1, "nanos": 1, "us": 10**3, "micros": 10**3, "ms": 10**6, "millis": 10**6, "s": 10**9}
 _NEVER_NS: Final = 1 << 62
-"""An end from here on stands for an answer that never came. Recorders write the largest int64."""
+"""An end from here on stands for a missing response. Recorders write the largest int64."""
 _NO_ENDS: Final = (0, -1)
-"""Other recorders write these for an answer that never came."""
+"""Other recorders write these for a missing response."""
 _OTHER_UNIT_RATIO: Final = 500
 """Units are 1000 apart. Ends that are this many times the latest start suggest another unit."""
 _SAME_UNIT: Final = "rewrite the file with the unit at the end of each name, as in start_ms and end_ns"
 _WHOLE_NUMBER: Final = re.compile(r"[0-9]{1,19}")
 _FRACTION_OF_SECOND: Final = re.compile(r"(?<=:\d\d)[.,](\d+)")
-_NO_ANSWER: Final = re.compile(r"time.? ?out|deadline|unknown|maybe|eof|reset|broken pipe", re.IGNORECASE)
-"""Many recorders call every error a failure. After these, the request may have arrived all the same."""
+_NO_RESPONSE: Final = re.compile(r"time.? ?out|deadline|unknown|maybe|eof|reset|broken pipe", re.IGNORECASE)
+"""Many recorders call every error a failure. After these, the request may still have arrived."""
 _CIRCUMSTANCES: Final = ("process", "f", "key", "node", "session", "final?")
 """The fields that both events of an operation have."""
 
@@ -94,7 +94,7 @@ def _try_out(advice: Advice, records: Sequence[Record], given: Names) -> Advice:
         for event in _translate_records(records, fields.choose_roles(records, names), names).events:
             parse_event(event)
     except MalformedError as error:
-        return advice._replace(questions=[f"with the names that are clear, {error}"])
+        return advice._replace(questions=[f"with the suggested names, {error}"])
     return advice
 
 
@@ -109,7 +109,7 @@ def _translate_records(records: Sequence[Record], roles: Mapping[str, str], give
 
     for row, record in enumerate(records):
         _convert_flags(row, record)
-    answers = Answers(records, roles)
+    answers = ResultReader(records, roles)
     operations = []
     for row, record in enumerate(with_checkpoints(records)):
         try:
@@ -131,7 +131,7 @@ def _name_function(row: int, record: Record, functions: Mapping[str, str]) -> No
         record["f"] = functions[word]
     elif isinstance(f, int):
         raise RecordError(
-            row, f"the operation is called {word}; say what the numbers mean, as in --names get=0,put=1,append=2"
+            row, f"the operation is called {word}; map the numbers to names, as in --names get=0,put=1,append=2"
         )
 
 
@@ -205,7 +205,7 @@ class _EventPair(NamedTuple):
         return self.invocation["time"], self.completion["time"]
 
 
-def _split_operation(record: Record, answers: Answers) -> _EventPair:
+def _split_operation(record: Record, answers: ResultReader) -> _EventPair:
     start = record.get("start")
     end = record.get("end")
     if type(start) is not int or start < 0:
@@ -220,7 +220,7 @@ def _split_operation(record: Record, answers: Answers) -> _EventPair:
     outcome = answers.settle(record, _find_outcome(record, f, has_end=has_end))
     if outcome == "ok" and not has_end:
         raise MalformedError("the operation succeeded, but has no end")
-    if not has_end and _is_only_answered(record, f):
+    if not has_end and _has_only_result(record, f):
         raise MalformedError("the operation has a result, but no end")
     shared = {name: record[name] for name in _CIRCUMSTANCES if name in record}
     invocation = shared | _find_argument(record, f) | {"type": "invoke", "time": start}
@@ -235,19 +235,19 @@ def _split_operation(record: Record, answers: Answers) -> _EventPair:
     return _EventPair(invocation, completion)
 
 
-def _is_only_answered(record: Record, f: str) -> bool:
-    """Whether a read has a result, and no word of how it ended. Go fills a missing result with "" or 0."""
+def _has_only_result(record: Record, f: str) -> bool:
+    """Whether a read has a result, and no outcome. Go fills a missing result with "" or 0."""
     says_how = record.get("type") is not None or record.get("unknown") or _has_error(record)
     return f in ASKS and not says_how and bool(_find_result(record, f).get("value"))
 
 
 def _reject_other_units(operations: Sequence[_EventPair]) -> None:
     """Raise `MalformedError` if the ends seem to have a smaller unit than the starts. Then everything would overlap."""
-    answered = [operation for operation in operations if operation.completion["type"] == "ok"]
-    clients = {repr(operation.invocation.get("process")) for operation in answered}
-    if len(clients) == len(answered):  # clients with one operation each may well run all at once
+    returned = [operation for operation in operations if operation.completion["type"] == "ok"]
+    clients = {repr(operation.invocation.get("process")) for operation in returned}
+    if len(clients) == len(returned):  # clients with one operation each may well all run concurrently
         return
-    starts, ends = zip(*(operation.times for operation in answered), strict=True)
+    starts, ends = zip(*(operation.times for operation in returned), strict=True)
     if max(starts) > 0 and min(ends) >= _OTHER_UNIT_RATIO * max(starts):
         raise MalformedError(f"all operations end long after the last start, as if in another unit; {_SAME_UNIT}")
 
@@ -291,7 +291,7 @@ def _find_outcome(record: Record, f: str, *, has_end: bool) -> str:
         outcome = OUTCOMES.get(join_words(status))
         if outcome is None:
             raise MalformedError(f"the outcome must be ok, fail or unknown, not {quote_value(status)}; {NAME_OUTCOMES}")
-        if outcome == "fail" and _NO_ANSWER.search(str(record.get("error"))):
+        if outcome == "fail" and _NO_RESPONSE.search(str(record.get("error"))):
             return "info"
         if outcome != "ok":
             return outcome
@@ -338,7 +338,7 @@ def _find_result(record: Record, f: str) -> Record:
 
 
 def _separate_processes(operations: Sequence[_EventPair]) -> None:
-    """Give each operation a process of its own, in place, if it has none or its client runs several at once."""
+    """Give each operation its own process, in place, if it has none or its client runs several concurrently."""
     by_client = defaultdict(list)
     for operation in operations:
         by_client[repr(operation.invocation.get("process"))].append(operation)

@@ -18,7 +18,7 @@ from .state import NEVER_NS, State
 
 
 def begin(state: State) -> None:
-    """Schedule a new leader's first check, leaving every member time to answer."""
+    """Schedule a new leader's first check, leaving every member time to respond."""
     period_ns = state.configuration.autopilot_ns
     state.autopilot_due_ns = state.now_ns + period_ns if period_ns else NEVER_NS
 

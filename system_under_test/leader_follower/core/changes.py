@@ -1,11 +1,11 @@
-"""Changing the membership: one node added or removed at a time, through the log (see `membership.py`).
+"""Membership changes: one node is added or removed at a time, through the log (see `membership.py`).
 
     {"id": 1, "f": "add-node", "key": "n4"}        ok once the entry is committed; the value is the node
 
 Three rules apply:
 
-- A change is rejected while another one is uncommitted. Two changes at once could leave two majorities without a common
-  node (Raft thesis, 4.1).
+- A change is rejected while another one is uncommitted. Two concurrent changes could leave two majorities without a
+  common node (Raft thesis, 4.1).
 - A change is rejected until the leader has committed an entry of its own generation. Before that, another node may hold
   an uncommitted change of an earlier leader, and win an election with it (Ongaro, raft-dev mailing list, 2015).
 - A new node first catches up as a follower that does not count towards a majority. Otherwise commits could have to wait
@@ -17,7 +17,7 @@ The last member cannot be removed.
 
 from __future__ import annotations
 
-from . import answers, replication
+from . import replication, responses
 from .messages import Reference, Request
 from .state import Joining, Progress, State, WaitingWrite
 
@@ -29,7 +29,7 @@ def on_change(state: State, request: Request) -> None:
     """Begin to add or remove a node, or reject it."""
     rejection = _find_rejection(state, request)
     if rejection is not None:
-        answers.reject(state, request.reference, rejection)
+        responses.reject(state, request.reference, rejection)
     elif request.f == "remove-node":
         _append_change(state, "remove-node", request.key, request.reference)
     else:
@@ -57,7 +57,7 @@ def expire(state: State) -> None:
         joining = state.joining
         state.joining = None
         del state.followers[joining.name]
-        answers.reject(state, joining.reference, "not-caught-up")
+        responses.reject(state, joining.reference, "not-caught-up")
 
 
 def _find_rejection(state: State, request: Request) -> str | None:

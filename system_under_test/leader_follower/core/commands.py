@@ -38,7 +38,7 @@ NUMBER_MAX = 1 << 63
 PARTS_MAX = 64
 COMPARISONS = {"<": operator.lt, "<=": operator.le, "=": operator.eq, ">=": operator.ge, ">": operator.gt}
 TRANSACTION_BYTES_MAX = 256 * 1024
-SIZE_LIMITS = f"strings up to {STRING_CHARACTERS_MAX} characters, whole numbers between -2^63 and 2^63"
+SIZE_LIMITS = f"strings up to {STRING_CHARACTERS_MAX} characters, integers between -2^63 and 2^63"
 
 
 class BadRequest(Exception):  # noqa: N818 - named after HTTP's status 400

@@ -8,7 +8,7 @@ candidate: it increments the generation, votes for itself, saves both, and reque
 
 Two rules for voters make this safe. Both work because any two majorities share a node.
 
-1. A node votes once per generation, and saves its vote before it answers. So a generation has at most one leader.
+1. A node votes once per generation, and saves its vote before it responds. So a generation has at most one leader.
 2. A node votes only for a candidate whose log is at least as up to date as its own. A committed entry is on a majority
    of nodes, so every later leader has it.
 
@@ -16,14 +16,14 @@ A node that granted the leader a lease neither votes nor campaigns, and ignores 
 the lease expires (`lease.py`). Nodes also vote for non-members, since the candidate may know of a newer membership
 (`membership.py`). The candidate counts votes against its own newest membership.
 
-With election `none`, the first node always leads, and each of its restarts begins a new generation.
+With election `none`, the first node is always the leader, and each of its restarts begins a new generation.
 """
 
 from __future__ import annotations
 
 from . import autopilot, changes, lease, paxos, transfer
 from .leading import become_leader, check_quorum
-from .messages import StandNow, VoteAnswer, VoteRequest
+from .messages import StandNow, VoteRequest, VoteResponse
 from .replication import broadcast
 from .roles import become_follower, restart_election_timer, save_hard_state
 from .state import State
@@ -60,26 +60,26 @@ def on_vote_request(state: State, source: str, message: VoteRequest) -> None:
         # A pre-vote only says "I would vote for you". It changes nothing here.
         granted = _is_electable(state, message) and not _has_leader(state) and not bound_by_lease
         generation = message.generation if granted else state.generation
-        state.send(source, VoteAnswer(generation, granted=granted, pre_vote=True))
+        state.send(source, VoteResponse(generation, granted=granted, pre_vote=True))
         return
     if bound_by_lease:
-        state.send(source, VoteAnswer(state.generation, granted=False, pre_vote=False))
+        state.send(source, VoteResponse(state.generation, granted=False, pre_vote=False))
         return
 
     if message.generation > state.generation:
         become_follower(state, message.generation, leader=None)
-    # The same candidate may ask twice, since messages can be duplicated.
+    # The same candidate may request a vote twice, since messages can be duplicated.
     may_vote = state.vote in (None, source) or state.has_bug("votes-twice")
     granted = message.generation == state.generation and may_vote and _is_up_to_date(state, message)
     if granted:
         if state.vote is None:
             state.vote = source
-            save_hard_state(state)  # before the answer: a node that forgot its vote in a crash could vote again
+            save_hard_state(state)  # before the response: a node that forgot its vote in a crash could vote again
         restart_election_timer(state)
-    state.send(source, VoteAnswer(state.generation, granted=granted, pre_vote=False))
+    state.send(source, VoteResponse(state.generation, granted=granted, pre_vote=False))
 
 
-def on_vote_answer(state: State, source: str, message: VoteAnswer) -> None:
+def on_vote_response(state: State, source: str, message: VoteResponse) -> None:
     """Count a vote from `source`, or adopt the newer generation of a rejection."""
     if not message.granted:
         if message.generation > state.generation:
@@ -114,7 +114,7 @@ def _start_pre_vote(state: State) -> None:
 
 
 def _start_election(state: State, released: int = 0) -> None:
-    """Enter the next generation and ask for votes. `released` is as in `VoteRequest`."""
+    """Enter the next generation and request votes. `released` is as in `VoteRequest`."""
     if state.configuration.election == "paxos":
         paxos.propose(state, released)
         return
@@ -127,7 +127,7 @@ def _start_election(state: State, released: int = 0) -> None:
 def _request_votes(state: State, generation: int, *, pre_vote: bool, released: int = 0) -> None:
     state.leader = None
     state.votes = {state.configuration.name}
-    restart_election_timer(state)  # if no majority answers in time, the node tries again
+    restart_election_timer(state)  # if no majority responds in time, the node tries again
     last_generation, last_index = state.log.last_version()
     request = VoteRequest(
         generation=generation,
@@ -141,8 +141,8 @@ def _request_votes(state: State, generation: int, *, pre_vote: bool, released: i
     _count_votes(state)  # in a cluster of one, the node's own vote is a majority
 
 
-def _is_for_current_campaign(state: State, vote: VoteAnswer) -> bool:
-    """Whether a vote answers the question that this node is asking now. Votes can arrive late."""
+def _is_for_current_campaign(state: State, vote: VoteResponse) -> bool:
+    """Whether a vote belongs to this node's current campaign. Votes can arrive late."""
     is_candidate = state.role == "candidate" and vote.generation == state.generation
     if not vote.pre_vote:
         return is_candidate
@@ -184,7 +184,7 @@ def _is_electable(state: State, message: VoteRequest) -> bool:
 def _is_up_to_date(state: State, message: VoteRequest) -> bool:
     """Whether the candidate's log is at least as up to date as this node's (Raft paper, 5.4.1).
 
-    The generation of the last entry decides, and the length only breaks ties: a replaced leader can have a long log of
+    The generation of the last entry decides, and the length only breaks ties: a deposed leader can have a long log of
     entries that were never committed.
     """
     if state.has_bug("no-up-to-date-check"):
@@ -195,6 +195,6 @@ def _is_up_to_date(state: State, message: VoteRequest) -> bool:
 
 
 def _has_leader(state: State) -> bool:
-    """Whether this node leads or has recently heard from a leader."""
+    """Whether this node is the leader or has recently heard from a leader."""
     silence_ns = state.now_ns - state.leader_heard_ns
     return state.role == "leader" or silence_ns < state.configuration.election_timeout_ns

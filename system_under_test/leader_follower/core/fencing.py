@@ -1,8 +1,8 @@
 """Fencing by clients: a leader steps down when a client's write carries a newer generation.
 
-Clients learn generations from the versions and leader hints in answers, and send the newest with each write. A node
-with an older generation rejects the write, and steps down if it leads. So a client of the new leader fences the old
-one, even if that is cut off from all other nodes.
+Clients learn generations from the versions and leader hints in responses, and send the newest with each write. A node
+with an older generation rejects the write, and steps down if it is the leader. So a client of the new leader fences the
+old one, even if that one is isolated from all other nodes.
 
     >>> from random import Random
     >>> from splitbrain.system_under_test.leader_follower.core.node import Configuration, StoreNode
@@ -19,7 +19,7 @@ Limits: clients are trusted. With `--fencing false` their generation is ignored.
 
 from __future__ import annotations
 
-from . import answers
+from . import responses
 from .messages import Request
 from .roles import become_follower
 from .state import State
@@ -34,5 +34,5 @@ def reject_if_outdated(state: State, request: Request) -> bool:
     if state.role == "leader" and state.configuration.election != "none":
         state.note(f"a client knows of generation {request.generation}, newer than {state.generation}")
         become_follower(state, state.generation, leader=None)
-    answers.reject(state, request.reference, FENCED)
+    responses.reject(state, request.reference, FENCED)
     return True

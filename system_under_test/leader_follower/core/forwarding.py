@@ -1,4 +1,4 @@
-"""Followers forward a client's command to the leader, and relay the answer (`--forward true`).
+"""Followers forward a client's command to the leader, and relay the response (`--forward true`).
 
 Delivery is at most once. A follower forwards a command once, then waits for `wait_ms` or until its leader changes.
 After that the outcome is indeterminate, since the command may still arrive. With fencing, the leader accepts it only in
@@ -11,24 +11,24 @@ connections are closed and their generation is over.
 
 from __future__ import annotations
 
-from . import answers, writes
-from .messages import Forward, ForwardAnswer, Request
+from . import responses, writes
+from .messages import Forward, ForwardResponse, Request
 from .state import State, WaitingWrite
 
 FORWARDED_MAX = 4096
 SEEN_FORWARDS_MAX = 16384
 """How many recent commands the leader remembers, to detect duplicates."""
 FIRST_NUMBER_MAX = 1 << 52
-"""A follower's first number is drawn below this, so that it is very unlikely to reuse one from before a restart."""
+"""A follower starts at a random number below this, so it is very unlikely to reuse one from before a restart."""
 
 
 def forward(state: State, request: Request) -> None:
     """Send a client's command to the leader, and let the client wait."""
     if state.leader is None or state.leader == state.configuration.name:
-        answers.reject(state, request.reference, "not-leader")
+        responses.reject(state, request.reference, "not-leader")
         return
     if len(state.forwarded) >= FORWARDED_MAX:
-        answers.reject(state, request.reference, "busy")
+        responses.reject(state, request.reference, "busy")
         return
     if state.last_forward_number == 0:
         state.last_forward_number = int(state.random.random() * FIRST_NUMBER_MAX)
@@ -52,22 +52,22 @@ def on_forward(state: State, source: str, message: Forward) -> None:
     if message.generation == state.generation or not state.configuration.fences:
         writes.submit(state, reference, message.command)
     else:
-        answers.reject(state, reference, "not-leader")
+        responses.reject(state, reference, "not-leader")
 
 
-def on_answer(state: State, message: ForwardAnswer) -> None:
-    """Relay the leader's answer to the client, if it is still waiting."""
+def on_response(state: State, message: ForwardResponse) -> None:
+    """Relay the leader's response to the client, if it is still waiting."""
     waiting = state.forwarded.pop(message.number, None)
     if waiting is not None:
-        answers.deliver(state, waiting.reference, message.answer)
+        responses.deliver(state, waiting.reference, message.response)
 
 
 def expire(state: State) -> None:
-    """Answer `indeterminate` for forwarded commands that timed out or whose leader was replaced."""
+    """Return `indeterminate` for forwarded commands that timed out or whose leader was replaced."""
     while state.forwarded and next_deadline_ns(state) <= state.now_ns:
         oldest_number = next(iter(state.forwarded))
         waiting = state.forwarded.pop(oldest_number)
-        answers.send_indeterminate(state, waiting.reference, "leader-silent")
+        responses.send_indeterminate(state, waiting.reference, "leader-silent")
 
 
 def next_deadline_ns(state: State) -> int:

@@ -24,7 +24,7 @@ def become_leader(state: State) -> None:
     state.proposal = None
     state.election_deadline_ns = NEVER_NS
     state.round = 0
-    # Assume that every follower has the whole log. One that doesn't will say so, and the leader backs up.
+    # Assume that every follower has the whole log. One that doesn't rejects the append, and the leader backtracks.
     next_index = state.log.last_index + 1
     state.followers = {peer: Progress(next_index, heard_ns=state.now_ns) for peer in state.other_members()}
     if configuration.election != "none" and configuration.replication != "async":
@@ -39,7 +39,7 @@ def become_leader(state: State) -> None:
 
 
 def check_quorum(state: State) -> bool:
-    """Step down unless a majority was heard from within the timeout. Returns whether this node still leads."""
+    """Step down unless a majority was heard from within the timeout. Returns whether this node is still the leader."""
     own_name = state.configuration.name
     heard_ns = [state.now_ns if member == own_name else state.followers[member].heard_ns for member in state.members]
     # If five members were heard 0, 20, 30, 280 and 900 ms ago, a majority was heard within the last 30 ms.

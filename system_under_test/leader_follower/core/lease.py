@@ -1,11 +1,11 @@
 """Leases let a leader serve reads locally, because no other leader can be elected for a while.
 
-They replace the round of messages that confirms a read by an assumption about clocks (Raft thesis, 6.4.1).
+They replace the round of messages that confirms a read with an assumption about clocks (Raft thesis, 6.4.1).
 
 A follower that hears from the leader promises not to help elect another one for `lease_ms` on its own clock: it does
-not vote, campaign or promise a ballot in any generation. The leader counts from the moment when it *sent* the round
-that a majority answered, which precedes all those promises. It also shortens the lease, so that its own ends first even
-if all clocks drift by `drift_ppm` (d) in the worst direction:
+not vote, campaign or promise a ballot in any generation. The leader counts from the time at which it *sent* the round
+that a majority acknowledged, which precedes all those promises. It also shortens the lease, so that its own ends first
+even if all clocks drift by `drift_ppm` (d) in the worst direction:
 
     leader    asks r ├──────── lease · (1 − d) / (1 + d) ────────┤ reads locally until here
     follower          hears r ├─────────────────── lease ────────────────────┤ helps to elect another from here on
@@ -63,7 +63,7 @@ def is_promised(state: State, released: int = 0) -> bool:
 
 
 def renew(state: State) -> None:
-    """Extend the lease from the latest round that a majority has answered."""
+    """Extend the lease from the latest round that a majority has acknowledged."""
     if state.configuration.lease == "off" or state.lease_released:
         return
     round_start = state.round_starts.get(rounds.find_confirmed_round(state))
@@ -77,7 +77,7 @@ def holds(state: State) -> bool:
 
 
 def release(state: State) -> None:
-    """Give up the lease for the rest of this generation, so that a node that knows of it may be elected at once."""
+    """Give up the lease for the rest of this generation, so that a node that knows of it may be elected immediately."""
     state.lease_released = True
     state.lease_until_ns = -NEVER_NS
 

@@ -4,7 +4,7 @@ All are named tuples of plain values, so they are cheap to create and encode dir
 
     event ──▶ StoreNode.handle(event, now_ns) ──▶ [effect, ...]
 
-A generation (Raft's term) numbers a leader's time in office. Generation and log index identify an entry.
+A generation is what Raft calls a term. Generation and log index identify an entry.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ class Snapshot(NamedTuple):
 
 
 class VoteRequest(NamedTuple):
-    """Asks for a vote in this generation (Raft's RequestVote). A pre-vote changes no node's generation.
+    """Requests a vote in this generation (Raft's RequestVote). A pre-vote changes no node's generation.
 
     `last_generation` and `last_index` identify the last entry in the candidate's log.
     """
@@ -81,7 +81,7 @@ class VoteRequest(NamedTuple):
     """The generation whose leader released its lease for this candidate; 0 if none did."""
 
 
-class VoteAnswer(NamedTuple):
+class VoteResponse(NamedTuple):
     """Grants or rejects a vote. A grant repeats the requested generation; a rejection carries the voter's own."""
 
     generation: int
@@ -90,7 +90,7 @@ class VoteAnswer(NamedTuple):
 
 
 class PrepareRequest(NamedTuple):
-    """Paxos, phase 1: "who leads this generation?", asked in the ballot (`number`, sender)."""
+    """Paxos, phase 1: requests promises for the ballot (`number`, sender)."""
 
     generation: int
     number: int
@@ -101,7 +101,7 @@ class PrepareRequest(NamedTuple):
     """As in a VoteRequest."""
 
 
-class PrepareAnswer(NamedTuple):
+class PrepareResponse(NamedTuple):
     """Paxos, phase 1: a promise to reject smaller ballots, or a rejection.
 
     A promise reports the accepted ballot and leader (0 and "" if none) and the end of the acceptor's log. A rejection
@@ -127,7 +127,7 @@ class AcceptRequest(NamedTuple):
     leader: str
 
 
-class AcceptAnswer(NamedTuple):
+class AcceptResponse(NamedTuple):
     """Paxos, phase 2: whether the acceptor accepted the ballot with this number."""
 
     generation: int
@@ -143,7 +143,7 @@ class Decided(NamedTuple):
 
 
 class StandNow(NamedTuple):
-    """Tells the target of a leadership transfer to campaign at once (Raft's TimeoutNow)."""
+    """Tells the target of a leadership transfer to campaign immediately (Raft's TimeoutNow)."""
 
     generation: int
 
@@ -155,8 +155,8 @@ class AppendRequest(NamedTuple):
 
     Attributes:
         commit_index: The leader's log is committed up to here.
-        round: The leader's latest confirmation round. The follower repeats it in its answer.
-        vouched_round: `commit_index` covers all writes acknowledged before the follower answered that round.
+        round: The leader's latest confirmation round. The follower repeats it in its response.
+        vouched_round: `commit_index` covers all writes acknowledged before the follower responded to that round.
     """
 
     generation: int
@@ -168,8 +168,8 @@ class AppendRequest(NamedTuple):
     vouched_round: int = 0
 
 
-class AppendAnswer(NamedTuple):
-    """A follower's answer to entries or a heartbeat.
+class AppendResponse(NamedTuple):
+    """A follower's response to entries or a heartbeat.
 
     If `matched`, its log equals the leader's up to `index`, and is on disk up to there. Otherwise the logs differ, and
     the leader should try again with the entries after `index`.
@@ -199,7 +199,7 @@ class SnapshotRequest(NamedTuple):
     round: int
 
 
-class SnapshotAnswer(NamedTuple):
+class SnapshotResponse(NamedTuple):
     """The follower has `received` characters of that snapshot, so the next chunk starts there."""
 
     generation: int
@@ -216,28 +216,28 @@ class Forward(NamedTuple):
     command: list[Any]
 
 
-class ForwardAnswer(NamedTuple):
-    """The leader's answer to the forwarded command with this number."""
+class ForwardResponse(NamedTuple):
+    """The leader's response to the forwarded command with this number."""
 
     number: int
-    answer: dict[str, Any]
+    response: dict[str, Any]
 
 
 Message = (
     VoteRequest
-    | VoteAnswer
+    | VoteResponse
     | PrepareRequest
-    | PrepareAnswer
+    | PrepareResponse
     | AcceptRequest
-    | AcceptAnswer
+    | AcceptResponse
     | Decided
     | StandNow
     | AppendRequest
-    | AppendAnswer
+    | AppendResponse
     | SnapshotRequest
-    | SnapshotAnswer
+    | SnapshotResponse
     | Forward
-    | ForwardAnswer
+    | ForwardResponse
 )
 
 # ── events ───────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -298,7 +298,7 @@ Event = Started | Tick | Flush | Received | Persisted | DiskFull | Request
 
 
 class SaveHardState(NamedTuple):
-    """Save generation and vote (Raft's persistent state) before any later effect is carried out."""
+    """Save generation and vote (Raft's persistent state) before any later effect is executed."""
 
     generation: int
     vote: Vote
@@ -328,10 +328,10 @@ class Send(NamedTuple):
 
 
 class Reply(NamedTuple):
-    """Answer a client: (connection, request id)."""
+    """Respond to a client: (connection, request id)."""
 
     reference: tuple[int, int]
-    answer: dict[str, Any]
+    response: dict[str, Any]
 
 
 class Note(NamedTuple):

@@ -10,7 +10,7 @@ between any two effects.
 
 The driver (`server.py`, or a test) must:
 
-- carry out effects in order, and make `SaveHardState` durable before the next one;
+- execute effects in order, and make `SaveHardState` durable before the next one;
 - send `Persisted` once appended entries are durable;
 - send `Tick` at `next_deadline_ns()`, and `Flush` soon after `wants_flush()`.
 """
@@ -22,7 +22,6 @@ from typing import TYPE_CHECKING
 
 from ..configuration import Configuration
 from . import (
-    answers,
     changes,
     election,
     fencing,
@@ -31,6 +30,7 @@ from . import (
     paxos,
     reads,
     replication,
+    responses,
     snapshots,
     status,
     transfer,
@@ -39,10 +39,10 @@ from . import (
 from .log import Log
 from .messages import (
     NO_VERSION,
-    AcceptAnswer,
     AcceptRequest,
-    AppendAnswer,
+    AcceptResponse,
     AppendRequest,
+    AppendResponse,
     Decided,
     DiskFull,
     Effect,
@@ -50,22 +50,22 @@ from .messages import (
     Event,
     Flush,
     Forward,
-    ForwardAnswer,
+    ForwardResponse,
     Message,
     Persisted,
-    PrepareAnswer,
     PrepareRequest,
+    PrepareResponse,
     Received,
     Request,
     Snapshot,
-    SnapshotAnswer,
     SnapshotRequest,
+    SnapshotResponse,
     StandNow,
     Started,
     Tick,
     Vote,
-    VoteAnswer,
     VoteRequest,
+    VoteResponse,
 )
 from .state import State
 
@@ -99,7 +99,7 @@ class StoreNode:
             membership.rebuild(self.state)
         else:
             snapshots.load(self.state, snapshot)
-        # A node saves a generation before it logs an entry of it. Only a node without fencing, or with a planted bug,
+        # A node saves a generation before it logs an entry of it. Only a node without fencing, or with a seeded bug,
         # can break that rule.
         if configuration.fences and not configuration.bug:
             last_generation, _ = log.last_version()
@@ -176,20 +176,20 @@ class StoreNode:
         state = self.state
         if isinstance(message, AppendRequest):
             replication.on_append(state, source, message)
-        elif isinstance(message, AppendAnswer):
-            replication.on_answer(state, source, message)
+        elif isinstance(message, AppendResponse):
+            replication.on_response(state, source, message)
             if state.transfer is not None:
                 transfer.on_progress(state)
             if state.joining is not None:
                 changes.on_progress(state)
         elif isinstance(message, SnapshotRequest):
             replication.on_snapshot(state, source, message)
-        elif isinstance(message, SnapshotAnswer):
-            replication.on_snapshot_answer(state, source, message)
+        elif isinstance(message, SnapshotResponse):
+            replication.on_snapshot_response(state, source, message)
         elif isinstance(message, Forward):
             forwarding.on_forward(state, source, message)
-        elif isinstance(message, ForwardAnswer):
-            forwarding.on_answer(state, message)
+        elif isinstance(message, ForwardResponse):
+            forwarding.on_response(state, message)
         elif state.configuration.election != "none":
             self._on_election_message(source, message)
 
@@ -199,18 +199,18 @@ class StoreNode:
         match message:
             case VoteRequest() if message.pre_vote or not by_paxos:
                 election.on_vote_request(self.state, source, message)
-            case VoteAnswer() if message.pre_vote or not by_paxos:
-                election.on_vote_answer(self.state, source, message)
+            case VoteResponse() if message.pre_vote or not by_paxos:
+                election.on_vote_response(self.state, source, message)
             case StandNow():
                 election.on_stand_now(self.state, source, message)
             case PrepareRequest() if by_paxos:
                 paxos.on_prepare(self.state, source, message)
-            case PrepareAnswer() if by_paxos:
-                paxos.on_prepare_answer(self.state, source, message)
+            case PrepareResponse() if by_paxos:
+                paxos.on_prepare_response(self.state, source, message)
             case AcceptRequest() if by_paxos:
                 paxos.on_accept(self.state, source, message)
-            case AcceptAnswer() if by_paxos:
-                paxos.on_accept_answer(self.state, source, message)
+            case AcceptResponse() if by_paxos:
+                paxos.on_accept_response(self.state, source, message)
             case Decided() if by_paxos:
                 paxos.on_decided(self.state, message)
 
@@ -223,7 +223,7 @@ class StoreNode:
             reads.on_read_replica(state, request)
             return
         if request.f == "status":
-            answers.send_value(state, request.reference, "ok", status.describe_node(state), state.log.last_version())
+            responses.send_value(state, request.reference, "ok", status.describe_node(state), state.log.last_version())
             return
 
         # All other requests change something, so an outdated node must not accept them.
@@ -246,6 +246,6 @@ class StoreNode:
         if state.role == "leader":
             # The leader's own disk counts towards a commit like any follower's (Raft thesis, 10.2.1).
             replication.advance_commit(state)
-        elif state.answer_due:
-            state.answer_due = state.durable_index < state.verified_index
+        elif state.response_due:
+            state.response_due = state.durable_index < state.verified_index
             replication.acknowledge(state)

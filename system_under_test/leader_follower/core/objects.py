@@ -1,4 +1,4 @@
-"""The kinds of object that a key can hold, and their operations.
+"""The types of object that a key can hold, and their operations.
 
     register   one JSON scalar       write, cas, increment (a whole number; null counts as 0)
     list       in order of arrival   append
@@ -6,10 +6,10 @@
     queue      first in, first out   enqueue, dequeue
     lock       its holder and token  acquire, release
 
-A key that holds null counts as unwritten, and the first operation decides its kind. Later operations for another kind
+A key that holds null counts as unwritten, and the first operation decides its type. Later operations for another type
 are rejected with "wrong-type". `delete` resets any key to null.
 
-An operation changes the object in place and returns a value, or raises `OperationRefused` without changing it.
+An operation changes the object in place and returns a value, or raises `OperationRejected` without changing it.
 Operations are deterministic, so every node gets the same result.
 
 A lock's token is the index of the entry that acquired it. Tokens therefore grow, and a guarded resource can reject an
@@ -47,7 +47,7 @@ EMPTY: dict[str, Callable[[], Any]] = {
 """The initial content of each kind. A set maps `type_tagged(element)` to element; a held lock is (holder, token)."""
 
 
-class OperationRefused(Exception):  # noqa: N818 - a rejection is an answer, not an error
+class OperationRejected(Exception):  # noqa: N818 - a rejection is a response, not an error
     """The object rejects the operation. `error` is a short code; `value` is its content, where that is useful."""
 
     def __init__(self, error: str, value: Any = None) -> None:
@@ -134,7 +134,7 @@ def apply_operation(target: StoredObject, f: str, arguments: list[Any], index: i
     """Apply an operation and return its result.
 
     Args:
-        target: An object of the operation's kind. It is unchanged if OperationRefused is raised.
+        target: An object of the operation's kind. It is unchanged if OperationRejected is raised.
         f, arguments: The operation, as in its command.
         index: The log index of the entry, which becomes a lock's token.
     """
@@ -160,17 +160,17 @@ def _write(target: StoredObject, value: Any) -> Any:
 
 def _cas(target: StoredObject, old: Any, new: Any) -> Any:
     if not is_same(target.content, old):
-        raise OperationRefused("mismatch", target.content)
+        raise OperationRejected("mismatch", target.content)
     return _write(target, new)
 
 
 def _increment(target: StoredObject, delta: int) -> int:
     number = 0 if target.content is None else target.content
     if type(number) is not int:
-        raise OperationRefused("wrong-type")
+        raise OperationRejected("wrong-type")
     total = number + delta
     if abs(total) >= NUMBER_MAX:
-        raise OperationRefused("overflow")
+        raise OperationRejected("overflow")
     target.content = total
     return total
 
@@ -181,7 +181,7 @@ def _increment(target: StoredObject, delta: int) -> int:
 def _grow(target: StoredObject, element: Any) -> None:
     size = target.size + size_of(element)
     if size > OBJECT_BYTES_MAX:
-        raise OperationRefused("too-large")
+        raise OperationRejected("too-large")
     target.size = size
 
 
@@ -206,7 +206,7 @@ def _remove(target: StoredObject, element: Any) -> None:
 
 def _dequeue(target: StoredObject) -> Any:
     if not target.content:
-        raise OperationRefused("empty")
+        raise OperationRejected("empty")
     element = target.content.popleft()
     target.size -= size_of(element)
     return element
@@ -217,17 +217,17 @@ def _dequeue(target: StoredObject) -> Any:
 
 def _acquire(target: StoredObject, owner: str, token: int) -> int:
     if target.is_held():
-        raise OperationRefused("held")
+        raise OperationRejected("held")
     target.content = (owner, token)
     return token
 
 
 def _release(target: StoredObject, token: int) -> None:
     if not target.is_held():
-        raise OperationRefused("not-holder")
+        raise OperationRejected("not-holder")
     _, holder_token = target.content
     if token != holder_token:
-        raise OperationRefused("not-holder")
+        raise OperationRejected("not-holder")
     target.content = None
 
 

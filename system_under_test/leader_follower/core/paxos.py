@@ -1,4 +1,4 @@
-"""Election by Paxos: single-decree Paxos decides who leads a generation (Lamport, Paxos Made Simple, 2001, 2.2).
+"""Election by Paxos: single-decree Paxos decides each generation's leader (Lamport, Paxos Made Simple, 2001, 2.2).
 
 Each generation is one Paxos instance. A node that finds the leader silent proposes in a ballot (number, own name):
 
@@ -9,7 +9,7 @@ Each generation is one Paxos instance. A node that finds the leader silent propo
 4. Each acceptor accepts that leader, unless it has promised a larger ballot meanwhile.
 5. Once a majority has accepted, the proposer sends `Decided` to all members, and the chosen node starts to lead.
 
-Acceptors save their state before they answer.
+Acceptors save their state before they respond.
 
 In Raft, the voters ensure that the leader's log is up to date. Here the proposer's choice does. An acceptor that
 promises enters the generation and rejects entries of older leaders from then on, so the log position that it reports
@@ -36,7 +36,7 @@ from typing import NamedTuple
 
 from . import lease
 from .leading import become_leader
-from .messages import AcceptAnswer, AcceptRequest, Decided, PrepareAnswer, PrepareRequest
+from .messages import AcceptRequest, AcceptResponse, Decided, PrepareRequest, PrepareResponse
 from .roles import become_follower, restart_election_timer, save_hard_state
 from .state import Ballot, PaxosPromise, Proposal, State
 
@@ -117,7 +117,7 @@ def on_prepare(state: State, source: str, message: PrepareRequest) -> None:
     _save_acceptor_state(state, acceptor._replace(promised=ballot))
     accepted_number, accepted_by = acceptor.accepted
     last_generation, last_index = state.log.last_version()
-    promise = PrepareAnswer(
+    promise = PrepareResponse(
         generation=state.generation,
         number=message.number,
         granted=True,
@@ -131,7 +131,7 @@ def on_prepare(state: State, source: str, message: PrepareRequest) -> None:
     state.send(source, promise)
 
 
-def on_prepare_answer(state: State, source: str, message: PrepareAnswer) -> None:
+def on_prepare_response(state: State, source: str, message: PrepareResponse) -> None:
     """Count a promise from `source`, or note the newer generation or larger ballot of a rejection."""
     if message.generation > state.generation:
         become_follower(state, message.generation, leader=None)
@@ -159,10 +159,10 @@ def on_accept(state: State, source: str, message: AcceptRequest) -> None:
     if granted:
         _yield_to_ballot(state, message.number)
         _save_acceptor_state(state, AcceptorState(promised=ballot, accepted=ballot, leader=message.leader))
-    state.send(source, AcceptAnswer(state.generation, message.number, granted))
+    state.send(source, AcceptResponse(state.generation, message.number, granted))
 
 
-def on_accept_answer(state: State, source: str, message: AcceptAnswer) -> None:
+def on_accept_response(state: State, source: str, message: AcceptResponse) -> None:
     """Count an acceptance from `source`."""
     if message.generation > state.generation:
         become_follower(state, message.generation, leader=None)
@@ -256,7 +256,7 @@ def _learn(state: State, leader: str) -> None:
 
 
 def _current_proposal(state: State, generation: int, number: int) -> Proposal | None:
-    """Return this node's proposal if an answer with this generation and ballot number refers to it."""
+    """Return this node's proposal if a response with this generation and ballot number refers to it."""
     if state.role != "candidate" or generation != state.generation:
         return None
     if state.proposal is None or state.proposal.number != number:
@@ -283,7 +283,7 @@ def _yield_to_ballot(state: State, number: int) -> None:
 
 
 def _reject_prepare(state: State, proposer: str, message: PrepareRequest, promised_number: int) -> None:
-    rejection = PrepareAnswer(
+    rejection = PrepareResponse(
         generation=state.generation,
         number=message.number,
         granted=False,

@@ -1,21 +1,21 @@
 """Reads, in six modes:
 
-- `leader`: linearizable. The leader serves a read once a majority has answered a round that began after the read
+- `leader`: linearizable. The leader serves a read once a majority has acknowledged a round that began after the read
   arrived, and once it has committed an entry of its own generation (ReadIndex: Raft thesis, 6.4). One round serves all
-  earlier reads. With `async` replication there is no round, so a replaced leader serves stale data.
-- `lease`: linearizable if clocks can be trusted. The leader serves at once while its lease holds (`lease.py`).
+  earlier reads. With `async` replication there is no round, so a deposed leader serves stale data.
+- `lease`: linearizable if clocks can be trusted. The leader serves immediately while its lease holds (`lease.py`).
   Otherwise the read falls back to `leader`, or is rejected with "no-lease" under `async`.
-- `leader-local`: a leader answers at once, even if it was replaced without noticing it.
-- `follower`: any node answers at once from what it has applied, which may be arbitrarily stale.
-- `session`: as `follower`, once the node has applied the position in the client's token. Refused with
-  "not-caught-up" after `wait_ms`.
+- `leader-local`: a leader responds immediately, even if it was replaced without noticing it.
+- `follower`: any node responds immediately from what it has applied, which may be arbitrarily stale.
+- `session`: as `follower`, once the node has applied the position in the client's token. Rejected with "not-caught-up"
+  after `wait_ms`.
 - `bounded`: as `follower`, if the node can prove that it has all writes acknowledged more than `max_lag_ms` ago
-  (`rounds.py`); else refused with "too-stale". Under `async`, the bound covers only the writes of the leader that the
+  (`rounds.py`); else rejected with "too-stale". Under `async`, the bound covers only the writes of the leader that the
   node follows, not those of an isolated one.
 
 A token is the largest (generation, index) that the session has seen. The node compares it with the version of its last
 applied entry. Both parts only grow along a log, so as long as committed entries stay committed (`quorum`, `sync`),
-`applied >= token` means that the token's entry is applied. Comparing only indexes would be wrong: a replaced leader may
+`applied >= token` means that the token's entry is applied. Comparing only indexes would be wrong: a deposed leader may
 hold a longer log of an older generation.
 
 A token does not make a write durable. Under `async`, an acknowledged entry can be lost, and any entry of a later
@@ -28,7 +28,7 @@ import json
 import zlib
 
 from ..configuration import CHOICES
-from . import answers, lease, rounds
+from . import lease, responses, rounds
 from .messages import Request
 from .state import State, WaitingRead
 
@@ -39,28 +39,28 @@ LEADER_MODES = ("leader", "lease", "leader-local")
 WAITING_READS_MAX = 4096
 REPLICA_KEYS_MAX = 1000
 REPLICA_TEXT_MAX = 60
-"""Of a longer value, `read-replica` gives only a checksum, so that its answer fits into a frame."""
+"""Of a longer value, `read-replica` gives only a checksum, so that its response fits into a frame."""
 
 
 def on_read(state: State, request: Request) -> None:
-    """Reject a read, serve it at once, or queue it until a round confirms it or its token is applied."""
+    """Reject a read, serve it immediately, or queue it until a round confirms it or its token is applied."""
     if request.mode in LEADER_MODES and state.role != "leader":
-        answers.reject(state, request.reference, "not-leader")
-    elif request.mode == "lease" and not _has_lease_or_can_ask(state):
-        answers.reject(state, request.reference, "no-lease")
+        responses.reject(state, request.reference, "not-leader")
+    elif request.mode == "lease" and not _has_lease_or_can_confirm(state):
+        responses.reject(state, request.reference, "no-lease")
     elif request.mode == "bounded" and not rounds.is_fresh(state):
-        answers.reject(state, request.reference, "too-stale")
+        responses.reject(state, request.reference, "too-stale")
     elif _is_served_at_once(state, request):
         _serve(state, request)
     elif len(state.reads_next) + len(state.reads_by_token) >= WAITING_READS_MAX:
-        answers.reject(state, request.reference, "busy")
+        responses.reject(state, request.reference, "busy")
     else:
         queue = state.reads_by_token if request.mode == "session" else state.reads_next
         queue.append(WaitingRead(state.now_ns + state.configuration.wait_ns, request))
 
 
 def on_read_replica(state: State, request: Request) -> None:
-    """Answer at once with this node's value of each key, as JSON; None if it has none."""
+    """Respond immediately with this node's value of each key, as JSON; None if it has none."""
     texts = []
     for key in request.value:
         value, _ = state.store.read(key)
@@ -68,20 +68,20 @@ def on_read_replica(state: State, request: Request) -> None:
         if text is not None and len(text) > REPLICA_TEXT_MAX:
             text = f"{len(text)} characters with the checksum {zlib.crc32(text.encode()):08x}"
         texts.append(text)
-    answers.send_value(state, request.reference, "ok", texts, state.applied())
+    responses.send_value(state, request.reference, "ok", texts, state.applied())
 
 
 def needs_round(state: State) -> bool:
     """Take the queued leader reads. Returns True if they need a new round, and serves them now otherwise.
 
-    Reads never join a round that is under way. Its answers may have been sent before those reads arrived, and another
+    Reads never join a round that is under way. Its responses may have been sent before those reads arrived, and another
     leader could have been elected in between.
     """
     if state.reads_in_round or not state.reads_next or not may_start_round(state):
         return False
     waiting = state.reads_next
     state.reads_next = []
-    # Only the planted bug "read-before-own-entry" lets a leader get here before it is ready.
+    # Only the seeded bug "read-before-own-entry" lets a leader get here before it is ready.
     skips_round_by_bug = not state.is_ready_leader() or state.has_bug("read-without-confirmation")
     if state.configuration.replication == "async" or skips_round_by_bug:
         _serve_all(state, waiting)
@@ -104,7 +104,7 @@ def may_start_round(state: State) -> bool:
 
 
 def confirm(state: State) -> None:
-    """Serve the round's reads once a majority has answered it.
+    """Serve the round's reads once a majority has acknowledged it.
 
     The leader applies entries as soon as it commits them. So its state includes every write that was acknowledged
     before these reads arrived.
@@ -138,10 +138,10 @@ def expire(state: State) -> None:
         (state.reads_by_token, "not-caught-up"),
     ):
         while queue and queue[0].deadline_ns <= state.now_ns:
-            answers.reject(state, queue.pop(0).request.reference, error)
+            responses.reject(state, queue.pop(0).request.reference, error)
 
 
-def _has_lease_or_can_ask(state: State) -> bool:
+def _has_lease_or_can_confirm(state: State) -> bool:
     """Whether a lease read can be served. Under `async` it cannot fall back to a confirmation round."""
     if state.configuration.replication == "async":
         return lease.holds(state)
@@ -172,4 +172,4 @@ def _serve_all(state: State, reads: list[WaitingRead]) -> None:
 
 def _serve(state: State, request: Request) -> None:
     value, version = state.store.read(request.key)
-    answers.send_value(state, request.reference, "ok", value, version)
+    responses.send_value(state, request.reference, "ok", value, version)

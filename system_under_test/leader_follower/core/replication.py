@@ -3,8 +3,8 @@
     leader                                         follower
     appends a client's command to its log
     AppendRequest(previous entry, entries)  ──▶    has the previous entry? Then appends the entries, and syncs.
-                                            ◀──    AppendAnswer(matched up to this index)
-    commits, applies, answers the client
+                                            ◀──    AppendResponse(matched up to this index)
+    commits, applies, responds to the client
     AppendRequest(…, commit_index)          ──▶    applies up to the commit index
 
 The rules are Raft's (Raft paper, 5.3). A leader only ever appends to its own log. A follower accepts entries only if it
@@ -13,23 +13,23 @@ two logs disagree, the leader's wins.
 
 This store adds:
 
-- Pipelining. The leader sends without waiting for answers (Raft thesis, 10.2.2). If a follower reports a gap, the
+- Pipelining. The leader sends without waiting for responses (Raft thesis, 10.2.2). If a follower reports a gap, the
   leader probes for their last common entry, one message at a time. Heartbeats run the same consistency check, so a lost
   message costs at most one heartbeat.
-- Group acknowledgement. A follower answers once for all the entries that one sync has put on its disk.
+- Group acknowledgement. A follower responds once for all the entries that one sync has put on its disk.
 - Replication modes. An entry is committed once it is durable on the leader (`async`), on a majority (`quorum`) or on
   all nodes (`sync`).
-- Rollback. Under `async`, an applied entry may exist only on the leader. When another node leads, that entry is cut
-  from the log, and the state is rebuilt without it. The same happens with fencing off, or when disks lose what they
-  had acknowledged. `State.rolled_back` counts these entries; a safe configuration has none.
+- Rollback. Under `async`, an applied entry may exist only on the leader. When another node becomes the leader, that
+  entry is truncated from the log, and the state is rebuilt without it. The same happens with fencing off, or when disks
+  lose what they had acknowledged. `State.rolled_back` counts these entries; a safe configuration has none.
 - A switch for fencing. With fencing, a node rejects messages of an older generation, and a leader that meets a newer
   one steps down. Without it, followers accept whatever any leader sends, and a leader ignores other leaders.
 """
 
 from __future__ import annotations
 
-from . import answers, lease, membership, reads, rounds, snapshots
-from .messages import Append, AppendAnswer, AppendRequest, Entry, SnapshotAnswer, SnapshotRequest, fast_tuple
+from . import lease, membership, reads, responses, rounds, snapshots
+from .messages import Append, AppendRequest, AppendResponse, Entry, SnapshotRequest, SnapshotResponse, fast_tuple
 from .roles import become_follower, follow, restart_election_timer
 from .state import Progress, State
 
@@ -69,8 +69,8 @@ def flush(state: State) -> None:
             _send_append(state, name, progress)
 
 
-def on_answer(state: State, source: str, message: AppendAnswer) -> None:
-    """Update the progress of the follower `source` from its answer."""
+def on_response(state: State, source: str, message: AppendResponse) -> None:
+    """Update the progress of the follower `source` from its response."""
     if state.configuration.fences and message.generation != state.generation:
         if message.generation > state.generation:  # this leader has been replaced
             become_follower(state, message.generation, leader=None)
@@ -81,7 +81,7 @@ def on_answer(state: State, source: str, message: AppendAnswer) -> None:
     if progress is None:  # it was removed, and does not know it yet
         return
     progress.heard_ns = state.now_ns
-    rounds.on_answer(state, progress, message.round)
+    rounds.on_response(state, progress, message.round)
     lease.renew(state)
     if message.matched:
         _on_matched(state, source, progress, min(message.index, state.log.last_index))
@@ -91,15 +91,15 @@ def on_answer(state: State, source: str, message: AppendAnswer) -> None:
         reads.confirm(state)
 
 
-def on_snapshot_answer(state: State, source: str, message: SnapshotAnswer) -> None:
-    """Send `source` the next chunk of the snapshot, unless its answer is a duplicate."""
+def on_snapshot_response(state: State, source: str, message: SnapshotResponse) -> None:
+    """Send `source` the next chunk of the snapshot, unless its response is a duplicate."""
     if state.configuration.fences and message.generation != state.generation:
         return
     if state.role != "leader" or source not in state.followers:
         return
     progress = state.followers[source]
     progress.heard_ns = state.now_ns
-    rounds.on_answer(state, progress, message.round)
+    rounds.on_response(state, progress, message.round)
     lease.renew(state)
     is_current_snapshot = progress.sending is not None and message.at_index == progress.sending.last_index
     if is_current_snapshot and message.received != progress.snapshot_offset:
@@ -120,7 +120,7 @@ def advance_commit(state: State) -> None:
         index = stored[-state.configuration.acknowledgements(len(stored))]
     if index <= state.commit_index:
         return
-    # An entry of an earlier generation is not safe even on a majority: a node that lacks it, but whose last entry has a
+    # An entry of an earlier generation is not safe even on a majority: a node without it, but whose last entry has a
     # later generation, can still win an election and overwrite it. Once an entry of the current generation is on a
     # majority, no such node can win, and all entries before it are committed too (Raft paper, 5.4.2 and figure 8).
     if state.log.generation_at(index) == state.generation or state.has_bug("old-generation-counted"):
@@ -132,7 +132,7 @@ def _on_matched(state: State, source: str, progress: Progress, index: int) -> No
     """Record that the follower has stored the log up to `index`, and send it more."""
     progress.probing = False
     progress.sending = None
-    # Answers can arrive out of order, so a success never moves the indexes back.
+    # Responses can arrive out of order, so a success never moves the indexes back.
     progress.match_index = max(progress.match_index, index)
     progress.next_index = max(progress.next_index, progress.match_index + 1)
     advance_commit(state)
@@ -193,7 +193,7 @@ def on_append(state: State, source: str, message: AppendRequest) -> None:
     # The consistency check: without the previous entry, the new ones would leave a gap or continue a divergent log.
     if not state.log.matches(message.previous_generation, message.previous_index):
         retry_after = _find_retry_index(state, message)
-        state.send(source, AppendAnswer(state.generation, matched=False, index=retry_after, round=message.round))
+        state.send(source, AppendResponse(state.generation, matched=False, index=retry_after, round=message.round))
         return
     state.round_seen = max(state.round_seen, message.round)
     appended = _append_new_entries(state, message)
@@ -242,15 +242,15 @@ def acknowledge(state: State) -> None:
     index = min(state.verified_index, state.durable_index)
     if state.has_bug("ack-on-receive"):
         index = state.verified_index
-    state.send(state.leader, fast_tuple(AppendAnswer, (state.generation, True, index, state.round_seen)))
+    state.send(state.leader, fast_tuple(AppendResponse, (state.generation, True, index, state.round_seen)))
 
 
 def _accept_leader(state: State, source: str, generation: int) -> bool:
     """Follow the sender and return True, unless fencing rejects its generation or this node keeps leading."""
     if state.configuration.fences:
         if generation < state.generation:
-            # The newer generation in this answer makes the old leader step down.
-            state.send(source, AppendAnswer(state.generation, matched=False, index=0, round=0))
+            # The newer generation in this response makes the old leader step down.
+            state.send(source, AppendResponse(state.generation, matched=False, index=0, round=0))
             return False
         if generation == state.generation and state.role == "leader":
             assert state.configuration.bug, f"two leaders in generation {generation}"
@@ -295,7 +295,7 @@ def _find_retry_index(state: State, message: AppendRequest) -> int:
 
         index       1  2  3  4  5  6
         leader      1  1  1  4  4  4      the leader asks about (4, 5)
-        follower    1  1  1  2  2         the follower answers 3, the entry before its generation 2
+        follower    1  1  1  2  2         the follower returns 3, the entry before its generation 2
     """
     if state.log.last_index < message.previous_index:
         return state.log.last_index
@@ -324,12 +324,12 @@ def _append_new_entries(state: State, message: AppendRequest) -> bool:
     state.effects.append(Append(new_entries))
     membership.on_appended(state, new_entries)
     state.verified_index = state.log.last_index
-    state.answer_due = True
+    state.response_due = True
     return True
 
 
 def _keeps_divergent_entry(state: State, entry: Entry) -> bool:
-    """Whether a planted bug keeps this node's own entry, although the leader's entry at that index differs."""
+    """Whether a seeded bug keeps this node's own entry, although the leader's entry at that index differs."""
     return state.has_bug("divergent-tail-kept") and entry.index <= state.log.last_index
 
 
@@ -355,7 +355,7 @@ def _truncate_after(state: State, index: int) -> None:
 
 
 def apply_committed(state: State) -> None:
-    """Apply the committed entries in order, and answer the clients that wait for them."""
+    """Apply the committed entries in order, and respond to the clients that wait for them."""
     first_index = state.applied_index + 1
     applies_backwards = state.role != "leader" and state.has_bug("reordered-apply")
     state.store.tears_transactions = state.has_bug("partial-transaction")
@@ -369,7 +369,7 @@ def apply_committed(state: State) -> None:
         if waiting is None:
             continue
         assert waiting.generation == entry.generation, f"a client waits for another entry at {entry.index}"
-        answers.send_result(state, waiting.reference, result)
+        responses.send_result(state, waiting.reference, result)
     rounds.on_applied(state)
     reads.on_applied(state)
     membership.on_applied(state)

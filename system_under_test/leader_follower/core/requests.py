@@ -7,8 +7,8 @@
     {"id": 11, "f": "read-replica", "value": ["x", "y"]}
 
 `commands.py` lists the operations that go through the log. `session` identifies a request that may be retried
-(`sessions.py`), and `generation` is the newest that the client has seen (`fencing.py`). An answer carries the id of its
-request (`answers.py`).
+(`sessions.py`), and `generation` is the newest that the client has seen (`fencing.py`). A response carries the id of
+its request (`responses.py`).
 """
 
 from __future__ import annotations

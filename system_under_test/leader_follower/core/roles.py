@@ -1,12 +1,12 @@
 """How a node becomes a follower, and what a leader that steps down tells its waiting clients.
 
 A node that learns of a newer generation adopts it and becomes a follower, whatever its role was (Raft paper, 5.1).
-This is how a replaced leader finds out.
+This is how a deposed leader finds out.
 """
 
 from __future__ import annotations
 
-from . import answers, transfer
+from . import responses, transfer
 from .messages import SaveHardState
 from .state import NEVER_NS, State
 
@@ -32,7 +32,7 @@ def follow(state: State, leader: str | None) -> None:
     state.leader = leader
     state.first_leader = state.first_leader or leader
     state.verified_index = 0
-    state.answer_due = False
+    state.response_due = False
     state.round_seen = 0
     state.rounds_heard.clear()
     if leader is not None:
@@ -49,7 +49,7 @@ def save_hard_state(state: State) -> None:
 def restart_election_timer(state: State) -> None:
     """Set the election timer to a random time between one and two election timeouts.
 
-    If all nodes timed out together, they would split the vote again and again (Raft paper, 5.2).
+    If all nodes timed out together, they would split the vote repeatedly (Raft paper, 5.2).
     """
     if state.configuration.election == "none":
         state.election_deadline_ns = NEVER_NS
@@ -59,17 +59,17 @@ def restart_election_timer(state: State) -> None:
 
 
 def _resign(state: State, successor: str | None) -> None:
-    """Answer the waiting clients, and drop the state that only a leader has."""
+    """Respond to the waiting clients, and drop the state that only a leader has."""
     state.note(f"no longer leader of generation {state.generation}; {len(state.writes)} writes left open")
-    state.leader = successor  # the answers below name it as a hint
+    state.leader = successor  # the responses below use it as a hint
 
     # A waiting write is in the log, and the next leader may still commit it. A read has no effect, so it is rejected.
     for write in state.writes.values():
-        answers.send_interrupted(state, write.reference, "leader-changed")
+        responses.send_interrupted(state, write.reference, "leader-changed")
     for read in state.reads_next + state.reads_in_round:
-        answers.reject(state, read.request.reference, "not-leader")
+        responses.reject(state, read.request.reference, "not-leader")
     if state.joining is not None:
-        answers.reject(state, state.joining.reference, "leader-changed")
+        responses.reject(state, state.joining.reference, "leader-changed")
 
     state.writes = {}
     state.reads_next = []

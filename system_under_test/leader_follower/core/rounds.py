@@ -1,19 +1,20 @@
-"""Confirmation rounds: the leader asks "do you still follow me?", and the answers prove that its data is current.
+"""Confirmation rounds: the leader confirms with a majority that it is still the leader, so its data is current.
 
 A leader can be replaced without noticing it, for example behind a partition. So it numbers its broadcasts. Every
-heartbeat starts a new round, and a read can start one early. Once a majority has answered round r, no later leader can
-have been elected when r began, because one of that majority would have known of it (Raft thesis, 6.4).
+heartbeat starts a new round, and a read can start one early. Once a majority has acknowledged round r, no later leader
+can have been elected when r began, because one of that majority would have known of it (Raft thesis, 6.4).
 
-Three things rest on that: confirmed reads (`reads.py`), the lease (`lease.py`), and a follower's freshness.
+Three features rely on that: confirmed reads (`reads.py`), the lease (`lease.py`), and a follower's freshness.
 
 A follower cannot tell how old a message is: it may have waited in a buffer while the process was paused. So it measures
-its freshness from its own answers:
+its freshness from its own responses:
 
-1. The follower answers round 5 at the time t on its own clock.
-2. The leader receives that answer, and later starts round 6.
-3. A majority answers round 6. So no other leader had acknowledged a write by t, and the leader's commit index covers
+1. The follower responds to round 5 at the time t on its own clock.
+2. The leader receives that response, and later starts round 6.
+3. A majority acknowledges round 6. So no other leader had acknowledged a write by t, and the leader's commit index
+covers
    every write that it had acknowledged itself.
-4. The leader *vouches* for the answer: its next message carries `vouched_round=5`, and its commit index.
+4. The leader *vouches* for (confirms) the response: its next message carries `vouched_round=5`, and its commit index.
 5. Once the follower has applied up to that index, it has every write that was acknowledged before t. Its lag is at most
    the time since t.
 """
@@ -25,7 +26,7 @@ from .messages import AppendRequest
 from .state import FreshnessTarget, PendingVouch, Progress, RoundStart, State
 
 ROUNDS_MAX = 1024
-"""The leader remembers the start of this many rounds. An answer to an older round does not renew the lease."""
+"""The leader remembers the start of this many rounds. A response to an older round does not renew the lease."""
 
 
 def begin(state: State) -> None:
@@ -39,23 +40,24 @@ def begin(state: State) -> None:
     _vouch(state)
 
 
-def on_answer(state: State, progress: Progress, answered_round: int) -> None:
-    """Record that the follower with this `progress` has answered a round."""
-    progress.round = max(progress.round, answered_round)
+def on_response(state: State, progress: Progress, acked_round: int) -> None:
+    """Record that the follower with this `progress` has acknowledged a round."""
+    progress.round = max(progress.round, acked_round)
     if progress.pending_vouch is None and progress.round > progress.vouched_round:
-        # Only a round that starts after this answer arrived proves that this node still led when the answer was sent.
-        progress.pending_vouch = PendingVouch(answered_round=progress.round, needed_round=state.round + 1)
+        # Only a round that starts after this response arrived proves that this node still led when the response was
+        # sent.
+        progress.pending_vouch = PendingVouch(acked_round=progress.round, needed_round=state.round + 1)
     _vouch(state)
 
 
 def find_confirmed_round(state: State) -> int:
-    """Return the latest round that a majority of the members has answered."""
+    """Return the latest round that a majority of the members has acknowledged."""
     own_name = state.configuration.name
     followers = state.followers
     # A leader that is being removed keeps leading until that is committed, but no longer counts.
-    answered = [state.round if name == own_name else followers[name].round for name in state.members]
-    answered.sort()
-    return answered[-state.majority]
+    acked = [state.round if name == own_name else followers[name].round for name in state.members]
+    acked.sort()
+    return acked[-state.majority]
 
 
 def lag_ms(state: State, index: int) -> int:
@@ -74,7 +76,7 @@ def lag_ms(state: State, index: int) -> int:
 
 
 def on_round_heard(state: State, round_number: int) -> None:
-    """Record when this follower first heard of a round. It cannot have answered the round before that time."""
+    """Record when this follower first heard of a round. It cannot have acknowledged the round before that time."""
     if state.rounds_heard:
         latest_round, _ = state.rounds_heard[-1]
         if round_number <= latest_round:
@@ -83,7 +85,7 @@ def on_round_heard(state: State, round_number: int) -> None:
 
 
 def on_vouched(state: State, message: AppendRequest) -> None:
-    """Aim for the freshness of the latest answer for which the leader's message vouches."""
+    """Set the freshness target from the latest response for which the leader's message vouches."""
     vouched_ns = None
     while state.rounds_heard:
         round_number, heard_ns = state.rounds_heard[0]
@@ -111,7 +113,7 @@ def is_fresh(state: State) -> bool:
 
 
 def _vouch(state: State) -> None:
-    """Vouch for the answers that arrived before the latest confirmed round, and advance the leader's own freshness."""
+    """Vouch for the responses that arrived before the latest confirmed round, and advance the leader's freshness."""
     if not state.is_ready_leader():
         return
     confirmed_round = find_confirmed_round(state)
@@ -120,5 +122,5 @@ def _vouch(state: State) -> None:
     for progress in state.followers.values():
         pending = progress.pending_vouch
         if pending is not None and confirmed_round >= pending.needed_round:
-            progress.vouched_round = pending.answered_round
+            progress.vouched_round = pending.acked_round
             progress.pending_vouch = None

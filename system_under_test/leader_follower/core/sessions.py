@@ -5,7 +5,7 @@ requests and sends one at a time. An entry that repeats the last number gets the
 again. An entry with an older number is not applied at all.
 
 The table is bounded and evicts the least recently used session. The log alone decides which that is, so all nodes
-agree. A request of an evicted session is not applied. It is answered as indeterminate ("session-expired"), because its
+agree. A request of an evicted session is not applied. Its outcome is indeterminate ("session-expired"), because its
 first attempt may have succeeded.
 
 >>> sessions = SessionTable()
@@ -14,7 +14,7 @@ first attempt may have succeeded.
 >>> sessions.recall(4, 1), sessions.recall(4, 2)
 (CommandResult(error=None, value=5, version=(2, 9)), None)
 
-Limits: an answer above `REMEMBERED_BYTES_MAX` is not kept; its repetition is answered "answer-forgotten".
+Limits: a response above `REMEMBERED_BYTES_MAX` is not cached; a retry gets "answer-forgotten".
 """
 
 from __future__ import annotations

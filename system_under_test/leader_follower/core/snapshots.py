@@ -7,7 +7,7 @@
 - A snapshot covers only committed entries, so it is normally never rolled back. In unsafe configurations it can be:
   the node then resets to the initial state and copies everything from the leader.
 
-Limits: the state is encoded in one step, between two events, and the node answers nothing meanwhile.
+Limits: the state is encoded in one step, between two events, and the node does not respond meanwhile.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import json
 
 from . import membership
 from .log import Log
-from .messages import NO_VERSION, SaveSnapshot, Snapshot, SnapshotAnswer, SnapshotRequest
+from .messages import NO_VERSION, SaveSnapshot, Snapshot, SnapshotRequest, SnapshotResponse
 from .state import IncomingSnapshot, MembershipChange, Progress, State
 from .store import StateMachine
 
@@ -75,7 +75,7 @@ def install(state: State, snapshot: Snapshot) -> None:
     state.incoming = None
     state.durable_index = 0
     state.verified_index = snapshot.last_index
-    state.answer_due = True
+    state.response_due = True
     state.effects.append(SaveSnapshot(snapshot, replaces=True))
     state.note(f"log and state replaced by a snapshot at {snapshot.version}")
 
@@ -141,7 +141,7 @@ def on_chunk(state: State, source: str, message: SnapshotRequest) -> None:
             )
             install(state, snapshot)
             return
-    answer = SnapshotAnswer(
+    response = SnapshotResponse(
         state.generation, at_index=message.at_index, received=incoming.received, round=message.round
     )
-    state.send(source, answer)
+    state.send(source, response)

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 Role = Literal["follower", "pre-candidate", "candidate", "leader"]
 NEVER_NS = 1 << 62
-"""A time that never comes. `-NEVER_NS` is a time that has always passed."""
+"""A time in the infinite future. `-NEVER_NS` is a time that has always passed."""
 NO_SNAPSHOT = Snapshot(version=NO_VERSION, members_version=NO_VERSION, members=(), state="")
 ROUNDS_REMEMBERED = 1200
 """A minute of heartbeats at the default interval."""
@@ -109,9 +109,9 @@ class RoundStart(NamedTuple):
 
 
 class PendingVouch(NamedTuple):
-    """The leader may vouch for a follower's answer to `answered_round` once a majority has answered `needed_round`."""
+    """The leader may vouch for the response to `acked_round` once a majority acknowledges `needed_round`."""
 
-    answered_round: int
+    acked_round: int
     needed_round: int
 
 
@@ -133,11 +133,11 @@ class Progress:
     probing: bool = True
     """Whether the leader is still searching for the last common entry, one message at a time."""
     round: int = 0
-    """The latest confirmation round that the follower has answered."""
+    """The latest confirmation round that the follower has acknowledged."""
     heard_ns: int = 0
     """When the follower's last message arrived."""
     vouched_round: int = 0
-    """The latest of its answers for which the leader vouches (`rounds.py`)."""
+    """The latest of its responses for which the leader vouches (`rounds.py`)."""
     pending_vouch: PendingVouch | None = None
     sending: Snapshot | None = None
     """The snapshot that is being sent. The leader finishes sending it even if it takes a newer one meanwhile."""
@@ -183,7 +183,7 @@ class State:
     role: Role = "follower"
     leader: str | None = None
     first_leader: str | None = None
-    """The first leader since this node started. Only a planted bug uses it."""
+    """The first leader since this node started. Only a seeded bug uses it."""
     election_deadline_ns: int = NEVER_NS
     leader_heard_ns: int = -NEVER_NS
     votes: set[str] = field(default_factory=set)
@@ -201,7 +201,7 @@ class State:
     # As a follower: replication.
     verified_index: int = 0
     """The log is known to equal the current leader's up to here."""
-    answer_due: bool = False
+    response_due: bool = False
     """Whether new entries wait for the disk, and must be acknowledged once they are on it."""
     round_seen: int = 0
     """The latest round of the current leader, which acknowledgements repeat."""
@@ -254,7 +254,7 @@ class State:
     reads_next: list[WaitingRead] = field(default_factory=list)
     """Leader reads that wait for a confirmation round to begin."""
     reads_in_round: list[WaitingRead] = field(default_factory=list)
-    """Leader reads that wait for a majority to answer `reads_round`."""
+    """Leader reads that wait for a majority to acknowledge `reads_round`."""
     reads_round: int = 0
     reads_by_token: list[WaitingRead] = field(default_factory=list)
     """Session reads that wait until their token is applied."""
@@ -268,7 +268,7 @@ class State:
         self.effects.append(Note(text))
 
     def has_bug(self, name: str) -> bool:
-        """Whether a planted bug is active (`bugs.py`)."""
+        """Whether a seeded bug is active (`bugs.py`)."""
         return self.configuration.bug != "" and self.configuration.has_bug(name)
 
     @property
@@ -277,7 +277,7 @@ class State:
         return self.memberships[-1].members
 
     def is_changing(self) -> bool:
-        """Whether the newest change of the membership is not known to be committed."""
+        """Whether the newest membership change is not known to be committed."""
         return self.memberships[-1].log_index > self.commit_index
 
     @property
@@ -305,7 +305,7 @@ class State:
         return self.store.applied[1]
 
     def is_ready_leader(self) -> bool:
-        """Whether this node leads, and has committed an entry of its own generation.
+        """Whether this node is the leader, and has committed an entry of its own generation.
 
         A new leader has all committed entries in its log, but does not know which of its entries those are. Committing
         one of its own commits all before it, so from then on its commit index is complete (Raft thesis, 6.4).

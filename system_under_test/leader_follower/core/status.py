@@ -1,6 +1,6 @@
-"""Builds the answer to `{"f": "status"}`. These fields need an explanation:
+"""Builds the response to `{"f": "status"}`. These fields need an explanation:
 
-ready       whether this node leads, and has committed an entry of its own generation
+ready       whether this node is the leader, and has committed an entry of its own generation
 members     the members according to this node's log
 lag_ms      an upper bound on the staleness of its reads; null if unknown
 lease_ms    on the leader: the time left on its lease

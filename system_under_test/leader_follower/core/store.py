@@ -29,11 +29,11 @@ from typing import Any
 
 from .commands import CHANGES, COMPARISONS
 from .messages import NO_VERSION, Command, Entry, Version
-from .objects import OperationRefused, StoredObject, apply_operation, kind_of, type_tagged
+from .objects import OperationRejected, StoredObject, apply_operation, kind_of, type_tagged
 from .sessions import CommandResult, SessionTable
 
-ANSWER_BYTES_MAX = 768 * 1024
-"""The most that a transaction may have read, as JSON, so that its answer fits into a frame."""
+RESPONSE_BYTES_MAX = 768 * 1024
+"""The most that a transaction may have read, as JSON, so that its response fits into a frame."""
 TRANSACTION_WRITES = {"w": "write", "append": "append"}
 """The parts of a transaction that write, and the operation that each performs."""
 
@@ -51,7 +51,7 @@ class StateMachine:
         self.applied: Version = NO_VERSION
         """Version of the last applied entry."""
         self.tears_transactions = False
-        """A planted bug: the last key that a transaction wrote changes only after the next entry."""
+        """A seeded bug: the last key that a transaction wrote changes only after the next entry."""
         self._delayed_writes: Objects = {}
 
     def read(self, key: Any) -> tuple[Any, Version]:
@@ -113,7 +113,7 @@ class StateMachine:
             return CommandResult(error=None, value=None, version=self.applied)
         try:
             value = _apply_to_key(self._objects, f, key, arguments, self.applied)
-        except OperationRefused as rejection:
+        except OperationRejected as rejection:
             stored = self._objects.get(type_tagged(key))
             seen_version = NO_VERSION if stored is None else stored.version
             return CommandResult(error=rejection.error, value=rejection.value, version=seen_version)
@@ -128,9 +128,9 @@ class StateMachine:
                 staged[tagged_key] = self._objects[tagged_key].copy()
         try:
             results = [self._run_part(part, staged) for part in parts]
-            if len(json.dumps(results, separators=(",", ":"))) > ANSWER_BYTES_MAX:
-                raise OperationRefused("too-large")
-        except OperationRefused as rejection:
+            if len(json.dumps(results, separators=(",", ":"))) > RESPONSE_BYTES_MAX:
+                raise OperationRejected("too-large")
+        except OperationRejected as rejection:
             return CommandResult(error=rejection.error, value=None, version=self.applied)
         if self.tears_transactions and len(staged) > 1:
             last_key, last_object = staged.popitem()
@@ -164,14 +164,14 @@ def _scan(objects: Objects, f: str, query: list[Any]) -> dict[str, Any]:
 
 
 def _apply_to_key(objects: Objects, f: str, key: Any, arguments: list[Any], version: Version) -> Any:
-    """Apply one operation to one key. If it raises OperationRefused, `objects` is unchanged."""
+    """Apply one operation to one key. If it raises OperationRejected, `objects` is unchanged."""
     tagged_key = type_tagged(key)
     kind = kind_of(f)
     target = objects.get(tagged_key)
     if target is None or (target.kind != kind and target.is_null()):
         target = StoredObject(kind)
     if target.kind != kind:
-        raise OperationRefused("wrong-type")
+        raise OperationRejected("wrong-type")
     _, index = version
     value = apply_operation(target, f, arguments, index)
     target.version = version

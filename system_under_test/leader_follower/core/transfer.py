@@ -1,17 +1,17 @@
-"""Transfer: the leader hands over to a chosen node, without waiting for an election timeout.
+"""Leadership transfer: the leader hands over to a chosen node, without waiting for an election timeout.
 
 The leader rejects writes during a transfer (Raft thesis, 3.10). Once the target has the whole log, the leader releases
-its lease and tells the target to campaign. The target's vote requests name the released lease, so followers may vote at
-once. After an election timeout, the leader abandons the transfer. It continues without a lease for the rest of its
-generation, since votes may still be in flight.
+its lease and tells the target to campaign. The target's vote requests identify the released lease, so followers may
+vote immediately. After an election timeout, the leader abandons the transfer. It continues without a lease for the rest
+of its generation, since votes may still be in flight.
 
-The old leader answers `ok` once it follows the target, a rejection if another node won, and `indeterminate` after the
+The old leader returns `ok` once it follows the target, a rejection if another node won, and `indeterminate` after the
 timeout.
 """
 
 from __future__ import annotations
 
-from . import answers, lease
+from . import lease, responses
 from .messages import Request, StandNow
 from .state import State, Transfer
 
@@ -20,15 +20,15 @@ def on_transfer(state: State, request: Request) -> None:
     """Begin a transfer, or reject it."""
     target = request.key
     if state.role != "leader":
-        answers.reject(state, request.reference, "not-leader")
+        responses.reject(state, request.reference, "not-leader")
     elif state.configuration.election == "none":
-        answers.reject(state, request.reference, "no-elections")
+        responses.reject(state, request.reference, "no-elections")
     elif target not in state.members:
-        answers.reject(state, request.reference, f"no-member: {target}")
+        responses.reject(state, request.reference, f"no-member: {target}")
     elif state.transfer is not None:
-        answers.reject(state, request.reference, "transfer-in-progress")
+        responses.reject(state, request.reference, "transfer-in-progress")
     elif target == state.configuration.name:
-        answers.send_value(state, request.reference, "ok", target, state.log.last_version())
+        responses.send_value(state, request.reference, "ok", target, state.log.last_version())
     else:
         state.note(f"handing over to {target}")
         deadline_ns = state.now_ns + state.configuration.election_timeout_ns
@@ -49,15 +49,15 @@ def on_progress(state: State) -> None:
 
 
 def on_leader(state: State) -> None:
-    """Answer the transfer request, now that the old leader knows its successor."""
+    """Respond to the transfer request, now that the old leader knows its successor."""
     if state.transfer is None or state.leader is None:
         return
     transfer = state.transfer
     state.transfer = None
     if state.leader == transfer.target:
-        answers.send_value(state, transfer.reference, "ok", transfer.target, state.applied())
+        responses.send_value(state, transfer.reference, "ok", transfer.target, state.applied())
     else:
-        answers.reject(state, transfer.reference, f"other-leader: {state.leader}")
+        responses.reject(state, transfer.reference, f"other-leader: {state.leader}")
 
 
 def expire(state: State) -> None:
@@ -66,4 +66,4 @@ def expire(state: State) -> None:
         transfer = state.transfer
         state.transfer = None
         state.note(f"handing over to {transfer.target} did not succeed in time")
-        answers.send_indeterminate(state, transfer.reference, "not-transferred")
+        responses.send_indeterminate(state, transfer.reference, "not-transferred")

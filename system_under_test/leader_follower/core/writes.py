@@ -1,10 +1,10 @@
-"""The leader appends client commands to its log, and answers them when their entries are applied."""
+"""The leader appends client commands to its log, and responds when their entries are applied."""
 
 from __future__ import annotations
 
 from typing import Any
 
-from . import answers, planted_shortcuts, replication
+from . import replication, responses, seeded_shortcuts
 from .commands import build_command, wrap_in_session
 from .messages import Reference, Request
 from .state import State, WaitingWrite
@@ -18,23 +18,23 @@ def build_request_command(request: Request) -> list[Any]:
 
 
 def submit(state: State, reference: Reference, command: list[Any]) -> None:
-    """Append a command to the log, where its client waits until `replication.apply_committed` answers it.
+    """Append a command to the log, where its client waits until `replication.apply_committed` responds.
 
     A rejection must come before the command is appended. Afterwards, nobody can promise that it has no effect.
     """
     if state.role != "leader":
-        answers.reject(state, reference, "not-leader")
+        responses.reject(state, reference, "not-leader")
     elif state.transfer is not None:
-        answers.reject(state, reference, "transferring")
+        responses.reject(state, reference, "transferring")
     elif state.disk_full:
-        answers.reject(state, reference, "disk-full")
+        responses.reject(state, reference, "disk-full")
     elif len(state.writes) >= WAITING_WRITES_MAX:
-        answers.reject(state, reference, "busy")
+        responses.reject(state, reference, "busy")
     else:
-        command = planted_shortcuts.rewrite_command(state, command)
+        command = seeded_shortcuts.rewrite_command(state, command)
         entry = replication.append_as_leader(state, command)
         deadline_ns = state.now_ns + state.configuration.wait_ns
-        if not planted_shortcuts.answer_early(state, reference, entry):
+        if not seeded_shortcuts.respond_early(state, reference, entry):
             state.writes[entry.index] = WaitingWrite(deadline_ns, entry.generation, reference)
 
 
@@ -43,7 +43,7 @@ def expire(state: State) -> None:
     while state.writes and next_deadline_ns(state) <= state.now_ns:
         oldest_index = next(iter(state.writes))
         waiting = state.writes.pop(oldest_index)
-        answers.send_interrupted(state, waiting.reference, "not-replicated")
+        responses.send_interrupted(state, waiting.reference, "not-replicated")
 
 
 def next_deadline_ns(state: State) -> int:

@@ -1,14 +1,14 @@
 """The server: drives the pure node on an asyncio loop, real or simulated, over sockets and a disk.
 
-It runs on one thread. Each incoming frame is an event, whose effects are carried out at once, in order. All entries
+It runs on one thread. Each incoming frame is an event, whose effects are executed immediately, in order. All entries
 appended during one iteration of the loop are written and synced together (group commit). Only then does the node learn
 that they are durable, and acknowledge them.
 
 On a full disk, the node rejects new writes and keeps retrying the pending ones. Any other disk error stops the server,
 because it is unknown what a failed sync has lost.
 
-Limits: everything is bounded (connections, buffers, frames, waiting requests); a client that does not read its answers
-is cut off.
+Limits: everything is bounded (connections, buffers, frames, waiting requests); a client that does not read its
+responses is disconnected.
 """
 
 from __future__ import annotations
@@ -98,7 +98,7 @@ def _recover(machine: Machine, configuration: Configuration) -> tuple[WriteAhead
 
 
 class NodeServer:
-    """Runs one `StoreNode`: turns frames and timers into its events, and carries out its effects."""
+    """Runs one `StoreNode`: turns frames and timers into its events, and executes its effects."""
 
     def __init__(
         self, machine: Machine, addresses: Mapping[str, tuple[str, int]], configuration: Configuration
@@ -163,7 +163,7 @@ class NodeServer:
     # ── events in, effects out ───────────────────────────────────────────────────────────────────────────────────────
 
     def _handle(self, event: Event) -> None:
-        """Pass an event to the node and carry out its effects. Any error stops the node, whose state is suspect."""
+        """Pass an event to the node and execute its effects. Any error stops the node, whose state is suspect."""
         if self._failed.done():
             return
         try:
@@ -182,7 +182,7 @@ class NodeServer:
             self._loop.call_soon(self._flush)
 
     def _carry_out(self, effect: Effect) -> None:
-        """Carry out one effect. The cases are ordered by frequency."""
+        """Execute one effect. The cases are ordered by frequency."""
         if isinstance(effect, Send):
             # Send nothing while a vote or generation is not durable yet.
             if self._unsaved_hard_state is None:
@@ -191,8 +191,8 @@ class NodeServer:
         elif isinstance(effect, Append):
             self._wal.append(effect.entries)
         elif isinstance(effect, Reply):
-            (connection, number), answer = effect
-            self._reply(connection, {"id": number, **answer})
+            (connection, number), response = effect
+            self._reply(connection, {"id": number, **response})
         elif isinstance(effect, SaveHardState):
             self._unsaved_hard_state = effect
             self._save_hard_state()
@@ -217,10 +217,10 @@ class NodeServer:
             self._last_message = message
         return self._last_frame
 
-    def _reply(self, connection: int, answer: dict[str, object]) -> None:
+    def _reply(self, connection: int, response: dict[str, object]) -> None:
         client = self._connections.get(connection)
         if client is not None:
-            client.reply(encode(answer))
+            client.reply(encode(response))
 
     # ── disk ─────────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -395,8 +395,8 @@ class NodeServer:
         try:
             request = parse_request(connection, frame)
         except BadRequest as error:
-            answer = {"status": "refused", "error": f"bad-request: {error}", "node": self._configuration.name}
-            self._reply(connection, {"id": request_id(frame), **answer})
+            response = {"status": "refused", "error": f"bad-request: {error}", "node": self._configuration.name}
+            self._reply(connection, {"id": request_id(frame), **response})
             return
         self._handle(request)
 
@@ -438,7 +438,7 @@ class InboundConnection(asyncio.Protocol):
         self._number = 0
 
     def reply(self, frame: bytes) -> None:
-        """Send an answer. A client that does not read its answers is disconnected."""
+        """Send a response. A client that does not read its responses is disconnected."""
         transport = self._transport
         if transport.is_closing():
             return
@@ -448,7 +448,7 @@ class InboundConnection(asyncio.Protocol):
         transport.write(frame)
 
     def abort(self) -> None:
-        """Close at once, without sending what is buffered."""
+        """Close immediately, without sending what is buffered."""
         self._transport.abort()
 
 

@@ -1,7 +1,7 @@
 """The two small files beside the log: the node's vote and its latest snapshot. Each is replaced atomically.
 
 The new content is written to another file, synced, renamed over the old one, and the new name is synced too. So a crash
-at any moment leaves either the old or the new content, whole.
+at any moment leaves either the old or the new content, intact.
 
 >>> from random import Random
 >>> from splitbrain.harness.environments.simulation.disk import SimDisk
@@ -52,10 +52,10 @@ def save_hard_state(disk: Disk, generation: int, vote: Vote) -> None:
 def load_snapshot(disk: Disk, *, checked: bool = True) -> tuple[Snapshot | None, int]:
     """Return the snapshot and the first segment of the log that goes with it; (None, 1) on a disk without a snapshot.
 
-    With `checked` off (a planted bug) the checksum is not compared.
+    With `checked` off (a seeded bug) the checksum is not compared.
 
     Raises:
-        CorruptLog: The file is damaged. The log no longer holds the entries that it stood for.
+        CorruptLog: The file is damaged. The log no longer holds the entries that it covered.
     """
     saved = _load(disk, SNAPSHOT, "the log no longer holds the entries that it stood for", checked=checked)
     if saved is None:
@@ -83,7 +83,7 @@ def _load(disk: Disk, name: str, consequence: str, *, checked: bool = True) -> A
     data = disk.read(name)
     if not _is_intact(data, checked=checked):
         raise CorruptLog(f"{name} is damaged: {consequence}")
-    # If the process was killed between rename and sync, a power cut could still bring back the old file.
+    # If the process was killed between rename and sync, a power loss could still bring back the old file.
     disk.sync(name)
     return json.loads(data[HEADER.size :])
 

@@ -6,14 +6,14 @@ commit).
 
 - Segments are append-only. A divergent tail is not truncated on disk: during recovery, an entry with a repeated index
   replaces the earlier one and all after it. So a crash cannot interrupt a truncation.
-- A broken frame at the very end is a torn write that was never acknowledged, and recovery cuts it off. A broken frame
+- A broken frame at the very end is a torn write that was never acknowledged, and recovery truncates it. A broken frame
   before an intact one may have been acknowledged, so recovery raises `CorruptLog`. (A frame cannot appear inside
   another's payload: its length starts with a zero byte, which JSON never contains.)
 - A complete last frame with a wrong checksum is also corruption. A torn write is too short, or has zeros in place of
   the missing bytes.
-- A snapshot names the first segment that goes with it; whole segments before that one are removed. A gap in the log is
+- A snapshot records the first segment that follows it; whole segments before that one are removed. A gap in the log is
   accepted only where the snapshot covers it: an unsynced tail can be gone while the snapshot is there.
-- A new segment is begun only after the full one was synced, so only the last can have a torn tail.
+- A new segment is started only after the full one was synced, so only the last can have a torn tail.
 
 >>> from random import Random
 >>> from splitbrain.harness.environments.simulation.disk import SimDisk
@@ -28,7 +28,7 @@ commit).
 True
 
 Limits: a log that was truncated after its sync is mistaken for a torn write. An intact frame after a hole is mistaken
-for corruption; with fsync `never`, a power cut can cause that on file systems that reorder writes.
+for corruption; with fsync `never`, a power loss can cause that on file systems that reorder writes.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ def encode_frame(payload: bytes) -> bytes:
 def frame_at(data: bytes, offset: int, *, checked: bool = True) -> bytes | None:
     """Return the payload of the frame at `offset`, or None if no intact frame starts there.
 
-    With `checked` off, which is a planted bug, the checksum is not compared.
+    With `checked` off, which is a seeded bug, the checksum is not compared.
     """
     if offset + HEADER.size > len(data):
         return None
@@ -113,14 +113,14 @@ class WriteAheadLog:
         keep_torn: bool = False,
         checked: bool = True,
     ) -> tuple[WriteAheadLog, list[Entry]]:
-        """Recover the log, cutting off a torn tail. Returns the log and its entries after `base`.
+        """Recover the log, truncating a torn tail. Returns the log and its entries after `base`.
 
         Args:
-            segment_bytes: The size at which a new segment begins.
+            segment_bytes: The size at which a new segment starts.
             first: The number of the first segment that is needed. Earlier ones are removed.
             base: The last entry that the snapshot covers.
-            keep_torn: A planted bug: leave a torn tail in place.
-            checked: False is a planted bug: ignore checksums.
+            keep_torn: A seeded bug: leave a torn tail in place.
+            checked: False is a seeded bug: ignore checksums.
 
         Raises:
             CorruptLog: Entries that may have been acknowledged are damaged or missing.
@@ -161,7 +161,7 @@ class WriteAheadLog:
     def write(self) -> Version:
         """Write the buffered entries and return the last one's version. After an OSError they stay buffered."""
         assert self._pending
-        self._cut_failed_write()
+        self._truncate_failed_write()
         if self._segment_size >= self._segment_bytes:
             self._disk.sync(_segment_name(self._segment))
             self._segment += 1
@@ -215,8 +215,8 @@ class WriteAheadLog:
             self._disk.sync(_segment_name(self._segment))
             self.unsynced = False
 
-    def _cut_failed_write(self) -> None:
-        """Cut away what a failed write may have left."""
+    def _truncate_failed_write(self) -> None:
+        """Truncate what a failed write may have left."""
         if self._may_be_torn and _segment_name(self._segment) in self._disk.list():
             self._disk.truncate(_segment_name(self._segment), self._segment_size)
         self._may_be_torn = False
@@ -300,7 +300,7 @@ def _raise_unless_torn(name: str, data: bytes, offset: int, *, is_last_segment: 
     """Raise CorruptLog unless an interrupted write can explain the broken frame at `offset`."""
     for later in range(offset + 1, len(data) - HEADER.size):
         if frame_at(data, later):
-            raise CorruptLog(f"{name} is damaged at byte {offset}, and whole again at byte {later}: not a torn write")
+            raise CorruptLog(f"{name} is damaged at byte {offset}, and intact again at byte {later}: not a torn write")
     if not is_last_segment:
         raise CorruptLog(f"{name} is damaged at byte {offset}, and is not the last segment: not a torn write")
     if _is_complete(data[offset:]):

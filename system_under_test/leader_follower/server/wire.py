@@ -14,22 +14,22 @@ from typing import Any, get_origin, get_type_hints
 
 from ..core.commands import is_command
 from ..core.messages import (
-    AcceptAnswer,
     AcceptRequest,
-    AppendAnswer,
+    AcceptResponse,
     AppendRequest,
+    AppendResponse,
     Decided,
     Entry,
     Forward,
-    ForwardAnswer,
+    ForwardResponse,
     Message,
-    PrepareAnswer,
     PrepareRequest,
-    SnapshotAnswer,
+    PrepareResponse,
     SnapshotRequest,
+    SnapshotResponse,
     StandNow,
-    VoteAnswer,
     VoteRequest,
+    VoteResponse,
     fast_tuple,
 )
 from .json_text import from_json, to_json
@@ -39,19 +39,19 @@ FRAME_BYTES_MAX = 1 << 20
 
 _CLASSES: dict[str, type[Any]] = {
     "vote?": VoteRequest,
-    "vote!": VoteAnswer,
+    "vote!": VoteResponse,
     "prepare?": PrepareRequest,
-    "prepare!": PrepareAnswer,
+    "prepare!": PrepareResponse,
     "accept?": AcceptRequest,
-    "accept!": AcceptAnswer,
+    "accept!": AcceptResponse,
     "decided": Decided,
     "stand": StandNow,
     "append?": AppendRequest,
-    "append!": AppendAnswer,
+    "append!": AppendResponse,
     "snapshot?": SnapshotRequest,
-    "snapshot!": SnapshotAnswer,
+    "snapshot!": SnapshotResponse,
     "forward?": Forward,
-    "forward!": ForwardAnswer,
+    "forward!": ForwardResponse,
 }
 """Each message's class, by its name on the wire."""
 _NAMES = {message_class: name for name, message_class in _CLASSES.items()}
@@ -83,7 +83,7 @@ def encode(value: Any) -> bytes:
     """Encode a value as one frame. Raises ValueError if it is too large or not valid JSON."""
     payload = to_json(value).encode()
     if len(payload) > FRAME_BYTES_MAX:
-        raise ValueError(f"a frame of {len(payload)} bytes; the most is {FRAME_BYTES_MAX}")
+        raise ValueError(f"a frame of {len(payload)} bytes; the maximum is {FRAME_BYTES_MAX}")
     return LENGTH.pack(len(payload)) + payload
 
 
@@ -103,7 +103,7 @@ class Decoder:
         while offset + LENGTH.size <= size:
             (length,) = LENGTH.unpack_from(data, offset)
             if length > FRAME_BYTES_MAX:
-                raise BadFrame(f"a frame of {length} bytes; the most is {FRAME_BYTES_MAX}")
+                raise BadFrame(f"a frame of {length} bytes; the maximum is {FRAME_BYTES_MAX}")
             start = offset + LENGTH.size
             if start + length > size:
                 break
@@ -121,7 +121,7 @@ def encode_message(source: str, message: Message) -> bytes:
 def decode_message(value: list[Any]) -> tuple[str, Message]:
     """Validate a peer's frame and return (source, message). Raises BadFrame if it is malformed."""
     if len(value) < 2 or type(value[0]) is not str or type(value[1]) is not str or value[1] not in _CLASSES:
-        raise BadFrame("no message of a node")
+        raise BadFrame("not a peer message")
     source, name, *fields = value
     if list(map(type, fields)) != _FIELD_TYPES[name]:
         raise BadFrame(f"a message {name} with wrong fields")
@@ -132,9 +132,9 @@ def decode_message(value: list[Any]) -> tuple[str, Message]:
     if message_class is AppendRequest:
         fields[_ENTRIES_FIELD] = _decode_entries(fields[_ENTRIES_FIELD], fields[_PREVIOUS_INDEX_FIELD])
     elif message_class is SnapshotRequest and any(type(member) is not str for member in fields[_MEMBERS_FIELD]):
-        raise BadFrame("a snapshot with members that are no names")
+        raise BadFrame("a snapshot with invalid member names")
     elif message_class is Forward and not is_command(fields[_COMMAND_FIELD]):
-        raise BadFrame("a command passed on that is none")
+        raise BadFrame("an invalid forwarded command")
     return source, fast_tuple(message_class, fields)
 
 

@@ -80,7 +80,7 @@ def test_the_time_to_converge_ends_with_the_last_read_that_lags(model, calls):
     # The first add is acknowledged at 1 s, and the second read begins at 6 s.
     verdict = check(history_of(model, *calls))
     assert verdict.measures == {"convergence_s": 5.0}
-    assert "Time to converge: at least 5.000 s" in verdict.summary
+    assert "Convergence time: at least 5.000 s" in verdict.summary
 
 
 @pytest.mark.parametrize(

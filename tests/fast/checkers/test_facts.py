@@ -1,4 +1,4 @@
-"""The analysis and the reports read facts from verdicts. Neither a sentence nor the name of a checker decides anything."""
+"""The analysis and the reports read facts from verdicts. Neither a message nor a checker's name decides anything."""
 
 import dataclasses
 import json
@@ -122,7 +122,7 @@ def make_fake_checker(answer, **info):
         ("coverage", "untested", "untested"),
     ],
 )
-def test_the_role_says_what_an_answer_means(role, valid_alone, unknown_beside_a_valid_one):
+def test_the_role_determines_what_a_result_means(role, valid_alone, unknown_beside_a_valid_one):
     def outcome(*checkers):
         return analyze(history_of("register", (0, "read", None, 1)), checkers, Budget()).outcome
 
@@ -132,7 +132,7 @@ def test_the_role_says_what_an_answer_means(role, valid_alone, unknown_beside_a_
 
 
 @pytest.mark.parametrize(("needs_real_time", "answer"), [(True, "unknown"), (False, "invalid")])
-def test_a_plugin_says_whether_it_needs_real_time(needs_real_time, answer):
+def test_a_plugin_declares_whether_it_needs_real_time(needs_real_time, answer):
     history = history_of("register", order="session")
     checker = adapt_to_event_order(make_fake_checker("invalid", needs_real_time=needs_real_time), history.header)
     assert checker.check(history, Budget()).answer == answer

@@ -164,7 +164,7 @@ def test_an_element_that_no_successful_read_can_show_is_undecided(checker):
     assert "not read after" in verdict.reason or "no set was read after" in verdict.reason
 
 
-def test_a_set_counts_each_kind_of_damage_once():
+def test_a_set_counts_each_anomaly_type_once():
     counterexample = [
         (0, "add", 1, 1),
         (0, "add", 2, 2),
@@ -288,7 +288,7 @@ def test_idle_time_does_not_count_as_slow_recovery():
     assert Availability(recovery_s_max=0.5).check(idle, Budget(10)).answer == "valid"
 
 
-def test_a_recovery_that_never_comes_is_too_slow_once_clients_asked_for_longer():
+def test_a_recovery_that_never_comes_is_too_slow_once_clients_tried_for_longer():
     unanswered = timed_history(*UNTIL_THE_KILL_ENDS, (4.1, 0, "invoke", "read", None), (4.9, 0, "info", "read", None))
     [slow] = Availability(recovery_s_max=0.5).check(unanswered, Budget(10)).anomalies
     assert "was served never, in 0.90 s" in slow.sentence
@@ -365,7 +365,7 @@ def test_a_panic_in_a_node_log_is_found_with_its_line(tmp_path):
     assert search_logs(tmp_path).counts == {"files": 2, "lines": 5, "anomalies": 0}
 
 
-def test_the_product_says_which_lines_mean_a_crash(tmp_path):
+def test_the_product_declares_which_lines_mean_a_crash(tmp_path):
     """Patroni logs a traceback whenever etcd is away, and goes on."""
     (tmp_path / "n1").mkdir()
     log = tmp_path / "n1" / "out.log"
@@ -462,31 +462,31 @@ def test_a_dead_thread_or_child_process_is_a_crash(tmp_path, line):
         ["Exception in thread a:", "Traceback (most recent call last):", "  File", "OSError: Input/output error"],
     ],
 )
-def test_damage_excuses_only_the_crash_reports_that_name_it(tmp_path, report):
+def test_damage_exempts_only_the_crash_reports_that_name_it(tmp_path, report):
     lines = [PANIC, *report, *["all is well"] * 5, PANIC]
     assert find_crash_lines(tmp_path, lines, damaged=frozenset({"n1"})) == [1, len(lines)]
     assert 2 in find_crash_lines(tmp_path, lines, damaged=frozenset({"n2"}))
 
 
-def test_a_normal_exit_excuses_only_the_crash_that_caused_it(tmp_path):
+def test_a_normal_exit_exempts_only_the_crash_that_caused_it(tmp_path):
     lines = [PANIC, note_exit(75), PANIC, note_exit(101), PANIC]
     assert find_crash_lines(tmp_path, lines, allowed_exits={"n1/server.log": {75, 101}}) == [1, 5]
     assert find_crash_lines(tmp_path, lines, allowed_exits={"n1/manager.log": {75, 101}}) == [1, 3, 5]
 
 
-def test_an_allowed_exit_does_not_excuse_a_crash_that_the_server_survived_long_before(tmp_path):
+def test_an_allowed_exit_does_not_exempt_a_crash_that_the_server_survived_long_before(tmp_path):
     lines = [PANIC, *["served a request"] * 30, PANIC, *["\tat a.b(A.java:1)"] * 30, note_exit(101)]
     assert find_crash_lines(tmp_path, lines, allowed_exits={"n1/server.log": {101}}) == [1]
 
 
-def test_an_allowed_abort_excuses_a_long_report_in_any_format_but_no_earlier_one(tmp_path):
+def test_an_allowed_abort_exempts_a_long_report_in_any_format_but_no_earlier_one(tmp_path):
     report = [PANIC, *["served a request"] * 25, PANIC, *['{"msg": "Frame"}'] * 110]
     lines = [PANIC, *["served a request"] * 55, *report, note_exit(134)]
     assert find_crash_lines(tmp_path, lines, allowed_exits={"n1/server.log": {134}}) == [1]
 
 
 @pytest.mark.parametrize("line", DETECTED)
-def test_nothing_excuses_the_report_of_a_sanitizer(tmp_path, line):
+def test_nothing_exempts_the_report_of_a_sanitizer(tmp_path, line):
     excuses = {"damaged": frozenset({"n1"}), "allowed_exits": {"n1/server.log": {1}}}
     assert find_crash_lines(tmp_path, [line, note_exit(1)], **excuses) == [1]
 

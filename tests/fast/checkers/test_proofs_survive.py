@@ -9,7 +9,7 @@ import pytest
 
 from splitbrain.base import deadline
 from splitbrain.checkers.core import verdict_builders
-from splitbrain.checkers.core.compose import check_here
+from splitbrain.checkers.core.compose import check_in_process
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.recheck import verify
 from splitbrain.checkers.datatypes import AppendOnly
@@ -43,7 +43,7 @@ def make_history(model: str, operations: Sequence[Operation]) -> History:
 @pytest.mark.parametrize(
     ("checker", "model", "operations", "owner", "step"),
     [
-        (Transactions(), "rw-register", REPEATED, RegisterCheck, "analyze"),
+        (Transactions(), "rw-register", REPEATED, RegisterCheck, "check"),
         (Transactions(), "list-append", FRACTURED, dependency_graph, "sort_components"),
         (Sessions(), "session", STALE, sessions._SessionCheck, "_decide"),
         (AppendOnly(), "list", [("append", 1), ("append", 2), ("read", [])], GrowOnlyObject, "_describe_missing"),
@@ -65,7 +65,7 @@ def test_a_violation_stands_if_the_time_ends_right_after_it_was_found(
     monkeypatch.setattr(owner, step, find_slowly)
     monkeypatch.setattr(deadline, "now_ns", lambda: now_ns)
     history = make_history(model, operations)
-    verdict = check_here(history, checker, Budget(10.0))
+    verdict = check_in_process(history, checker, Budget(10.0))
     assert now_ns, "the step was never reached"
     assert verdict.answer == "invalid", verdict.reason
     assert verify(history, verdict, checker) == []

@@ -25,10 +25,10 @@ PACKAGE_OF = {"yaml": "pyyaml"}
 
 
 def read_documented_reasons(heading: str) -> dict[str, str]:
-    """Return the reason for each dependency, from the table below a heading of docs/reference/dependencies.md."""
-    source = documents.text(Path("docs/reference/dependencies.md"))
+    """Return the reason for each dependency, from the table below a heading of docs/contributing/dependencies.md."""
+    source = documents.text(Path("docs/contributing/dependencies.md"))
     section = re.search(rf"^## {heading}\n(.*?)(?=^## |\Z)", source, re.MULTILINE | re.DOTALL)
-    assert section, f"docs/reference/dependencies.md has no section {heading!r}"
+    assert section, f"docs/contributing/dependencies.md has no section {heading!r}"
     rows = [line for line in section[1].splitlines() if "|" in line]
     reasons = {}
     for row in rows[2:]:  # after the header and its rule

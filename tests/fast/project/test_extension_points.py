@@ -10,14 +10,14 @@ from splitbrain import run_plan
 from splitbrain.harness.analysis import exemptions
 from splitbrain.harness.analysis.exemptions import CheckedRun
 from splitbrain.harness.health.exemptions import Exemption
-from splitbrain.harness.health.recorded_run import RecordedRun, Requirement
+from splitbrain.harness.health.recorded_run import CoverageRequirement, RecordedRun
 from splitbrain.harness.runs import controller
 from splitbrain.harness.runs.monitors import catalogue
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.recovery import Probe
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.plan import Plan
-from splitbrain.verdicts.result import Gap
+from splitbrain.verdicts.result import CoverageGap
 from tests.support.scripted_service import Service, run_service
 
 
@@ -29,24 +29,24 @@ def skewed_leases(run: CheckedRun) -> Iterator[Exemption]:
 
 
 class HasLeader(Probe):
-    """Some node leads."""
+    """The cluster has a leader."""
 
     name = "has leader"
 
     async def ask(self, node: str) -> str:
         status = await self.run.servers.cluster_status()
-        return "" if status.leader else "no node leads"
+        return "" if status.leader else "there is no leader"
 
 
-def _need_a_sample(run: RecordedRun) -> Iterator[Gap]:
+def _need_a_sample(run: RecordedRun) -> Iterator[CoverageGap]:
     if run.find_marker("sample") is None:
-        yield Gap("No sample was taken.", "Raise --time-limit.")
+        yield CoverageGap("No sample was taken.", "Raise --time-limit.")
 
 
 class Sampler(Monitor):
-    """Records who leads at the end of the main phase, in runs with faults."""
+    """Records the leader at the end of the main phase, in runs with faults."""
 
-    requirements: ClassVar[Mapping[str, Requirement]] = {"samples": Requirement([_need_a_sample])}
+    requirements: ClassVar[Mapping[str, CoverageRequirement]] = {"samples": CoverageRequirement([_need_a_sample])}
 
     @staticmethod
     def applies_to(plan: Plan) -> bool:
@@ -87,7 +87,7 @@ def test_a_run_is_untested_if_the_probe_fails_or_the_sample_is_missing(monkeypat
     result = run_service(Service(), tmp_path).result
     assert result.outcome == "untested"
     details = " ".join(gap.detail for gap in result.gaps if not gap.is_tolerated)
-    assert "no node leads" in details
+    assert "there is no leader" in details
     assert "No sample was taken." in details
 
 

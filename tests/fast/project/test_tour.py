@@ -9,7 +9,7 @@ import pytest
 
 from tests.support import ROOT
 
-TOUR = (ROOT / "docs/explanation/tour.md").read_text(encoding="utf-8")
+TOUR = (ROOT / "docs/contributing/tour.md").read_text(encoding="utf-8")
 # A stop is a numbered item that starts with a path, as in "1. **`splitbrain/plan.py`** …". It ends at the next item or
 # heading.
 STOP = re.compile(r"^\d+\. \*\*`([^`]+)`\*\*(.*?)(?=^\d+\. |^## |\Z)", re.MULTILINE | re.DOTALL)

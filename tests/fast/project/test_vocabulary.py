@@ -1,4 +1,4 @@
-"""Keeps old words out of source and documents; docs/reference/glossary.md has those to use."""
+"""Keeps retired terms out of the source and the documents."""
 
 from __future__ import annotations
 
@@ -21,6 +21,22 @@ INSTEAD = {
     r"cannot be had": "is not available",
     r"admits? (?:an|no) order": "linearizable, or not linearizable",
     r"\w*_told|told_\w+|_said": "format_…, describe_… or parse_…",
+    r"plug-ins?": "plugin",
+    r"fail-overs?": "failover",
+    r"folders?": "directory",
+    r'episodes?(?!":)': "fault scenario",  # but not the retired plan key in RENAMED_FIELDS
+    r"story|stories": "counterexample",
+    r"judge[sd]?|judging|judge?ments?": "check (a history), or analyze (a run)",
+    r"practice stores?": "leader-follower",
+    r"processor time": "CPU time",
+    r"kinds? of faults?": "fault type",
+    r"planted bugs?": "seeded bug",
+    r"accuse[sd]?|false alarms?": "false positive",
+    r"false greens?": "false negative",
+    r"mend(?:s|ed)?": "repair, or fix",
+    r"unasked": "unexpectedly",
+    r"whole again": "healed",
+    r"strangers?": "untrusted",
 }
 """Old words, and what to write for them."""
 OLD = re.compile(r"(?<![\w-])(?:" + "|".join(f"({words})" for words in INSTEAD) + r")(?![\w-])", re.IGNORECASE)
@@ -44,7 +60,7 @@ def find_old_words(path: str, text: str) -> Iterator[str]:
             yield f"{path}:{number}: {match[0]!r}; write {replacement}"
 
 
-def test_source_and_documents_use_the_words_of_the_glossary() -> None:
+def test_source_and_documents_use_no_retired_term() -> None:
     problems: list[str] = []
     for path, text in read_texts():
         problems += find_old_words(path, text)
@@ -52,11 +68,11 @@ def test_source_and_documents_use_the_words_of_the_glossary() -> None:
 
 
 @pytest.mark.parametrize(
-    "line", ["A write in doubt.", "def _told(op):", "faults_told = 1", "VACUOUS", "They admit no order."]
+    "line", ["A write in doubt.", "def _told(op):", "faults_told = 1", "VACUOUS", "They admit no order.", "A plug-in."]
 )
 def test_an_old_word_is_caught(line: str) -> None:
     assert len(list(find_old_words("x.py", line))) == 1
 
 
 def test_similar_words_are_let_through() -> None:
-    assert not OLD.search("a knotted, stranded doubt-told-as-rejection; in doubtful cases")
+    assert not OLD.search("a knotted, stranded doubt-told-as-rejection; in doubtful cases, a history of amended runs")

@@ -11,8 +11,8 @@ from splitbrain.history.circumstances import list_circumstances
 from splitbrain.reports.ci.junit import render_junit
 from splitbrain.reports.ci.markdown import render_markdown
 from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
+from splitbrain.reports.coverage import list_untested
 from splitbrain.reports.html import Content, render_html
-from splitbrain.reports.strength import list_untested
 from splitbrain.reports.terminal.coverage import (
     format_figures,
     list_coverage_lines,
@@ -20,7 +20,7 @@ from splitbrain.reports.terminal.coverage import (
     summarize_coverage,
 )
 from splitbrain.reports.terminal.report import print_verdict
-from splitbrain.verdicts.result import Claim, Counts, FaultHits, Gap, Result
+from splitbrain.verdicts.result import Counts, CoverageGap, FaultHits, RequirementResult, Result
 from tests.support.made_evidence import build_evidence
 
 HITS = {("kill", "leader", "steady"): 3, ("kill", "follower", "recovering"): 1}
@@ -65,7 +65,7 @@ def render_terminal(result: Result, width: int, details: bool = False) -> str:
 def test_gaps_are_named_by_role_and_a_role_that_was_never_hit_stands_alone() -> None:
     [line] = list_coverage_lines(RESULT)
     assert line == ("kill", "leader 3 steady; follower 1 recovering", GAPS)
-    assert summarize_coverage(RESULT) == "faults struck in 2 of 11 circumstances"
+    assert summarize_coverage(RESULT) == "faults covered 2 of 11 circumstances"
     assert list_coverage_rows(RESULT)[0].cells == ("3", "", "never", "never")
 
 
@@ -83,7 +83,7 @@ def test_every_report_shows_coverage_gaps_and_figures() -> None:
     assert f"kill never: {GAPS}" in markdown
     assert "| leader; steady | 0.50 s | 1.25 s | 2.00 s | 40 % |" in markdown
     assert "No fault began during an election." in page
-    assert "No fault hit the leader" not in page
+    assert "No fault targeted the leader" not in page
     assert "<td>1.25 s</td>" in page
     assert f"never: {GAPS}" in junit
     assert "recovery 1.25 s" in junit
@@ -105,7 +105,7 @@ def test_a_run_without_faults_says_nothing_of_coverage() -> None:
 def test_each_fault_that_never_happened_is_named_once() -> None:
     result = replace(RESULT, plan={"nemesis": ["kill", "pause", "clock-skew", "stop"]})
     assert list_untested(result) == [
-        "There was no partition, pause, clock fault, power failure or graceful stop.",
+        "No partition, pause, clock skew, power loss or graceful stop was injected.",
         "No fault began during an election.",
     ]
 
@@ -113,25 +113,25 @@ def test_each_fault_that_never_happened_is_named_once() -> None:
 def test_nothing_is_said_about_the_roles_that_a_crash_point_spared() -> None:
     coverage = (FaultHits(kind="kill", role="follower", phase="electing", count=1),)
     fault = replace(FAULT, roles=("follower",), phase="electing")
-    assert list_untested(replace(RESULT, faults=(fault,), coverage=coverage)) == ["No fault hit the leader."]
+    assert list_untested(replace(RESULT, faults=(fault,), coverage=coverage)) == ["No fault targeted the leader."]
     fault = replace(fault, crash_point="just before a file is synced")
     assert list_untested(replace(RESULT, faults=(fault,), coverage=coverage)) == []
 
 
 def test_the_terminal_truncates_neither_claims_nor_gaps() -> None:
     shown = "Something was shown. " * 20 + "This is the last claim."
-    gap = Gap("Something never happened. " * 20 + "This is the last limit.", is_tolerated=True)
-    result = replace(RESULT, claims=(Claim("faults", shown=shown), Claim("plan", gaps=(gap,))))
+    gap = CoverageGap("Something never happened. " * 20 + "This is the last limit.", is_tolerated=True)
+    result = replace(RESULT, claims=(RequirementResult("faults", shown=shown), RequirementResult("plan", gaps=(gap,))))
     terminal = render_terminal(result, width=60)
-    assert shown in terminal
+    assert shown in render_terminal(result, width=60, details=True)
     assert gap.detail in terminal
 
 
 def test_a_run_that_was_interrupted_is_not_told_to_change_its_plan() -> None:
-    claim = Claim("faults", gaps=(Gap("No kill was injected.", "Raise --time-limit."),))
+    claim = RequirementResult("faults", gaps=(CoverageGap("No kill was injected.", "Raise --time-limit."),))
     result = replace(RESULT, outcome="untested", claims=(claim,))
     assert "Raise --time-limit." in render_terminal(result, width=100)
-    assert "change Let the run finish." in render_terminal(replace(result, interrupted=True), width=100)
+    assert "next Let the run finish." in render_terminal(replace(result, interrupted=True), width=100)
 
 
 def test_an_interrupted_run_without_a_violation_does_not_look_like_a_pass() -> None:

@@ -1,4 +1,4 @@
-"""The summary of a nightly run: its first sentence names what is new, in every form."""
+"""The summary of a nightly run: a verdict, then one entry per bug, in every format."""
 
 from __future__ import annotations
 
@@ -11,9 +11,10 @@ from splitbrain.archive.record import Record, RecordedAnomaly, RunConfiguration
 from splitbrain.archive.triage import triage
 from splitbrain.reports.ci.nightly import render_nightly_junit, render_nightly_markdown
 from splitbrain.reports.counterexample import Counterexample
-from splitbrain.reports.counterexample.structure import Moment
+from splitbrain.reports.counterexample.structure import Step
 from splitbrain.reports.html.nightly_page import render_nightly
 from splitbrain.reports.nightly import NightlySummary
+from splitbrain.reports.terminal.nightly import format_nightly_summary
 
 
 def make_record(day: int, fault: str, *anomalies: str, guaranteed: bool = True, decided: int = 1) -> Record:
@@ -38,10 +39,10 @@ def make_record(day: int, fault: str, *anomalies: str, guaranteed: bool = True, 
 
 def summary(*records: Record) -> NightlySummary:
     counterexample = Counterexample(
-        headline="", moments=(Moment(number=1, time_ns=5, form="fault", text="The power <fails>."),)
+        headline="", moments=(Step(number=1, time_ns=5, form="fault", text="The power <fails>."),)
     )
     return NightlySummary(
-        nightly="2026-12-02", triage=triage(records), gaps=(), counterexamples={"s/2-kill": counterexample}
+        nightly="2026-12-02", triage=triage(records), problems=(), counterexamples={"s/2-kill": counterexample}
     )
 
 
@@ -53,13 +54,15 @@ NEW = summary(
 )
 
 
-def test_page_markdown_and_junit_begin_with_what_is_new() -> None:
+def test_html_markdown_and_junit_begin_with_what_is_new() -> None:
     page = render_nightly(NEW).decode()
     markdown = render_nightly_markdown(NEW)
-    assert "<h1>New: lost-write &lt;happened&gt;</h1>" in page
+    assert "<h1>FAILED: 2 configurations: 1 new failure, 1 expected</h1>" in page
+    assert "<h3>lost-write &lt;happened&gt; in 1/1 runs</h3>" in page
     assert "The power &lt;fails&gt;." in page
-    assert markdown.startswith("## New: lost-write &#60;happened&#62;\n")
-    assert "1 combination of the nightly run before did not run." in markdown
+    assert markdown.startswith("## FAILED: 2 configurations: 1 new failure, 1 expected\n")
+    assert "| new | lost-write &#60;happened&#62; in 1/1 runs |" in markdown
+    assert "1 configuration of the previous nightly run did not run." in markdown
     suite = ElementTree.fromstring(render_nightly_junit(NEW))[0]
     assert suite.get("tests") == "2"
     assert suite.get("failures") == "1"
@@ -69,19 +72,19 @@ def test_page_markdown_and_junit_begin_with_what_is_new() -> None:
 @pytest.mark.parametrize(
     ("nightly", "headline", "on_any", "on_new"),
     [
-        (NEW, "New: lost-write <happened>", 1, 1),
+        (NEW, "2 configurations: 1 new failure, 1 expected", 1, 1),
         (
             summary(make_record(1, "kill", "lost-write"), make_record(2, "kill", "lost-write")),
-            "Nothing new, 1 open finding",
+            "1 configuration: 1 open failure",
             1,
             0,
         ),
-        (summary(make_record(1, "kill"), make_record(2, "kill")), "Nothing new", 0, 0),
-        (summary(make_record(2, "kill", "old", guaranteed=False)), "Nothing new", 0, 0),
-        (summary(make_record(2, "kill", decided=0)), "Nothing new, 1 untested combination", 2, 2),
+        (summary(make_record(1, "kill"), make_record(2, "kill")), "1 configuration: 1 valid", 0, 0),
+        (summary(make_record(2, "kill", "old", guaranteed=False)), "1 configuration: 1 expected", 0, 0),
+        (summary(make_record(2, "kill", decided=0)), "1 configuration: 1 untested", 2, 2),
         (
             summary(make_record(2, "kill"), replace(make_record(2, "kill", decided=0), outcome="harness")),
-            "Nothing new",
+            "1 configuration: 1 error",
             2,
             2,
         ),
@@ -96,7 +99,43 @@ def test_the_exit_code_follows_what_should_fail(
     assert (b"<error " in render_nightly_junit(nightly)) == (on_any == 2)
 
 
-def test_the_page_names_what_changed_and_what_did_not_run() -> None:
+def test_anomalies_of_the_same_runs_are_one_entry_with_one_command() -> None:
+    first = make_record(2, "kill", "lost-write", "stale-read")
+    second = replace(first, run="s/second")
+    other_bug = replace(make_record(2, "kill", "server-exit"), run="s/other")
+    nightly = summary(first, second, other_bug)
+    assert [(entry.headline, entry.reproduce) for entry in nightly.entries()] == [
+        ("lost-write <happened> and stale-read <happened> in 2/3 runs", "splitbrain replay store/s/second"),
+        ("server-exit <happened> in 1/3 runs", "splitbrain replay store/s/other"),
+    ]
+    for text in (
+        format_nightly_summary(nightly),
+        render_nightly_markdown(nightly),
+        render_nightly_junit(nightly).decode(),
+    ):
+        assert text.count("splitbrain replay store/s/") == 2
+
+
+def test_a_real_run_is_reproduced_from_its_plan_unless_it_was_pruned() -> None:
+    configuration = RunConfiguration("etcd", "register", "docker", {"nodes": 3, "target": "all"})
+    record = replace(make_record(2, "kill", "lost-write"), configuration=configuration)
+    [entry] = summary(record).entries()
+    assert entry.configuration == "etcd / register on docker, kill on all nodes (3 nodes)"
+    assert entry.reproduce == "splitbrain run store/s/2-kill/plan.json"
+    assert summary(replace(record, page="")).entries()[0].reproduce == ""
+
+
+def test_the_findings_of_a_hunt_are_grouped_by_the_run_that_found_them() -> None:
+    hunt = replace(make_record(2, "kill", "a", "b", "c"), kind="hunt")
+    runs = {(hunt.run, "a"): "h/1", (hunt.run, "b"): "h/2", (hunt.run, "c"): "h/1"}
+    entries = NightlySummary(nightly="2026-12-02", triage=triage([hunt]), problems=(), hunt_runs=runs).entries()
+    assert [(len(entry.findings), entry.reproduce) for entry in entries] == [
+        (2, "splitbrain replay store/h/1"),
+        (1, "splitbrain replay store/h/2"),
+    ]
+
+
+def test_the_html_report_names_what_changed_and_what_did_not_run() -> None:
     good = replace(make_record(1, "kill"), versions={"etcd": "3.5"})
     bad = replace(make_record(2, "kill", "lost"), versions={"etcd": "3.6"})
     page = render_nightly(summary(good, make_record(1, "clock"), bad)).decode()
@@ -104,15 +143,15 @@ def test_the_page_names_what_changed_and_what_did_not_run() -> None:
     assert "<td>clock</td>" in page
 
 
-def test_a_run_with_a_violation_proved_nothing_only_if_that_fails_the_nightly() -> None:
+def test_a_run_with_a_violation_has_no_verdict_only_if_that_fails_the_nightly() -> None:
     tonight = make_record(2, "kill", "lost-write", decided=0)
-    assert summary(tonight).lead == "1 run of 1 combination. 1 combination had a violation."
+    assert summary(tonight).list_gaps() == []
     again = summary(make_record(1, "kill", "lost-write"), tonight)
     assert again.exit_code("new") == 2
-    assert again.lead.endswith("1 run proved nothing.")
+    assert again.list_gaps() == ["1 run reached no verdict."]
 
 
-def test_the_page_shows_a_combination_with_more_failed_than_decided_runs() -> None:
+def test_the_html_report_shows_a_combination_with_more_failed_than_decided_runs() -> None:
     violation_without_coverage = make_record(2, "kill", "lost-write", decided=0)
     another = replace(violation_without_coverage, run="s/another")
     valid = replace(make_record(2, "kill"), run="s/valid")

@@ -47,28 +47,28 @@ def test_the_true_number_of_anomalies_may_exceed_what_is_stored() -> None:
 
 def test_unknown_facts_are_omitted() -> None:
     history = stale_history()
-    assert list_facts(result_of(history)) == ["seed 8842", "41.3 s", "5 operations"]
-    assert list_facts(result_of(history, plan={}, duration_ns=0)) == ["5 operations"]
+    assert list_facts(result_of(history)) == ["seed 8842", "41.3 s"]
+    assert list_facts(result_of(history, plan={}, duration_ns=0)) == []
 
 
 def test_operations_that_never_returned_are_counted_separately() -> None:
     some_pending = result_of(stale_history(), counts=Counts(operations=10, ok=5, fail=2, info=1, running=2))
-    assert describe_outcomes(some_pending) == "5 ok, 2 fail, 1 info, 2 never returned"
+    assert describe_outcomes(some_pending) == "5 ok, 2 failed, 1 indeterminate, 2 never returned"
     none_pending = result_of(stale_history(), counts=Counts(operations=8, ok=5, fail=2, info=1))
-    assert describe_outcomes(none_pending) == "5 ok, 2 fail, 1 info"
+    assert describe_outcomes(none_pending) == "5 ok, 2 failed, 1 indeterminate"
 
 
 @pytest.mark.parametrize(
     ("faults", "expected"),
     [
         ((), "no faults"),
-        (FAULTS[:1], "1 fault, proven"),
-        (FAULTS[:2], "2 faults, all proven"),
-        (FAULTS, "3 faults, 1 unproven: pause-1 (pause)"),
-        (FAULTS[2:] * 5, "5 faults, 5 unproven: pause-1 (pause), pause-1 (pause), pause-1 (pause) and 2 more"),
+        (FAULTS[:1], "1 fault, verified"),
+        (FAULTS[:2], "2 faults, all verified"),
+        (FAULTS, "3 faults, 1 unverified: pause-1 (pause)"),
+        (FAULTS[2:] * 5, "5 faults, 5 unverified: pause-1 (pause), pause-1 (pause), pause-1 (pause) and 2 more"),
     ],
 )
-def test_unproven_faults_are_named(faults: tuple, expected: str) -> None:
+def test_unverified_faults_are_named(faults: tuple, expected: str) -> None:
     assert summarize_faults(result_of(stale_history(), faults=faults)) == expected
 
 

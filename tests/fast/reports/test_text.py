@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from splitbrain.base.output import UNSAFE_CHARACTERS
 from splitbrain.base.words import format_count, format_number
-from splitbrain.reports.text import format_duration, format_json, format_moment, format_name, format_value, sanitize
+from splitbrain.reports.text import format_duration, format_json, format_name, format_time, format_value, sanitize
 
 ANY_TEXT = st.text(st.characters(exclude_categories=()), max_size=60)
 JSON = st.recursive(
@@ -90,9 +90,9 @@ def test_a_length_of_time_has_the_unit_that_suits_it(duration_ns: int, text: str
 
 
 def test_a_moment_has_as_many_digits_as_its_neighbours_need() -> None:
-    assert format_moment(41_210_500_000, 10_000_000) == "41.21 s"
-    assert format_moment(41_210_500_000, 1_000_000_000) == "41 s"
-    assert format_moment(41_210_500_000, 1) == "41.210500000 s"
+    assert format_time(41_210_500_000, 10_000_000) == "41.21 s"
+    assert format_time(41_210_500_000, 1_000_000_000) == "41 s"
+    assert format_time(41_210_500_000, 1) == "41.210500000 s"
 
 
 def test_names_numbers_and_counts_are_formatted() -> None:

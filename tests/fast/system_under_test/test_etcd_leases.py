@@ -20,7 +20,7 @@ def run_keep_alive(
     """Return the finished lease and the members asked. `answer` gets the member and the request number."""
     asked: list[str] = []
 
-    def ask(member: str, path: str, **_: Any) -> Any:
+    def send_request(member: str, path: str, **_: Any) -> Any:
         if path == "lease/grant":
             return None
         asked.append(member)
@@ -30,7 +30,7 @@ def run_keep_alive(
     slept_s: list[float] = []
     clock = SimpleNamespace(sleep_s=slept_s.append, monotonic_ns=lambda: int(sum(slept_s) * 1e9))
     monkeypatch.setattr(etcd_leases, "clock", clock)
-    monkeypatch.setattr(etcd_leases, "ask", ask)
+    monkeypatch.setattr(etcd_leases, "send_request", send_request)
     monkeypatch.setattr(etcd_leases.sb, "open_http", lambda node, _: node)
     # The renewal loop runs in this thread, so the constructor returns only when the lease has ended.
     monkeypatch.setattr(
@@ -39,7 +39,7 @@ def run_keep_alive(
     return etcd_leases.Lease(["n1", "n2"]), asked  # type: ignore[list-item]  # names stand for nodes
 
 
-def test_another_member_is_asked_when_one_does_not_answer(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_another_member_is_asked_when_one_does_not_respond(monkeypatch: pytest.MonkeyPatch) -> None:
     def answer(member: str, count: int) -> Any:
         if member == "n1" and count > 3:
             raise TimeoutError

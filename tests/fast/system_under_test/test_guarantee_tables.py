@@ -6,7 +6,7 @@ import pytest
 
 from splitbrain.base import registry
 from splitbrain.guarantees.explain import RunGuarantees
-from splitbrain.harness.analysis.installed_kinds import list_installed_kinds
+from splitbrain.harness.analysis.anomaly_types import list_anomaly_types
 from splitbrain.harness.products import Break, GuaranteeTable, stale_reads
 from splitbrain.system_under_test.etcd import SYSTEM as ETCD
 from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES
@@ -72,7 +72,7 @@ def test_the_dimensions_are_options_with_the_same_values(product) -> None:
             {"replication": "quorum"},
             frozenset({"postgres-failover"}),
             "linearizability",
-            "postgres does not guarantee linearizability here: the old primary answers until it is stopped.",
+            "postgres does not guarantee linearizability here: the old primary serves reads until it is stopped.",
         ),
         ({"read": "primary"}, NO_FAULTS, "read-your-writes", ""),
         ({}, NO_FAULTS, "unique-ids", ""),
@@ -86,7 +86,7 @@ def test_a_missing_guarantee_names_the_option_that_provides_it(changed, faults, 
 
 def test_the_tables_name_only_anomalies_that_exist() -> None:
     """A misspelled name explains nothing, so an allowed anomaly would be reported as a bug."""
-    known = {kind.name for kind in list_installed_kinds()}
+    known = {kind.name for kind in list_anomaly_types()}
     named: set[str] = set()
     for name in registry.names("systems"):
         guarantees = registry.load("systems", name).guarantees

@@ -46,7 +46,7 @@ def driver(monkeypatch):
     driver.list_topics.return_value.topics = {kafka_metadata.TOPIC: Mock(partitions={0: driver.partition})}
     monkeypatch.setattr(kafka_client, "Producer", lambda _settings: driver)
     monkeypatch.setattr(kafka_client, "Consumer", lambda _settings: driver)
-    monkeypatch.setattr(kafka_client, "ABORT_SHARE", 0)
+    monkeypatch.setattr(kafka_client, "ABORT_FRACTION", 0)
     return driver
 
 

@@ -129,9 +129,9 @@ def test_events_bookmarks_and_410_are_translated() -> None:
 def test_both_leaders_are_found_although_programs_are_down_and_caches_are_stale(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    statuses = {"n1": Status(leads=True, term=2), "n2": Status(leads=True, term=3)}
+    statuses = {"n1": Status(is_leader=True, term=2), "n2": Status(is_leader=True, term=3)}
     leases = {"n1": (0, "n1"), "n3": (1, "n3")}
-    monkeypatch.setattr(kubernetes, "ask_etcd", lambda node: statuses[node.name])
+    monkeypatch.setattr(kubernetes, "fetch_etcd_status", lambda node: statuses[node.name])
     monkeypatch.setattr(kubernetes, "read_lease", lambda node: leases[node.name])
     cluster_status = asyncio.run(SYSTEM.cluster_status(CLUSTER))
     assert cluster_status.leader == "n2"

@@ -112,7 +112,7 @@ def test_a_session_takes_its_time_to_the_next_node_even_after_an_error(causal_se
 
 
 @pytest.mark.parametrize("op", [WRITE, APPEND])
-def test_a_connection_from_before_the_member_served_is_not_used_for_ever(op, monkeypatch) -> None:
+def test_a_connection_from_before_the_member_served_is_not_used_forever(op, monkeypatch) -> None:
     stale = start_servers(monkeypatch, "n1")["n1"]
     error = errors.ConfigurationError("Sessions are not supported by this MongoDB deployment")
     stale.documents.update_one.side_effect = error

@@ -101,13 +101,13 @@ def test_a_client_leaves_a_primary_that_has_become_read_only(monkeypatch) -> Non
 def test_a_failover_promotes_the_most_advanced_replica(product, behind, ahead, monkeypatch) -> None:
     sent: dict[str, list[str]] = {"n2": [], "n3": []}
 
-    def ask(node: Any, *statements: str, **_: Any) -> list[dict[str, Any]]:
+    def run_statements(node: Any, *statements: str, **_: Any) -> list[dict[str, Any]]:
         sent[node.name] += statements
         position = ahead if node.name == "n3" else behind
         row = {product.received: position, "code": 0, "position": position}
         return [row for statement in statements if statement.startswith(("SELECT", "SHOW"))]
 
-    monkeypatch.setattr(mysql, "ask", ask)
+    monkeypatch.setattr(mysql, "run_statements", run_statements)
     cluster = make_members()
     assert asyncio.run(product.failover(cluster, cluster["n1"])).startswith("n3 was promoted")
     assert product.follow.format(host="n3", port=3306, password=cluster.password) in sent["n2"]
@@ -115,7 +115,7 @@ def test_a_failover_promotes_the_most_advanced_replica(product, behind, ahead, m
 
 
 class FakeGaleraNode:
-    """A node whose data directory is a dict. Its server recovers up to `last_commit`, which is None for damaged data."""
+    """A node whose data directory is a dict. Its server recovers up to `last_commit`; None for damaged data."""
 
     host = "db"
     data = "/data"
@@ -213,7 +213,7 @@ def test_a_galera_node_is_ready_when_it_is_synced_with_all_others(changed, leads
     state = {"cluster_status": "Primary", "cluster_size": "3", "cluster_conf_id": "2", "version": "10.11"}
     state |= {"local_state_comment": "Synced", "local_index": "0", **changed}
     rows = [{"Variable_name": f"wsrep_{name}", "Value": value} for name, value in state.items()]
-    monkeypatch.setattr(mysql_family, "ask", lambda *_: rows)
+    monkeypatch.setattr(mysql_family, "run_statements", lambda *_: rows)
     status = galera.SYSTEM.status(make_members()["n1"])
-    assert status.leads == leads
+    assert status.is_leader == leads
     assert (not status.missing) == is_ready

@@ -35,10 +35,12 @@ def make_view_rows(states: str) -> list[dict[str, Any]]:
     ],
 )
 def test_only_a_member_of_the_majority_has_a_term(states, leads, term, is_ready, monkeypatch) -> None:
-    monkeypatch.setattr(mysql_family, "ask", lambda *_: [{"read_only": 0, "version": "8.4.2"}, *make_view_rows(states)])
+    monkeypatch.setattr(
+        mysql_family, "run_statements", lambda *_: [{"read_only": 0, "version": "8.4.2"}, *make_view_rows(states)]
+    )
     cluster = members_at({name: (name, 3306) for name in ("n1", "n2", "n3")}, {})
     status = mysql_group.SYSTEM.status(cluster["n1"])
-    assert status.leads == leads
+    assert status.is_leader == leads
     assert status.term == term
     assert (not status.missing) == is_ready
 
@@ -63,7 +65,7 @@ class FakeMember:
     async def restart(self) -> None:
         self.settings = str(self._system.start(self, self.members, {}).files["my.cnf"])
 
-    def ask(self, *statements: str, timeout_s: float = 1.0) -> list[dict[str, Any]]:
+    def run_statements(self, *statements: str, timeout_s: float = 1.0) -> list[dict[str, Any]]:
         if mysql_group.MEMBERS in statements:
             return [{"read_only": 1, "version": "8.4.2"}, *make_view_rows(self._states)]
         if mysql_group.RECEIVED in statements:
@@ -85,13 +87,13 @@ def repair(monkeypatch: pytest.MonkeyPatch, *views: tuple[str, int]) -> list[Fak
     cluster = Members(tuple(nodes), formed=True)
     for node in nodes:
         node.members = cluster
-    monkeypatch.setattr(mysql_family, "ask", FakeMember.ask)
+    monkeypatch.setattr(mysql_family, "run_statements", FakeMember.run_statements)
     monkeypatch.setattr("splitbrain.interfaces.system.STATUS_S", 600)
     asyncio.run(system.repair(cluster))
     return list(nodes)
 
 
-def test_a_group_without_a_majority_is_founded_again_on_its_most_advanced_node(monkeypatch) -> None:
+def test_a_group_without_a_majority_is_bootstrapped_again_on_its_most_advanced_node(monkeypatch) -> None:
     nodes = repair(monkeypatch, ("ONLINE UNREACHABLE UNREACHABLE", 8), ("OFFLINE", 9), ("OFFLINE", 7))
     assert [node.starts for node in nodes] == [["joins"], ["founds"], ["joins"]]
     assert all("start_on_boot = OFF" in node.settings for node in nodes)

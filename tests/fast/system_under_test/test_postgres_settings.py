@@ -20,7 +20,7 @@ def unreachable(*_: Any) -> None:
 
 @pytest.mark.parametrize("nodes", [3, 5])
 def test_a_commit_with_remote_apply_waits_for_every_standby(nodes: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(postgres, "ask", unreachable)
+    monkeypatch.setattr(postgres, "run_query", unreachable)
     names = [f"n{number}" for number in range(nodes)]
     cluster = Members(tuple(Address(name, name, {"client": 1}, has_data=False) for name in names))
     options = {"replication": "remote-apply", "synchronous_commit": "on"}
@@ -49,7 +49,7 @@ def test_an_empty_lock_file_is_deleted_before_a_start(
 
 
 def test_a_cluster_that_already_runs_gets_its_table_once_at_its_own_port(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(postgres, "ask", lambda *_: (False, "17.0", "leads", "1"))
+    monkeypatch.setattr(postgres, "run_query", lambda *_: (False, "17.0", "leads", "1"))
     connect = MagicMock()
     monkeypatch.setattr("psycopg.connect", connect)
     monkeypatch.setenv("PGUSER", "shop")

@@ -56,8 +56,8 @@ def test_every_workload_of_a_table_checks_one_of_its_guarantees(system: str) -> 
         ("redis --nemesis power --fsync everysec", "linearizability", "on disk"),
         ("postgres --nemesis power --synchronous-commit off", "linearizability", "on disk"),
         ("etcd-lock", "unique-ids", "With --fencing off"),
-        ("kubernetes --nemesis pause", "unique-ids", "lose the Lease before it knows"),
-        ("kubernetes --read any", "monotonic-reads", "may lag behind"),
+        ("kubernetes --nemesis pause", "unique-ids", "lose the Lease before it notices"),
+        ("kubernetes --read any", "monotonic-reads", "may be stale"),
         ("kubernetes --read not-older", "linearizability", "what this client has seen"),
     ],
 )

@@ -65,7 +65,7 @@ def test_a_replaced_primary_is_unhealthy_and_older_than_its_successor(server) ->
     assert old.term < new.term
 
 
-def test_nodes_that_share_a_host_are_told_apart_by_their_ports(server) -> None:
+def test_nodes_that_share_a_host_are_distinguished_by_their_ports(server) -> None:
     members = members_at({"n1": ("host2", 6378), "n2": ("host2", 6379)}, redis.SYSTEM.ports)
     store = redis.RedisStore(members["n1"], replicas=0, deadline_s=600)
     store.get("k")

@@ -44,6 +44,6 @@ def test_a_write_is_not_repeated_after_a_lost_connection() -> None:
 
 def test_the_status_has_the_role_and_the_generation() -> None:
     answer = "Zookeeper version: 3.8.0-5a02a05, built on 2022-02-25\nZxid: 0x30000001f\nMode: leader\n"
-    assert parse_status(answer) == Status(leads=True, term=3, version="3.8.0")
-    assert not parse_status(answer.replace("leader", "follower")).leads
+    assert parse_status(answer) == Status(is_leader=True, term=3, version="3.8.0")
+    assert not parse_status(answer.replace("leader", "follower")).is_leader
     assert parse_status("This ZooKeeper instance is not currently serving requests\n").missing

@@ -15,7 +15,7 @@ from tests.support.made_histories import Script
 from tests.support.oracle.rechecked import verify
 
 PLAN = {
-    "guarantees": ["eventual"],
+    "check": ["eventual"],
     "nodes": 1,
     "nemesis": [],
     "time_limit_s": 1,
@@ -83,7 +83,7 @@ def test_the_limit_for_a_recovery_sets_the_time(run_lagging, lag_s, limit_s, out
 @pytest.mark.parametrize("end", ["fail", "info"])
 @pytest.mark.parametrize(("model", "empty", "full"), [("eventual-set", [], [1]), ("eventual-counter", 0, 1)])
 @pytest.mark.parametrize(("n1_catches_up", "answer"), [(True, "unknown"), (False, "invalid")])
-def test_a_node_that_no_longer_answers_may_have_caught_up(model, empty, full, end, n1_catches_up, answer):
+def test_a_node_that_no_longer_responds_may_have_caught_up(model, empty, full, end, n1_catches_up, answer):
     counterexample = Script(model=model)
     counterexample.event(0, "invoke", "add", 1)
     counterexample.event(0, "ok", "add", 1)

@@ -44,7 +44,7 @@ def test_each_optional_operation_is_sent_unless_it_is_left_out(workload: str, mo
         assert list_sent("etcd-watch", workload, frozenset({f})) == everything - {f}
 
 
-def test_a_run_says_what_it_left_out() -> None:
+def test_a_run_reports_the_omitted_operations() -> None:
     class WithoutCas(LeaderFollower):
         operations = frozenset({"read", "write"})
 
@@ -60,7 +60,7 @@ def test_what_cannot_be_left_out_is_rejected(monkeypatch: pytest.MonkeyPatch) ->
         resolve({"system": "redis", "workload": "watch"})
 
 
-def test_a_log_needs_transactions_only_if_they_are_asked_for(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_log_needs_transactions_only_if_they_are_enabled(monkeypatch: pytest.MonkeyPatch) -> None:
     pretend_docker_works(monkeypatch)
     system = select({"system": "kafka"}).system
     monkeypatch.setattr(system, "operations", system.operations - {"txn"})

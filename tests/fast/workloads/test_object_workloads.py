@@ -190,7 +190,7 @@ def test_a_lock_with_an_indeterminate_holder_is_replaced():
     assert [lock.key for lock in holds.update(context, indeterminate).locks] == ["k3", "k1", "k4"]
 
 
-def test_a_queue_is_drained_until_it_says_that_it_is_empty():
+def test_a_queue_is_drained_until_it_is_empty():
     context = ThreadContext.start(1, Streams(1).stream("generator"), nemesis=False)
     drain = Drain(("k1", "k2"), {"k1": 9, "k2": 9})
     dequeue = Op(process=0, f="dequeue", key="k1")

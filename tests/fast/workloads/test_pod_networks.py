@@ -17,7 +17,7 @@ def test_nodes_with_different_names_come_in_bursts_at_the_plans_rate():
     assert len({op.key for op in asked}) == 12
 
 
-def test_only_nodes_with_an_unknown_network_are_asked_for_again():
+def test_only_nodes_with_an_unknown_network_are_requested_again():
     first, second, third = (Op(process=0, f="generate", key=f"node-{number}") for number in (1, 2, 3))
     events = [first, first.ok(value="10.0.0.0/24"), second, second.info("timeout"), third, third.fail("refused")]
     asked = [op.key for op in quick(WORKLOAD.final_reads(PLAN, events)) if op.type == "invoke"]

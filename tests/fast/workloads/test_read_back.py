@@ -11,7 +11,7 @@ from splitbrain.generator.simulate import simulate
 from splitbrain.history.op import READS_CUT, Op
 from splitbrain.plan import Plan
 from splitbrain.workloads import read_back
-from splitbrain.workloads.read_back import Question
+from splitbrain.workloads.read_back import FinalRead
 from splitbrain.workloads.register import WORKLOAD as REGISTER
 
 MS = 1_000_000
@@ -20,11 +20,11 @@ NODES = {"n1", "n2", "n3"}
 
 
 def hot_keys(count):
-    return [Question(Op(f="read", key=f"k{number}")) for number in range(count)]
+    return [FinalRead(Op(f="read", key=f"k{number}")) for number in range(count)]
 
 
 def write_once_keys(count):
-    return [Question(Op(f="read", key=f"w{number}"), expected=number) for number in range(count)]
+    return [FinalRead(Op(f="read", key=f"w{number}"), expected=number) for number in range(count)]
 
 
 def answer_correctly(op):
@@ -71,7 +71,7 @@ def test_a_write_once_key_is_only_given_up_when_every_node_lacks_it():
     assert events[-1].value == 0
 
 
-def test_a_node_that_fails_once_is_asked_again():
+def test_a_node_that_fails_once_is_retried():
     asked = Counter()
 
     def answer(op):
@@ -100,7 +100,7 @@ def test_the_reads_outlast_an_election():
     assert len({(op.key, op.node) for op in events if op.type == "ok"}) == 5 * len(NODES)
 
 
-def test_a_dead_cluster_is_not_asked_for_every_key():
+def test_a_dead_cluster_is_not_queried_for_every_key():
     events = ask(write_once_keys(10_000), lambda op: op.fail("refused"), concurrency=10)
     assert len({op.key for op in events}) < 30
     assert all(op.f != READS_CUT for op in events), "the time did not run out"
@@ -111,7 +111,7 @@ def plan_of(workload, **options):
     return Plan(workload=workload.name, nodes=3, concurrency=2, rate=1e9, options=defaults | options)
 
 
-def test_a_slow_system_is_asked_for_a_sample_of_the_whole_run_until_the_time_is_up():
+def test_a_slow_system_is_queried_for_a_sample_of_the_whole_run_until_the_time_is_up():
     plan = plan_of(REGISTER, **{"ops-per-key": 10})
     main = simulate(clients(limit(2000, REGISTER.generator(plan))), lambda op: (op.ok(), MS), concurrency=2)
     final = simulate(
@@ -128,7 +128,7 @@ def test_a_slow_system_is_asked_for_a_sample_of_the_whole_run_until_the_time_is_
 
 
 @pytest.mark.parametrize("name", registry.names("workloads"))
-def test_every_workload_asks_every_node_in_the_end(name):
+def test_every_workload_queries_every_node_in_the_end(name):
     workload = registry.load("workloads", name)
     plan = plan_of(workload)
 
@@ -142,7 +142,7 @@ def test_every_workload_asks_every_node_in_the_end(name):
 
 
 def test_on_real_nodes_the_slowest_failed_writes_are_looked_for(monkeypatch):
-    monkeypatch.setattr("splitbrain.workloads.register.REFUSED_MAX", 2)
+    monkeypatch.setattr("splitbrain.workloads.register.FAILED_WRITES_MAX", 2)
     events = []
     for number, wait_ms in enumerate([1, 300, 2, 900]):
         write = Op(process=number, f="write", key=f"w{number}", value=number, time=0)

@@ -42,7 +42,7 @@ def test_a_reader_only_reads_and_stays_with_its_node_although_that_is_down():
     assert any(op.process == 7 and op.time > 2400 * MS for op in events)
 
 
-def test_readers_mostly_ask_for_the_latest_write_and_keep_to_the_rate():
+def test_readers_mostly_read_the_latest_write_and_keep_to_the_rate():
     events = [op for op in run() if op.time < START_NS]
     latest = None
     hits = []
@@ -55,7 +55,7 @@ def test_readers_mostly_ask_for_the_latest_write_and_keep_to_the_rate():
     assert 170 < sum(op.type == "invoke" for op in events) < 230
 
 
-def test_every_node_is_asked_for_the_last_writes_before_a_fault_as_soon_as_it_is_healed():
+def test_every_node_is_queried_for_the_last_writes_before_a_fault_as_soon_as_it_is_healed():
     events = run()
     last = list_write_once_keys(events, START_NS)[-readers.LAST_WRITES :]
     during = set(list_write_once_keys(events, STOP_NS)) - set(list_write_once_keys(events, START_NS))
@@ -73,7 +73,7 @@ def test_the_read_back_waits_for_a_node_that_comes_back_late_and_does_not_flood_
     assert sum(op.type == "fail" for op in events) < 30
 
 
-def test_a_write_whose_answer_came_late_is_read_from_every_node_at_once():
+def test_a_write_acknowledged_late_is_read_from_every_node_immediately():
     def complete(op):
         is_late = op.process == 0 and op.f == "write"
         latency_ns = 300 * MS if is_late else MS

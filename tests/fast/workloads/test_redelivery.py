@@ -16,7 +16,7 @@ from splitbrain.system_under_test.leader_follower.system import SYSTEM
 PUT = ("enqueue", 1)
 GOT = ("dequeue", 1)
 EMPTY = ("dequeue", None)
-PLAN = {"guarantees": ["at-least-once"], "nodes": 1, "nemesis": [], "time_limit_s": 1, "rate": 100, "concurrency": 2}
+PLAN = {"check": ["at-least-once"], "nodes": 1, "nemesis": [], "time_limit_s": 1, "rate": 100, "concurrency": 2}
 
 
 def list_events(steps):
@@ -33,11 +33,11 @@ def list_events(steps):
 @pytest.mark.parametrize(
     ("steps", "options", "code", "text"),
     [
-        ([PUT, GOT, GOT, EMPTY], "--model total-queue", 0, "1 came again, which is allowed"),
-        ([PUT, GOT, GOT, EMPTY], "--check at-least-once", 0, "1 came again, which is allowed"),
+        ([PUT, GOT, GOT, EMPTY], "--model total-queue", 0, "1 redelivered, which is allowed"),
+        ([PUT, GOT, GOT, EMPTY], "--check at-least-once", 0, "1 redelivered, which is allowed"),
         ([PUT, GOT, GOT, EMPTY], "--check exactly-once", 1, "add --check at-least-once"),
-        ([PUT, EMPTY, GOT], "--check at-least-once", 0, "none twice"),
-        ([PUT, EMPTY], "--check at-least-once", 1, "An acknowledged element was lost"),
+        ([PUT, EMPTY, GOT], "--check at-least-once", 0, "no duplicates"),
+        ([PUT, EMPTY], "--check at-least-once", 1, "Lost element"),
         ([PUT, EMPTY, ("enqueue", 2), ("dequeue", 2)], "--check at-least-once", 2, "was not drained at the end"),
     ],
 )

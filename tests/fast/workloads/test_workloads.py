@@ -52,7 +52,7 @@ def test_written_values_are_new_each_time(workload):
 
 
 @pytest.mark.parametrize("workload", [REGISTER, SESSION])
-def test_only_announced_operations_are_asked_for(workload):
+def test_only_announced_operations_are_requested(workload):
     ops = generate(workload, 500, unthrottled_plan(options=make_options(workload)))
     assert {op.f for op in ops} == workload.operations
 

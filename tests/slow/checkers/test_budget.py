@@ -133,7 +133,7 @@ KEYS = history_of(concurrent_writes("write", [1, 2], [1, 2, 1]), "rw-register")
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_a_check_is_over_soon_after_its_budget(name):
+def test_a_check_returns_soon_after_its_time_limit(name):
     checker, history = CASES[name]
     began = time.process_time()
     budget = Budget(BUDGET_S)
@@ -173,7 +173,7 @@ def test_a_verifier_that_gives_up_refutes_nothing():
     verdict = run_checker(history, Linearizability("kv"), Budget(10.0))
     assert verdict.answer == "invalid"
     for seconds in (0.001, 0.0):
-        assert recheck(history, verdict, Linearizability("kv"), seconds) == ("", f"not re-checked: {TOO_LONG}")
+        assert recheck(history, verdict, Linearizability("kv"), seconds) == ("", f"not verified: {TOO_LONG}")
 
 
 def test_a_verifier_that_fails_refutes_nothing_either():
@@ -181,7 +181,7 @@ def test_a_verifier_that_fails_refutes_nothing_either():
         def verify(self, history, verdict):
             raise MemoryError("no room")
 
-    message = "not re-checked: the verifier failed with MemoryError: no room"
+    message = "not verified: the verifier failed with MemoryError: no room"
     assert recheck(history_of([], "register"), Verdict("linearizability", "valid"), FailingVerifier(), 5.0) == (
         "",
         message,
@@ -198,10 +198,10 @@ class IgnoresBudget:
             pass
 
 
-def test_a_checker_that_does_not_look_at_its_budget_is_stopped():
+def test_a_checker_that_does_not_poll_its_budget_is_stopped():
     verdict = run_checker(history_of([], "register"), IgnoresBudget(), Budget(0.05))
     assert verdict.answer == "unknown"
-    assert "its budget of 0.05 s" in verdict.reason
+    assert "its time limit of 0.05 s" in verdict.reason
 
 
 def test_a_violation_of_one_key_is_not_lost_to_the_search_of_another():

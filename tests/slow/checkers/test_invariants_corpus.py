@@ -1,6 +1,6 @@
 """Histories that others recorded for simple invariants, checked by checkers that are not the command's default.
 
-docs/explanation/corpus-differences.md explains our verdict on each. In elle-cli-comments, process 0 runs two operations
+docs/contributing/corpus-differences.md explains each verdict. In elle-cli-comments, process 0 runs two operations
 at a time. The reader separates them; the test here gives the read a process of its own by hand.
 """
 

@@ -1,6 +1,6 @@
 """Every history that others recorded, checked as `splitbrain check FILE` does: verdict, exit code, certificates.
 
-Where our verdict differs from the known one, or none is known, docs/explanation/corpus-differences.md explains ours.
+Where our verdict differs from the known one, or none is known, docs/contributing/corpus-differences.md explains ours.
 That page names those files and no others.
 """
 
@@ -17,7 +17,7 @@ from splitbrain.harness.cli.check import main
 from tests.support import ROOT
 
 pytestmark = pytest.mark.corpus
-DIFFERENCES = ROOT / "docs" / "explanation" / "corpus-differences.md"
+DIFFERENCES = ROOT / "docs" / "contributing" / "corpus-differences.md"
 KNOWN = {"True": "valid", "False": "violation", "": "nobody knows"}
 EXIT_CODES = {"valid": 0, "violation": 1, "untested": 2}
 OUTCOMES = {"valid": "valid", "invalid": "violation", "untested": "untested"}

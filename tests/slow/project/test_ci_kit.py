@@ -22,7 +22,9 @@ ACTIONS = ROOT / ".github" / "actions"
 TEMPLATE = ROOT / ".gitlab" / "splitbrain.yml"
 PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
 GITHUB_EXAMPLE, GITLAB_EXAMPLE = (
-    body for _, language, body in documents.blocks(documents.text(Path("docs/how-to/ci.md"))) if language == "yaml"
+    body
+    for _, language, body in documents.blocks(documents.text(Path("docs/how-to/nightly-runs.md")))
+    if language == "yaml"
 )
 SMALL = "run --nodes 3 --time-limit 1 --quiet-period 0.5 --seed 1"
 GOOD = f"{SMALL} --nemesis 'none'"
@@ -135,7 +137,7 @@ def test_github_gets_one_summary_over_all_jobs_and_remembers_the_nightly_before(
         assert ci.github("run", {"name": name, "arguments": arguments}) == 0, ci.log
     assert ci.github("summary", {"fail-on": "new", "store-url": "https://pages.example/"}) == 1, ci.log
     summary = (ci.directory / "summary").read_text()
-    assert summary.startswith("## New: ") and "2 runs of 2 combinations" in summary
+    assert summary.startswith("## FAILED: 2 configurations: 1 new failure") and "2 runs of " in summary
     assert "\n::error title=splitbrain (new)::" in ci.log and "(https://ci.example/splitbrain-store)" in summary
     pages = set(re.findall(r"\(https://pages\.example/(.*?)\)", summary))
     assert len(pages) == 3 and all((ci.artefacts / "splitbrain-store" / page).is_file() for page in pages)
@@ -144,7 +146,7 @@ def test_github_gets_one_summary_over_all_jobs_and_remembers_the_nightly_before(
     assert ci.github("summary", {}) == 254 and not (ci.directory / "summary").exists(), "no job left a run"
     assert ci.github("run", {"name": "broken", "arguments": BROKEN}) == 0
     assert ci.github("summary", {"fail-on": "new"}) == 1, "a repeated nightly run stays red"
-    assert "1 combination of the nightly run before did not run" in (ci.directory / "summary").read_text()
+    assert "1 configuration of the previous nightly run did not run" in (ci.directory / "summary").read_text()
 
     ci.begin_pipeline()
     assert ci.github("run", {"name": "broken", "arguments": BROKEN}) == 0
@@ -170,7 +172,7 @@ def test_gitlab_gets_one_summary_over_all_jobs_and_remembers_the_nightly_before(
     move_to_tomorrow(ci.artefacts)
     assert ci.gitlab(".splitbrain-summary", SPLITBRAIN_FAIL_ON="new") == 2 and "is missing" in ci.log
     assert ci.gitlab(".splitbrain-summary", SPLITBRAIN_FAIL_ON="new", SPLITBRAIN_JOBS="1") == 0, ci.log
-    assert "Nothing new" in ci.log
+    assert "PASSED" in ci.log and "1 open failure" in ci.log
 
 
 @pytest.mark.parametrize(

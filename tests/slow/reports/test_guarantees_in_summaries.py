@@ -16,7 +16,7 @@ def test_every_format_names_the_untested_guarantees(read, is_untested, tmp_path,
     assert ("Not tested: read-your-writes, monotonic-reads" in capsys.readouterr().out) is is_untested
 
     assert main(["runs", "summary", job, "--store", str(tmp_path / "all")]) == 0
-    nightlies = tmp_path / "all/nightlies"
+    nightlies = tmp_path / "all/nights"
     for text in (
         capsys.readouterr().out,
         (nightlies / "latest.md").read_text(),
@@ -29,12 +29,12 @@ def test_every_format_names_the_untested_guarantees(read, is_untested, tmp_path,
 @pytest.mark.parametrize(
     ("plan", "code", "text"),
     [
-        ([str(ROOT / "examples/partitions-and-clock-skew.toml")], 1, "New: "),
-        (["--check", ",".join(GUARANTEES)], 0, "why: "),
+        ([str(ROOT / "examples/partitions-and-clock-skew.toml"), "--bug", "token-ignored"], 1, "1 new failure"),
+        (["--check", ",".join(GUARANTEES), "--read", "follower"], 0, "why: "),
     ],
 )
 def test_a_violation_fails_the_plan_for_ci_or_the_summary_says_why_not(plan, code, text, tmp_path, capsys):
-    weak = "--on sim --nodes 3 --read follower --nemesis none --time-limit 1 --seed 1"
+    weak = "--on sim --nodes 3 --nemesis none --time-limit 2 --seed 1"
     assert main(["run", *plan, *weak.split(), "--store", str(tmp_path / "job")]) == 1
     capsys.readouterr()
     assert main(["runs", "summary", str(tmp_path / "job"), "--store", str(tmp_path / "all")]) == code

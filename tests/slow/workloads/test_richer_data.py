@@ -70,7 +70,7 @@ def test_a_correct_store_passes_with_deletes_and_values_up_to_its_limit() -> Non
     assert system.value_bytes_max / 2 < max(sizes) <= system.value_bytes_max
 
 
-def test_a_store_that_forgets_the_version_of_a_deleted_key_is_not_accused() -> None:
+def test_a_store_that_forgets_the_version_of_a_deleted_key_is_no_false_positive() -> None:
     def forget(op: Op) -> Op:
         return replace(op, version=(0, 0)) if op.f == "read" and op.value is None else op
 
@@ -87,7 +87,7 @@ def test_a_deleted_key_that_returns_is_found() -> None:
     assert any("had deleted the key" in anomaly.sentence for anomaly in list_anomalies(result))
 
 
-def test_a_value_that_is_cut_short_is_found() -> None:
+def test_a_value_that_is_truncated_is_detected() -> None:
     def cut(op: Op) -> Op:
         return replace(op, value=op.value[:1000]) if op.f == "read" and isinstance(op.value, str) else op
 

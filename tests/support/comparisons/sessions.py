@@ -28,9 +28,9 @@ class Case:
         self.definition = Definition(order=random.choice(ORDERS), per_key=random.random() < 0.25)
         trace = build_trace(self.history)
         # The oracle uses the versions of all keys or of none, so a history with a mixture is not usable.
-        believed = trace.believed[trace.keys]
-        self.versions = bool(believed.all())
-        self.usable = len(trace) > 0 and believed.all() == believed.any()
+        trusted = trace.trusted[trace.keys]
+        self.versions = bool(trusted.all())
+        self.usable = len(trace) > 0 and trusted.all() == trusted.any()
 
     def holds(self, asked):
         return oracle.holds(

@@ -22,11 +22,11 @@ def compare_staleness(seeds):
         events = Replicas(seed).history(most=10, keys=2, versions=VERSIONS[seed % 3])
         history = History(Header(splitbrain=1, model="register"), events)
         trace = build_trace(history)
-        believed = trace.believed[trace.keys]
-        if not len(trace) or believed.any() != believed.all():
+        trusted = trace.trusted[trace.keys]
+        if not len(trace) or trusted.any() != trusted.all():
             continue  # the oracle uses the versions of all keys or of none
 
-        expected = oracle.per_read(Case(events), has_versions=believed.all())
+        expected = oracle.per_read(Case(events), has_versions=trusted.all())
         for entry in trace.impossible:
             expected.pop(int(trace.invoke[entry.read]), None)
         assert measure_reads(history) == expected, seed

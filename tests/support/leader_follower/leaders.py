@@ -1,7 +1,7 @@
 """A leader of the practice store whose members can change."""
 
 from splitbrain.system_under_test.leader_follower.core.messages import (
-    AppendAnswer,
+    AppendResponse,
     Persisted,
     Received,
 )
@@ -16,7 +16,7 @@ def leader(nodes=FOUR, members="n1,n2,n3", **options):
     node = make_node(nodes=nodes, members=members, **options)
     generation = elect(node)
     node.handle(Persisted(generation, 1), 453 * MS)
-    node.handle(Received("n2", AppendAnswer(generation, matched=True, index=1, round=1)), 455 * MS)
+    node.handle(Received("n2", AppendResponse(generation, matched=True, index=1, round=1)), 455 * MS)
     return node
 
 
@@ -27,6 +27,6 @@ def make_durable(node, index, *names, time_ms=470):
         if name == node.state.configuration.name:
             effects += node.handle(Persisted(node.state.log.generation_at(index), index), time_ms * MS)
         else:
-            answer = AppendAnswer(node.state.generation, matched=True, index=index, round=1)
+            answer = AppendResponse(node.state.generation, matched=True, index=index, round=1)
             effects += node.handle(Received(name, answer), time_ms * MS)
     return effects

@@ -5,7 +5,7 @@ from splitbrain.system_under_test.leader_follower.core.messages import (
     Received,
     Started,
     Tick,
-    VoteAnswer,
+    VoteResponse,
 )
 from splitbrain.system_under_test.leader_follower.core.node import StoreNode
 from tests.support.leader_follower.store_pump import MS
@@ -28,7 +28,7 @@ def elect(node):
     """Elect one of three nodes with the vote of n2. Returns the generation."""
     node.handle(Started(), 0)
     node.handle(Tick(), 450 * MS)
-    node.handle(Received("n2", VoteAnswer(node.state.generation + 1, granted=True, pre_vote=True)), 451 * MS)
-    node.handle(Received("n2", VoteAnswer(node.state.generation, granted=True, pre_vote=False)), 452 * MS)
+    node.handle(Received("n2", VoteResponse(node.state.generation + 1, granted=True, pre_vote=True)), 451 * MS)
+    node.handle(Received("n2", VoteResponse(node.state.generation, granted=True, pre_vote=False)), 452 * MS)
     assert node.state.role == "leader"
     return node.state.generation

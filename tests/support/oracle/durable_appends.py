@@ -23,7 +23,7 @@ class CommittedAppend(NamedTuple):
     element: int
 
 
-FinalAnswers = dict[tuple[str | None, str], list[set[int]]]
+FinalResponses = dict[tuple[str | None, str], list[set[int]]]
 """The elements that each final read returned, by node and key."""
 
 
@@ -49,12 +49,12 @@ def check_appends(events: list[Op]) -> tuple[set[tuple[int, str]], bool]:
     return lost, bool(are_shown) and all(are_shown)
 
 
-def _collect_appends_and_final_answers(events: list[Op]) -> tuple[list[CommittedAppend], FinalAnswers]:
+def _collect_appends_and_final_answers(events: list[Op]) -> tuple[list[CommittedAppend], FinalResponses]:
     """Return the appends that committed before the final reads began, and the answers of those reads."""
     final_phase_start = next(op.index for op in events if op.f == FINAL_READS)
     running = {}
     committed = []
-    answers: FinalAnswers = {}
+    answers: FinalResponses = {}
     for op in events:
         if op.type == "invoke":
             running[op.process] = op

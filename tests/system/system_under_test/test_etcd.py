@@ -20,7 +20,7 @@ def run(directory: Path, capsys: pytest.CaptureFixture[str], *words: str) -> dic
     return dict(json.loads(capsys.readouterr().out))
 
 
-def test_linearizable_reads_stay_so_under_faults_of_every_kind(
+def test_linearizable_reads_stay_so_under_faults_of_every_type(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     faults = ("--nemesis", "partition,kill,pause", "--interval", "0.5", "--fault-duration", "2", "--time-limit", "15")

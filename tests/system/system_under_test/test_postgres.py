@@ -1,4 +1,4 @@
-"""PostgreSQL as `splitbrain run` tests it: what it guarantees holds, and what it does not guarantee is seen to break."""
+"""PostgreSQL under `splitbrain run`: its guarantees hold, and its documented anomalies are detected."""
 
 from __future__ import annotations
 

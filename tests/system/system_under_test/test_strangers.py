@@ -28,7 +28,7 @@ class Stranger(Observer):
 
 
 @pytest.mark.docker
-def test_postgres_rejects_a_stranger_and_its_run_keeps_no_password(tmp_path: Path) -> None:
+def test_postgres_rejects_an_unauthenticated_client_and_its_run_keeps_no_password(tmp_path: Path) -> None:
     stranger = Stranger()
     test = resolve({"system": "postgres", "nodes": 2, "nemesis": [], "time_limit_s": 1})
     finished = execute(test, tmp_path, [stranger])

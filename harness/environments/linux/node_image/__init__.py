@@ -1,15 +1,15 @@
-"""Our container on every node: SSH, the packet filter, and the programs that inject and prove faults there.
+"""Our container on every node: SSH, the packet filter, and the programs that inject and verify faults there.
 
     Dockerfile          the layers on the base image
     entrypoint.sh       what the container runs: creates the host key and the chains for faults, and runs sshd
-    probe_listener.py   notes which probes reached the node
+    probe_listener.py   records which probes reached the node
     connect.py          tries connections to the product's ports
     link_queue.py       holds, delays, drops, duplicates and corrupts packets from peers
     process_clocks.py, vdso.*    give the server's processes their own clocks
-    faketime_clocks.py, preload.c    shift their clocks with libfaketime, on other processors
+    faketime_clocks.py, preload.c    shift their clocks with libfaketime, on other architectures
     sync_faults.py      makes writes and syncs fail, do nothing or wait
     file_calls.py       counts the server's file calls, and holds it at a crash point
-    traced.c            starts a server once that tracer is there, and lets its other calls pass at full speed
+    traced.c starts a server once that tracer is there, and lets its other calls pass at full speed
     disk_tool.py        tests the disk, finds the files that the server uses, and damages them
     capture.py          records packets in a pcap file
     sshd.conf           allows only logins with the run's key
@@ -47,12 +47,12 @@ LOG_DIRECTORY: Final = "/var/log/splitbrain"
 HEARD_DIRECTORY: Final = "/run/splitbrain/heard"
 HOST_KEY_FILE: Final = "/etc/ssh/ssh_host_ed25519_key.pub"
 CHAIN: Final = "SPLITBRAIN"
-"""The iptables chain, called from INPUT, that holds the cuts and the counters of traffic."""
+"""The iptables chain, called from INPUT, that holds the partition rules and the traffic counters."""
 PROBE_PORT: Final = 7999
 DATA_DIRECTORY: Final = "/var/lib/splitbrain"
 PYTHON: Final = ("python3", "-I", "-S")
 QUEUE: Final = 7
-"""Number of the packet filter's queue that link_queue.py answers."""
+"""Number of the packet filter's queue that link_queue.py serves."""
 TELL_LINKS: Final = (*PYTHON, "/opt/splitbrain/node/link_queue.py", str(QUEUE), "/run/splitbrain/links.sock")
 CLOCKS: Final = (*PYTHON, "/opt/splitbrain/node/process_clocks.py")
 FAKETIME_CLOCKS: Final = (*PYTHON, "/opt/splitbrain/node/faketime_clocks.py")

@@ -20,7 +20,7 @@ LINK_ETHERNET = 1
 SNAP_BYTES = 256
 SSH_PORT = 22
 HEADER = struct.pack("=IHHiIII", 0xA1B2C3D4, 2, 4, 0, 0, SNAP_BYTES, LINK_ETHERNET)
-"""The header of a pcap file: magic number, version 2.4, two unused fields, the snap length and the link type."""
+"""The pcap file header: magic number, version 2.4, two unused fields, the snap length and the link type."""
 ETHERNET_HEADER_BYTES = 14
 IP_HEADER_BYTES_MIN = 20
 ETHERTYPE_IPV4 = b"\x08\x00"

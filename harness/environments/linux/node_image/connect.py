@@ -1,4 +1,4 @@
-"""Runs on a node: tries TCP connections to several addresses at once, to prove that a cut reaches the product's ports.
+"""Runs on a node: tries several TCP connections concurrently, to verify that a partition blocks the product's ports.
 
     python3 connect.py 0.5 10.0.0.2 2379 10.0.0.2 2380 fd00::2 2380
 
@@ -20,17 +20,17 @@ REFUSED = (errno.ECONNREFUSED, errno.ECONNRESET)
 
 def connect(targets: Sequence[tuple[str, int]], wait_s: float) -> list[str]:
     """Connect to all targets concurrently, and return the result for each."""
-    answers = ["silent"] * len(targets)
+    results = ["silent"] * len(targets)
     waiting: dict[int, tuple[int, socket.socket]] = {}
     for number, (host, port) in enumerate(targets):
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
         attempt = socket.socket(family, socket.SOCK_STREAM)
         attempt.setblocking(False)
         if attempt.connect_ex((host, port)) in REFUSED:
-            answers[number] = "refused"
+            results[number] = "refused"
         waiting[attempt.fileno()] = number, attempt
 
-    # A socket becomes writable when its attempt has ended, and SO_ERROR then says how.
+    # A socket becomes writable when its attempt has ended, and SO_ERROR then gives the result.
     deadline_s = time.monotonic() + wait_s
     poll = select.poll()
     for descriptor in waiting:
@@ -41,14 +41,14 @@ def connect(targets: Sequence[tuple[str, int]], wait_s: float) -> list[str]:
             number, attempt = waiting.pop(descriptor)
             error = attempt.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
             if error in REFUSED:
-                answers[number] = "refused"
-            elif error == 0 and answers[number] == "silent":
-                answers[number] = "open"
+                results[number] = "refused"
+            elif error == 0 and results[number] == "silent":
+                results[number] = "open"
             attempt.close()
-    return answers
+    return results
 
 
 if __name__ == "__main__":
-    seconds, *words = sys.argv[1:]
-    pairs = [(host, int(port)) for host, port in zip(words[::2], words[1::2], strict=True)]
+    seconds, *argv = sys.argv[1:]
+    pairs = [(host, int(port)) for host, port in zip(argv[::2], argv[1::2], strict=True)]
     sys.stdout.write(" ".join(connect(pairs, float(seconds))) + "\n")

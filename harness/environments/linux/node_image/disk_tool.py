@@ -1,7 +1,7 @@
 """Runs on a node: tests whether its disk accepts writes, finds the files that the server uses, and damages them.
 
     python3 disk_tool.py probe /var/lib/splitbrain 400            write and sync one block; wait up to 400 ms
-    python3 disk_tool.py truncate /var/lib/splitbrain '*.log' 100 7    cut 100 bytes off one file that matches
+    python3 disk_tool.py truncate /var/lib/splitbrain '*.log' 100 7    remove the last 100 bytes of a file that matches
     python3 disk_tool.py bitflip /var/lib/splitbrain '*.log' 3 7       flip one bit in each of 3 bytes of one file
     python3 disk_tool.py used /var/lib/splitbrain NS 14 15        list the files that these processes use
 
@@ -40,14 +40,14 @@ def probe(directory: Path, wait_ms: int) -> dict[str, Any]:
         os._exit(0)
     os.close(write_end)
     os.set_blocking(read_end, False)
-    answer = b""
-    while not answer and time.monotonic_ns() - started_ns < wait_ms * 1_000_000:
+    output = b""
+    while not output and time.monotonic_ns() - started_ns < wait_ms * 1_000_000:
         time.sleep(0.001)
         try:
-            answer = os.read(read_end, 1000)
+            output = os.read(read_end, 1000)
         except BlockingIOError:
             continue
-    return {"answer": answer.decode() or "hangs", "ms": (time.monotonic_ns() - started_ns) / 1e6}
+    return {"answer": output.decode() or "hangs", "ms": (time.monotonic_ns() - started_ns) / 1e6}
 
 
 def try_write(path: Path) -> str:
@@ -117,7 +117,7 @@ def damage(directory: Path, pattern: str, kind: str, amount: int, seed: int) -> 
         directory: The data directory.
         pattern: A glob for the file's path in it.
         kind: "truncate" or "bitflip".
-        amount: The number of bytes to cut off, or to flip one bit in.
+        amount: The number of bytes to truncate, or to flip one bit in.
         seed: Chooses the file and the bits.
     """
     generator = random.Random(seed)  # noqa: S311 - it is not for secrets

@@ -5,10 +5,10 @@
     python3 faketime_clocks.py check PID...              prints why libfaketime cannot reach one of them, if it cannot
 
 The server starts with preload.c (`build_environment`), which hands its readings of the wall clock to libfaketime. That
-library looks the offset up in FILE at every call. preload.c also adds a thread, the witness, which measures the offset
+library looks the offset up in FILE at every call. preload.c also adds a thread (the "witness") that measures the offset
 inside the process when it gets a signal, and reports it in its name.
 
-Limits: a program that does not ask the C library for the time keeps the right one. Clocks jump, but do not drift. The
+Limits: a program that does not get the time from the C library is unaffected. Clocks jump, but do not drift. The
 `local` environment imports this module.
 """
 
@@ -27,7 +27,7 @@ from pathlib import Path
 PROC = Path("/proc")
 LIBRARY = "libfaketime.so.1"
 ANSWER = re.compile(r"sb(\?|[+-]\d+)\n")
-"""The name of the witness: "sb?" until it is asked, then its last answer in ms."""
+"""The name of the witness: "sb?" until it is queried, then its last reading in ms."""
 GO_MARK = b"\xff Go buildinf:"
 """Go's linker writes this into every program, also into a stripped one."""
 MILLISECOND_NS = 1_000_000
@@ -61,44 +61,44 @@ def write_offset(file: Path, offset_ns: int) -> None:
 
 
 def measure_offset_ns(file: Path, pids: Sequence[int]) -> int:
-    """Ask the running processes for their offsets, and return the one that is farthest from what `file` says.
+    """Query the running processes' offsets, and return the one that is farthest from the value in `file`.
 
-    A busy process may need a while to answer, so they are asked for up to WAIT_S. If all have ended, the result is
+    A busy process may need a while to respond, so they are polled for up to WAIT_S. If all have ended, the result is
     the offset with which the next one will start.
 
     Raises:
-        FaketimeError: There are processes, but none answers.
+        FaketimeError: There are processes, but none responds.
     """
     wanted = int(file.read_text().partition("e")[0])  # "-250000000e-9"
     deadline_s = time.monotonic() + WAIT_S
     while True:
-        for pid, thread in read_answers(pids):
+        for pid, thread in read_witnesses(pids):
             ctypes.CDLL(None).tgkill(pid, thread, signal.SIGRTMAX - 3)  # QUESTION of preload.c
         time.sleep(POLL_S)
-        answers = list(read_answers(pids).values())
-        if not answers and not any(map(is_alive, pids)):
+        readings = list(read_witnesses(pids).values())
+        if not readings and not any(map(is_alive, pids)):
             return wanted
-        offsets = [int(answer) * MILLISECOND_NS for answer in answers if answer != "?"]
+        offsets = [int(reading) * MILLISECOND_NS for reading in readings if reading != "?"]
         is_late = time.monotonic() > deadline_s
         if offsets:
             farthest = max(offsets, key=lambda offset: abs(offset - wanted))
-            is_confirmed = "?" not in answers and abs(farthest - wanted) < TOLERANCE_NS
+            is_confirmed = "?" not in readings and abs(farthest - wanted) < TOLERANCE_NS
             if is_confirmed or is_late:
                 return farthest
         elif is_late:
-            raise FaketimeError("none of its processes says what time it is")
+            raise FaketimeError("none of its processes reports its time")
 
 
-def read_answers(pids: Sequence[int]) -> dict[tuple[int, int], str]:
-    """The last answer of each witness, by pid and thread id. A forked process has none, but reads the same file."""
-    answers = {}
+def read_witnesses(pids: Sequence[int]) -> dict[tuple[int, int], str]:
+    """The last reading of each witness, by pid and thread id. A forked process has none, but reads the same file."""
+    readings = {}
     for pid in pids:
         with suppress(OSError):  # it has ended meanwhile
             for thread in (PROC / str(pid) / "task").iterdir():
                 with suppress(OSError):
                     if match := ANSWER.fullmatch((thread / "comm").read_text(errors="replace")):
-                        answers[pid, int(thread.name)] = match[1]
-    return answers
+                        readings[pid, int(thread.name)] = match[1]
+    return readings
 
 
 def is_alive(pid: int) -> bool:
@@ -115,7 +115,7 @@ def read_maps(pid: int) -> str:
 
 
 def why_unreachable(pids: Sequence[int]) -> str:
-    """Say which of these processes would keep the right time, and why; "" if none would."""
+    """Report which of these processes would be unaffected, and why; "" if none would."""
     for pid in pids:
         program = PROC / str(pid) / "exe"
         with suppress(FileNotFoundError, ProcessLookupError):  # it has ended meanwhile
@@ -130,7 +130,7 @@ def why_unreachable(pids: Sequence[int]) -> str:
 
 
 def is_go_program(program: Path) -> bool:
-    """Go reads the kernel's clock by itself, even where it is linked with the C library."""
+    """Go reads the kernel's clock directly, even where it is linked with the C library."""
     with program.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
         return content.find(GO_MARK) >= 0
 
@@ -146,7 +146,7 @@ def has_library(pid: int) -> bool:
 
 
 def main(verb: str, arguments: Sequence[str]) -> None:
-    """Carry out one command."""
+    """Run one command."""
     if verb == "offset":
         file, offset_ns = arguments
         write_offset(Path(file), int(offset_ns))

@@ -13,11 +13,11 @@ of a file's name that become "#".
 strace reports each call twice, before and after the kernel carries it out, so this works for every language and for
 static programs. strace cannot wait for our decision, and its own `when=` counts per thread and knows no patterns of
 names. So it writes to a pipe that sends SIGSTOP to its writer (`F_SETSIG`): after each report, strace and the calling
-thread stand still until we continue them. At a crash point we don't, until the harness kills the server or gives up.
+thread are stopped until we continue them. At a crash point we don't, until the harness kills the server or gives up.
 
-A seccomp filter lets all other calls pass at full speed. So the other threads of a server that is held go on, and
-answer clients, until they make such a call themselves. With `run` strace installs that filter, and reports every open.
-With `attach` traced.c installs it, and reports only the opens that can create or empty a file.
+A seccomp filter lets all other calls pass at full speed. So the other threads of a held server keep running and serving
+clients, until they make such a call themselves. With `run` strace installs that filter, and reports every open. With
+`attach` traced.c installs it, and reports only the opens that can create or empty a file.
 
 Limits: writes to a mapped file, `msync` and io_uring are not seen.
 """
@@ -88,7 +88,7 @@ def lock_state(path: str) -> Iterator[dict[str, Any]]:
     points:   by id, each armed crash point: its event, file (a glob), besides (globs), only_new, when and count
     matches:  by id, how many calls have matched so far
     held:     the ids of those at which a thread is held
-    hold:     until when a sync has to wait for a power failure, on the monotonic clock, and whether one does
+    hold:     until when a sync has to wait for a power loss, on the monotonic clock, and whether one does
     seen:     by "event file", how many calls succeeded
     known:    the same names, which `count` does not reset
     """
@@ -102,7 +102,7 @@ def lock_state(path: str) -> Iterator[dict[str, Any]]:
             os.pwrite(file.fileno(), after, 0)
 
 
-# ── what the harness asks ────────────────────────────────────────────────────────────────────────────────────────────
+# ── requests from the harness ─────────────────────────────────────────────────────────────────────────────────────────
 
 
 def watch(path: str, points: dict[str, Any]) -> list[str]:
@@ -264,11 +264,13 @@ class Tracer:
         self._parser = StraceParser(data, mask)
         self._is_ending = False
         with lock_state(state) as shared:
-            shared.pop("hold", None)  # that power failure is over
+            shared.pop("hold", None)  # that power loss is over
         self._fifo = Path(f"{state}.{os.getpid()}")
         os.mkfifo(self._fifo, 0o600)
         self._pipe = os.open(self._fifo, os.O_RDWR | os.O_NONBLOCK)
-        calls = ",".join(f"?{name}" for name in (*EVENTS, *THREAD_STARTS))  # "?": not every processor has all of them
+        calls = ",".join(
+            f"?{name}" for name in (*EVENTS, *THREAD_STARTS)
+        )  # "?": not every architecture has all of them
         command = ["strace", "-f", "-qq", "-xx", "-e", "signal=none", "-e", f"trace={calls}", "-o", str(self._fifo)]
         self.strace = subprocess.Popen(  # noqa: S603 - fixed arguments, and pids or our own command
             [*command, *arguments], process_group=0, preexec_fn=self._stop_at_every_write
@@ -292,7 +294,7 @@ class Tracer:
             _, status = os.waitpid(self.strace.pid, os.WUNTRACED)
             if not os.WIFSTOPPED(status):
                 break
-            with contextlib.suppress(OSError, ValueError):  # nothing to read, or a full disk: the server must go on
+            with contextlib.suppress(OSError, ValueError):  # nothing to read, or a full disk: the server must continue
                 output = os.read(self._pipe, 1 << 16).decode()
                 for thread, call, when in self._parser.read(output):
                     self._handle(thread, call, when)
@@ -315,7 +317,7 @@ class Tracer:
         while point is not None:
             time.sleep(PAUSE_S)
             if has_main and _is_killed(self._main):
-                # The engine kills the other processes once that one has ended, which it cannot while strace stands.
+                # The engine kills the other processes once that one has ended, which it cannot while strace is stopped.
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(int(thread), signal.SIGKILL)
             with lock_state(self._state) as state:
@@ -375,12 +377,12 @@ def attach(state: str, data: str, mask: str, *pids: str) -> None:
     sys.exit(f"strace did not attach to the server in {ATTACH_S:g} s")
 
 
-def answer(verb: str, state: str, question: bytes) -> str:
-    """Carry out `watch`, `wait`, `hold` or `count`, with JSON as input and output."""
+def handle_request(verb: str, state: str, request: bytes) -> str:
+    """Execute `watch`, `wait`, `hold` or `count`, with JSON as input and output."""
     if verb == "watch":
-        return json.dumps(watch(state, json.loads(question)))
+        return json.dumps(watch(state, json.loads(request)))
     if verb == "wait":
-        return json.dumps(wait_until_held(state, float(question)))
+        return json.dumps(wait_until_held(state, float(request)))
     if verb == "hold":
         return json.dumps(hold_next_sync(state))
     return json.dumps(take_counts(state))
@@ -393,7 +395,7 @@ def main(verb: str, state: str, *arguments: str) -> None:
     elif verb == "attach":
         attach(state, *arguments)
     else:
-        sys.stdout.write(answer(verb, state, sys.stdin.buffer.read()))
+        sys.stdout.write(handle_request(verb, state, sys.stdin.buffer.read()))
 
 
 if __name__ == "__main__":

@@ -120,7 +120,7 @@ def parse_attributes(data: bytes) -> dict[int, bytes]:
 
 
 def bind(queue: int) -> socket.socket:
-    """Open a netlink socket that receives the queue's packets; raises OSError if the kernel rejects."""
+    """Open a netlink socket that receives the queue's packets; raises OSError if the kernel rejects it."""
     netlink = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
     netlink.bind((0, 0))
     with contextlib.suppress(OSError):
@@ -349,7 +349,7 @@ def handle_request(listener: socket.socket, links: LinkShaper, send_verdicts: Se
         connection.sendall(json.dumps(counts).encode())
 
 
-def ask(path: str, request: bytes) -> bytes:
+def send_request(path: str, request: bytes) -> bytes:
     """Send a request to the daemon and return its reply; raises OSError if it is not running."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
         connection.settimeout(5.0)
@@ -374,10 +374,10 @@ def start_daemon(queue: int, path: str) -> None:
 
 
 def main(queue: int, path: str) -> int:
-    """Pass standard input on to the daemon, which is started if there is none; prints its answer."""
+    """Pass standard input on to the daemon, which is started if there is none; prints its response."""
     request = sys.stdin.buffer.read()
     with contextlib.suppress(OSError):
-        sys.stdout.write(ask(path, request).decode() + "\n")
+        sys.stdout.write(send_request(path, request).decode() + "\n")
         return 0
     try:
         start_daemon(queue, path)
@@ -387,7 +387,7 @@ def main(queue: int, path: str) -> int:
     deadline = time.monotonic() + START_S
     while time.monotonic() < deadline:
         with contextlib.suppress(OSError):
-            sys.stdout.write(ask(path, request).decode() + "\n")
+            sys.stdout.write(send_request(path, request).decode() + "\n")
             return 0
         time.sleep(0.02)
     sys.stderr.write("the queue's daemon did not come up\n")

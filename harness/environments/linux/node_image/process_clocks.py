@@ -1,8 +1,8 @@
-"""Runs on a node: sets and reads the clocks of the server's processes, static programs included.
+"""Runs on a node: sets and reads the clocks of the server's processes, including statically linked ones.
 
     python3 process_clocks.py offset -250000000     the wall clock is 250 ms behind from now on
-    python3 process_clocks.py rate 100000           and gains a tenth
-    python3 process_clocks.py freeze 1              it stands still
+    python3 process_clocks.py rate 100000           and runs 10% fast
+    python3 process_clocks.py freeze 1              it is frozen
     python3 process_clocks.py monotonic 1           monotonic clocks are affected too
     python3 process_clocks.py show wall             prints the server's offset from the kernel's clock
 
@@ -11,7 +11,7 @@ in zeroes. There we write vdso.bin (from vdso.c), and the first bytes of the clo
 it. A write through /proc/PID/mem gives the process pages of its own, so other processes are not affected. Meanwhile the
 process is stopped, and none of its threads may be in the middle of these functions.
 
-A forked process inherits our code; one that executes a program loses it. So while a clock is wrong, a daemon
+A forked process inherits our code; one that executes a program loses it. So while a clock is skewed, a daemon
 looks for new processes and patches them, too.
 
 A change keeps the current reading unless it sets the offset: time gained at a wrong rate remains when the rate returns
@@ -105,14 +105,14 @@ print(offset)
 
 
 class ClockError(Exception):
-    """A process' clock cannot be read or set."""
+    """A process's clock cannot be read or set."""
 
 
-# ── what a clock shows ───────────────────────────────────────────────────────────────────────────────────────────────
+# ── clock readings ───────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def compute_reading_ns(settings: Settings, wall_ns: int) -> int:
-    """What the server's wall clock shows while the kernel's shows `wall_ns`."""
+    """What the server's wall clock reads when the kernel's reads `wall_ns`."""
     if settings["frozen"]:
         return settings["frozen_at"]
     gained_ns = (wall_ns - settings["anchor"]) * settings["rate"] // 1_000_000  # the rate is in ppm
@@ -126,7 +126,7 @@ def change_settings(settings: Settings, verb: str, value: int, wall_ns: int, mon
         verb, value: The command, as in the module docstring.
         wall_ns, monotonic_ns: The kernel's clocks now.
     """
-    # Move the anchor to now, without changing what the clock shows.
+    # Move the anchor to now, without changing the clock's reading.
     reading_ns = compute_reading_ns(settings, wall_ns)
     anchored = settings | {"offset": reading_ns - wall_ns, "anchor": wall_ns, "monotonic_anchor": monotonic_ns}
     if verb == "offset":
@@ -251,7 +251,8 @@ def stop_temporarily(pid: int, *, is_paused: bool) -> Iterator[None]:
     """Stop all threads of a process for the duration of the block. A process that was stopped stays stopped.
 
     State "D" (a slow disk or a frozen container) counts as stopped: the thread gets the signal before it runs again.
-    A traced process is in state "t" both when it is paused and during a call, so the caller says which (`is_paused`).
+    A traced process is in state "t" both when it is paused and during a call, so the caller specifies which
+    (`is_paused`).
     """
     was_running = not is_paused and not _all_threads_in(pid, "T")
     try:
@@ -353,7 +354,8 @@ def _read(pid: int, name: str) -> str:
 def list_server_processes() -> list[int]:
     """The pids of all live processes outside of our control group, except our test writes.
 
-    A test write runs in the server's control group. If it were stopped to be patched, its nsenter would stop for good.
+    A test write runs in the server's control group. If it were stopped to be patched, its nsenter would stop
+    permanently.
     """
     own = (PROC / "self/cgroup").read_text()
     pids = []
@@ -395,7 +397,7 @@ def apply(
 def measure_offset_ns(settings: Settings, clock: str, processes: ListProcesses) -> int:
     """Measure the offset of a clock in each process, and return the one that is farthest from what was set.
 
-    A process that has just started may still have the right time; it is asked again for up to WAIT_S.
+    A process that has just started may still be unpatched; it is polled for up to WAIT_S.
     """
     deadline_s = time.monotonic() + WAIT_S
     while True:
@@ -448,7 +450,7 @@ def lock_settings() -> Iterator[Settings]:
 
 
 def main(verb: str, argument: str) -> None:
-    """Carry out one command."""
+    """Run one command."""
     if verb == "show":
         with lock_settings() as settings:
             snapshot = dict(settings)

@@ -4,11 +4,11 @@
     python3 sync_faults.py STATE write-EIO DATA 14     the next write to a file in DATA fails; see BREAKAGES for others
     python3 sync_faults.py STATE hold DATA 14          the next sync does not begin; returns then, or after HOLD_S
     python3 sync_faults.py STATE count                 prints how many calls were changed so far
-    python3 sync_faults.py STATE off                   the kernel answers again; prints the same
+    python3 sync_faults.py STATE off                   calls work normally again; prints the same
 
 STATE is a directory for this program's files, and DATA the data directory as the server sees it.
-A breakage returns when a call of the server was changed, which is the best evidence, or after WAIT_S without one.
-strace changes the system calls themselves, so it works for every language and every user.
+Injecting a fault returns when a call of the server was changed, which is the best evidence, or after WAIT_S without
+one. strace changes the system calls themselves, so it works for every language and every user.
 
 Limits: io_uring and writes to a mapped file are not changed. A single failure counts per thread, so until strace has
 ended, other threads may get one too.
@@ -97,7 +97,7 @@ class Strace:
         return "no sync"
 
     def end(self) -> None:
-        """Stop tracing. strace waits for ever if it detaches from a process whose threads are exiting; then kill it."""
+        """Stop tracing. strace waits forever if it detaches from a process whose threads are exiting; then kill it."""
         if not self._pid_file.exists():
             return
         pid = int(self._pid_file.read_text())
@@ -117,7 +117,7 @@ class Strace:
         lines = self._trace.read_text(errors="replace").splitlines() if self._trace.exists() else []
         calls = []
         unfinished: dict[str, str] = {}
-        # Where two threads call at once, strace splits a call over two lines:
+        # Where two threads call concurrently, strace splits a call over two lines:
         #     14 fsync(3 <unfinished ...>
         #     14 <... fsync resumed>) = 0 (INJECTED)
         for line in lines:

@@ -80,7 +80,7 @@ static bool install_filter(void) {
     return prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0 && prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &program) == 0;
 }
 
-/* A reported call fails with ENOSYS unless a tracer has asked for reports. A filter stays for good, so a child tries. */
+/* A reported call fails with ENOSYS unless a tracer has requested reports. A filter is permanent, so a child tries. */
 static bool does_filter_work(void) {
     pid_t child = fork();
     if (child == 0) {

@@ -85,7 +85,7 @@ static int is_monotonic(int clock) {
     return clock == MONOTONIC || clock == MONOTONIC_RAW || clock == MONOTONIC_COARSE || clock == BOOTTIME;
 }
 
-/* Returns what a clock shows in ns, or the kernel's negative error code. */
+/* Returns clock readings in ns, or the kernel's negative error code. */
 static long read_clock_ns(int clock) {
     struct timespec kernel;
     struct settings current;

@@ -34,7 +34,7 @@ def test_verdicts_come_in_the_order_of_their_checkers():
     ]
 
 
-def test_all_share_one_history_and_one_budget():
+def test_all_share_one_history_and_one_time_limit():
     fakes = [FakeChecker("a"), FakeChecker("b")]
     budget = Budget(1)
     check_all(HISTORY, fakes, budget)

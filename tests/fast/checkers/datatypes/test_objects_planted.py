@@ -178,7 +178,7 @@ PLANTED = {
         correction=dequeue(2, EMPTY),
         anomaly="duplicate-element",
         witness_size=3,
-        phrase="once at most. Either the system applied it twice, or a client",
+        phrase="once at most. Either the system applied it twice, or a client's automatic retry",
     ),
     "element invented": PlantedObjectAnomaly(
         checker=ExactlyOnce(),
@@ -187,7 +187,7 @@ PLANTED = {
         correction=dequeue(1, EMPTY),
         anomaly="invented-element",
         witness_size=1,
-        phrase="never put in",
+        phrase="never enqueued",
     ),
     "failed element": PlantedObjectAnomaly(
         checker=ExactlyOnce(),
@@ -196,7 +196,7 @@ PLANTED = {
         correction=enqueue(0, 5),
         anomaly="invented-element",
         witness_size=1,
-        phrase="never put in",
+        phrase="never enqueued",
     ),
     "token again": PlantedObjectAnomaly(
         checker=FencedLock(),
@@ -214,7 +214,7 @@ PLANTED = {
         correction=acquire(1, 10),
         anomaly="token-went-back",
         witness_size=2,
-        phrase="tokens must grow",
+        phrase="tokens must increase",
     ),
     "released before acquired": PlantedObjectAnomaly(
         checker=FencedLock(),
@@ -313,7 +313,7 @@ PLANTED = {
         correction=read(1, [1]),
         anomaly="duplicate-element",
         witness_size=2,
-        phrase="or a client",
+        phrase="or a client's automatic retry",
     ),
     "append a third time": PlantedObjectAnomaly(
         checker=AppendOnly(),
@@ -331,7 +331,7 @@ PLANTED = {
         correction=read(1, [1, 2, 1]),
         anomaly="non-linearizable",
         witness_size=1,
-        phrase="nothing explains",
+        phrase="no linearization explains",
     ),
     "an increment by two missing": PlantedObjectAnomaly(
         checker=LinearizableCounter(),
@@ -349,7 +349,7 @@ PLANTED = {
         correction=("end", 0, "increment", 2, 5),
         anomaly="non-linearizable",
         witness_size=2,
-        phrase="which no order",
+        phrase="cannot be linearized",
     ),
     "append invented": PlantedObjectAnomaly(
         checker=AppendOnly(),
@@ -358,7 +358,7 @@ PLANTED = {
         correction=read(1, []),
         anomaly="garbage-read",
         witness_size=1,
-        phrase="never put in",
+        phrase="never inserted",
     ),
     "append aborted": PlantedObjectAnomaly(
         checker=AppendOnly(),
@@ -459,7 +459,7 @@ def build_histories(name):
 
 
 @pytest.mark.parametrize("name", PLANTED)
-def test_a_planted_mistake_gets_a_small_witness_and_an_explanation(name):
+def test_a_seeded_bug_gets_a_small_witness_and_an_explanation(name):
     case = PLANTED[name]
     verdict = check(case.checker, history_of(case.counterexample))
     assert verdict.answer == "invalid"
@@ -472,7 +472,7 @@ def test_a_planted_mistake_gets_a_small_witness_and_an_explanation(name):
 
 
 @pytest.mark.parametrize("name", PLANTED)
-def test_the_twin_of_a_planted_mistake_is_valid(name):
+def test_the_twin_of_a_seeded_bug_is_valid(name):
     _, twin = build_histories(name)
     assert check(PLANTED[name].checker, twin).answer == "valid"
 
@@ -487,7 +487,7 @@ def test_the_verifier_rejects_the_anomaly_on_the_twin(name):
 
 
 @pytest.mark.parametrize("name", PLANTED)
-def test_the_verifier_rejects_to_call_a_planted_mistake_valid(name):
+def test_the_verifier_rejects_a_valid_verdict_for_a_seeded_bug(name):
     history, twin = build_histories(name)
     assert verify(history, check(PLANTED[name].checker, twin)) != []
 
@@ -528,14 +528,14 @@ def test_the_verifier_rejects_an_order_against_real_time(name):
 # ── undecidable histories ────────────────────────────────────────────────────────────────────────────────────────────
 
 UNDECIDED = {
-    "an increment by a string": (LinearizableCounter(), [increment(0, 2, by="two")], "not a whole number"),
-    "a string as a number": (LinearizableCounter(), [increment(0, "one")], "not a whole number"),
+    "an increment by a string": (LinearizableCounter(), [increment(0, 2, by="two")], "not an integer"),
+    "a string as a number": (LinearizableCounter(), [increment(0, "one")], "not an integer"),
     "a queue that nobody found empty": (ExactlyOnce(), [enqueue(0, 5)], "not seen empty"),
-    "a string as a token": (FencedLock(), [acquire(0, "mine")], "not a whole number"),
+    "a string as a token": (FencedLock(), [acquire(0, "mine")], "not an integer"),
     "a token from an indeterminate acquire": (
         FencedLock(),
         [acquire(0, "info"), release(1, 3)],
-        "may have got token 3",
+        "may have received token 3",
     ),
     "an element that nobody read": (AppendOnly(), [append(0, 1), read(1, [1]), append(1, 2)], "was not read after"),
     "a number instead of a list": (AppendOnly(), [read(0, 7)], "not a list"),
@@ -571,11 +571,11 @@ def test_an_element_that_was_there_at_first_is_not_new():
         (SetFull(), [add(0, 1)]),
     ],
 )
-def test_the_verdict_is_unknown_if_the_budget_is_spent(checker, counterexample):
+def test_the_verdict_is_unknown_after_a_timeout(checker, counterexample):
     ticks = iter(range(0, 100_000_000_000, 10_000_000_000))  # 10 s pass between two readings of the clock
     verdict = checker.check(history_of(counterexample), Budget(1, now_ns=lambda: next(ticks)))
     assert verdict.answer == "unknown"
-    assert ("time ran out" if isinstance(checker, ExactlyOnce) else "budget of 1 s was spent") in verdict.reason
+    assert ("time ran out" if isinstance(checker, ExactlyOnce) else "time limit of 1 s was reached") in verdict.reason
 
 
 def test_a_counter_may_start_anywhere():
@@ -593,7 +593,7 @@ def test_the_verdict_on_sums_of_fractions_is_unknown(checker):
     ):
         verdict = check(checker, history_of([*counterexample, read(1, 0.3)], initial))
         assert verdict.answer == "unknown"
-        assert any(word in verdict.reason for word in ("fractions", "whole number")), verdict.reason
+        assert any(word in verdict.reason for word in ("fractions", "integer")), verdict.reason
 
 
 def test_a_counter_with_fractions_does_not_hide_a_violation_on_another_key():

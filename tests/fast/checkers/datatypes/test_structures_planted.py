@@ -86,21 +86,21 @@ VIOLATIONS = {
         [enqueue(0, 1), enqueue(0, 2), dequeue(1, 2), dequeue(1, 1)],
         "fifo-inversion",
         4,
-        "1 was in the queue before p0 began to put in 2, but p1 took 2 before any client began to take 1.",
+        "1 was in the queue before p0 began to enqueue 2, but p1 took 2 before any client began to take 1.",
     ),
     "left behind": (
         "queue",
         [enqueue(0, 1), enqueue(0, 2), dequeue(1, 2)],
         "fifo-inversion",
         3,
-        "1 was in the queue before p0 began to put in 2, but p1 took 2, and 1 never came out.",
+        "1 was in the queue before p0 began to enqueue 2, but p1 took 2, and 1 was never dequeued.",
     ),
     "more left behind than indeterminate dequeues": (
         "queue",
         [enqueue(0, 1), enqueue(0, 2), enqueue(0, 3), dequeue(1, "info"), dequeue(2, 3)],
         "fifo-inversion",
         5,
-        "2 was in the queue before p0 began to put in 3, but p2 took 3, and 2 never came out. Too many "
+        "2 was in the queue before p0 began to enqueue 3, but p2 took 3, and 2 was never dequeued. Too many "
         "elements were overtaken for 1 indeterminate dequeue to have taken them.",
     ),
     "never empty": (
@@ -115,28 +115,28 @@ VIOLATIONS = {
         ],
         "false-empty",
         5,
-        "p9 found the queue empty, although it held 1, then 2 all the time.",
+        "p9 found the queue empty, although it held 1, then 2 throughout.",
     ),
     "refused as empty": (
         "queue",
         [enqueue(0, 1), dequeue(1, ("fail", "empty")), dequeue(1, 1)],
         "false-empty",
         3,
-        "p1 found the queue empty, although it held 1 all the time.",
+        "p1 found the queue empty, although it held 1 throughout.",
     ),
     "from nowhere": (
         "queue",
         [dequeue(0, 7)],
         "invented-element",
         1,
-        "p0 took 7 out of the queue, a value that was never put in.",
+        "p0 took 7 out of the queue, a value that was never inserted.",
     ),
     "though it failed": (
         "queue",
         [enqueue(0, 7, ("fail", "full")), dequeue(1, 7)],
         "aborted-element",
         2,
-        "p1 took 7 out of the queue, although p0 had failed to put it in.",
+        "p1 took 7 out of the queue, although p0 had failed to insert it.",
     ),
     "taken twice": (
         "queue",
@@ -150,14 +150,14 @@ VIOLATIONS = {
         [dequeue(1, 1), enqueue(0, 1)],
         "element-from-the-future",
         2,
-        "p1 took 1 out of the queue before p0 began to put it in.",
+        "p1 took 1 out of the queue before p0 began to insert it.",
     ),
     "from under another": (
         "stack",
         [push(0, 1), push(0, 2), pop(1, 1), pop(1, 2)],
         "lifo-violation",
         4,
-        "p1 took 1 out of the stack while 2 lay on it.",
+        "p1 took 1 out of the stack while 2 was on top of it.",
     ),
     "three that overlap": (
         "stack",
@@ -173,7 +173,7 @@ VIOLATIONS = {
         ],
         "lifo-violation",
         4,
-        "p1 took 2 out of the stack while 3 lay on it.",
+        "p1 took 2 out of the stack while 3 was on top of it.",
     ),
     "element lost": (
         "set",
@@ -208,7 +208,7 @@ VIOLATIONS = {
         [(0, "acquire", None, None), (0, "release", None, None), (1, "acquire", None, ("fail", "held"))],
         "refused-a-free-lock",
         3,
-        "p1 was rejected the lock because it was held, but no client can have held it.",
+        "p1 could not acquire the lock because it was held, but no client can have held it.",
     ),
     "an add lost": (
         "counter",
@@ -311,7 +311,7 @@ NEEDS_SEARCH = {
 
 
 @pytest.mark.parametrize(("model", "counterexample"), NEEDS_SEARCH.values(), ids=NEEDS_SEARCH)
-def test_a_fast_rule_says_why_a_search_is_needed(model, counterexample):
+def test_a_fast_rule_reports_why_a_search_is_needed(model, counterexample):
     decision = FAST_RULES[model](list(iterate_calls(history_of(counterexample))), None)
     assert decision.inapplicable
     assert not decision.anomalies

@@ -129,7 +129,7 @@ def test_a_write_is_lost_if_the_final_reads_return_only_garbage():
     script.read(2, 99)
     (anomaly,) = check(script).anomalies
     assert (anomaly.name, anomaly.ops[0]) == ("garbage-read", write)
-    assert "values that nobody wrote, such as 99" in anomaly.sentence
+    assert "values that were never written, such as 99" in anomaly.sentence
 
 
 def test_a_final_read_of_garbage_hides_no_loss():
@@ -151,7 +151,7 @@ def test_a_value_written_twice_may_come_from_either_write():
     assert find_lost_writes(script) == []
 
 
-def test_versions_tell_apart_writes_of_one_value():
+def test_versions_distinguish_writes_of_one_value():
     script = Script()
     script.write(1, 5, (1, 1))
     concurrent = script.event(2, "invoke", "write", 5)
@@ -161,7 +161,7 @@ def test_versions_tell_apart_writes_of_one_value():
     assert find_lost_writes(script) == [concurrent, write]
 
 
-def test_versions_against_real_time_are_not_believed():
+def test_versions_against_real_time_are_not_trusted():
     script = Script()
     script.write(1, 12, (2, 1))
     concurrent = script.event(2, "invoke", "write", 9)
@@ -222,14 +222,14 @@ def test_a_fault_that_was_never_healed_leaves_no_final_read():
     assert check(script).reason == "the fault partition-1 was never healed, so no read is final."
 
 
-def test_the_tail_of_a_run_that_was_cut_off_is_not_final():
+def test_the_tail_of_an_interrupted_run_is_not_final():
     script = Script()
     script.write(1, 3, key="other")
     script.write(4, 17)
     script.read(1, None)
     assert check(script).reason == "1 of 2 keys were never read after the last write and the last fault."
     script.read(1, 3, key="other")
-    assert check(script, truncated="cut off").reason.startswith("the history was cut off")
+    assert check(script, truncated="cut off").reason.startswith("the history is truncated")
 
 
 def test_a_key_whose_final_reads_fail_is_undecided():
@@ -258,7 +258,7 @@ def test_a_history_without_writes_does_not_show_durability():
     assert check(script).reason == "no write was acknowledged."
 
 
-def test_a_spent_budget_leaves_the_rest_undecided():
+def test_a_timeout_leaves_the_rest_undecided():
     script = Script()
     script.write(1, 3)
     script.read(1, 3)
@@ -371,7 +371,7 @@ def test_where_followers_are_known_to_lag_only_a_miss_of_the_leader_counts():
 
 
 @pytest.mark.parametrize(("applied", "answer"), [((1, 1), "valid"), ((2, 3), "unknown")])
-def test_a_follower_that_says_it_is_behind_has_only_lagged(applied, answer):
+def test_a_follower_that_reports_being_behind_has_only_lagged(applied, answer):
     script = Script()
     script.write(1, 1, (1, 1), node="n1")
     script.write(1, 2, (1, 2), node="n1")
@@ -382,7 +382,7 @@ def test_a_follower_that_says_it_is_behind_has_only_lagged(applied, answer):
     assert check(script).answer == answer
 
 
-def test_where_every_node_takes_writes_an_acknowledgement_shows_no_leader():
+def test_an_acknowledgement_identifies_no_leader_if_every_node_accepts_writes():
     assert check_miss_by("n1", forwards=True, other_key_lags=True).answer == "valid"
     assert check_miss_by("n1", forwards=True).answer == "unknown"
 
@@ -418,7 +418,7 @@ def test_writes_that_there_was_no_time_to_read_back_count_as_not_verified():
     assert verdict.answer == "valid"
     assert verdict.counts["verified_writes"] == 1
     assert verdict.counts["unread_writes"] == 1
-    assert verdict.summary == "No loss found; 1 of 2 writes were verified. The time was too short to read back 1."
+    assert verdict.summary == "No loss found; 1 of 2 writes were verified. There was no time to read back 1."
     assert check_partial_read_back(cut=True).answer == "unknown", "nothing was verified"
     assert check_partial_read_back(1, cut=False).answer == "unknown", "nothing explains why b was not read"
 

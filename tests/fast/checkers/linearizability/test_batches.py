@@ -120,7 +120,7 @@ def test_states_that_no_read_can_distinguish_are_merged(
     assert all(canonical(state) == state for state in states if state not in indistinguishable)
 
 
-def test_strings_that_are_not_a_prefix_of_any_answer_are_merged() -> None:
+def test_strings_that_are_not_a_prefix_of_any_response_are_merged() -> None:
     canonicalize = model("kv").canonicalize
     assert canonicalize is not None
     canonical = canonicalize([make_call("get", argument=None, result="ab", begin=0, end=1)])

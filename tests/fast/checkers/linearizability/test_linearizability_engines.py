@@ -54,12 +54,12 @@ def test_depth_first_search_agrees_with_brute_force(rejections: str) -> None:
         assert agrees(register, expected, run_to_end(search_depth_first(register.steps)))
 
 
-def test_a_hasty_search_is_right_whenever_it_answers_and_seldom_gives_up_where_there_is_an_order() -> None:
+def test_a_heuristic_search_is_sound_and_seldom_gives_up_on_a_valid_history() -> None:
     expected_verdicts = []
     abandoned = []  # the expected verdicts of the histories on which the search gave up
     for register, expected in cases("returned"):
         expected_verdicts.append(expected)
-        answer = run_to_end(search_depth_first(register.steps, hasty=True))
+        answer = run_to_end(search_depth_first(register.steps, heuristic=True))
         if answer is None:
             assert NEVER in register.response  # only indeterminate operations make it give up
             abandoned.append(expected)
@@ -68,16 +68,16 @@ def test_a_hasty_search_is_right_whenever_it_answers_and_seldom_gives_up_where_t
     assert abandoned.count(True) < len(expected_verdicts) / 50 < abandoned.count(False)
 
 
-@pytest.mark.parametrize("hasty", [False, True])
+@pytest.mark.parametrize("heuristic", [False, True])
 @pytest.mark.parametrize("rejections", REJECTIONS)
 def test_a_search_that_counts_visits_from_the_start_agrees_with_brute_force(
-    rejections: str, hasty: bool, monkeypatch: pytest.MonkeyPatch
+    rejections: str, heuristic: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     prunings = count_visits_from_the_start(monkeypatch)
     for register, expected in cases(rejections):
-        answer = run_to_end(search_depth_first(register.steps, hasty))
+        answer = run_to_end(search_depth_first(register.steps, heuristic))
         if answer is None:
-            assert hasty
+            assert heuristic
         else:
             assert agrees(register, expected, answer)
     assert prunings.count(True) > 10
@@ -133,8 +133,8 @@ def test_a_search_that_restarts_at_once_fails_where_the_frontier_fails(monkeypat
             violations += isinstance(expected, Dead)
             actual = run_to_end(search_depth_first(register.steps))
             assert actual == expected or (isinstance(expected, list) and is_legal(register, actual)), seed
-            hasty = run_to_end(search_depth_first(register.steps, hasty=True))
-            assert hasty is None or agrees(register, isinstance(expected, list), hasty), seed
+            heuristic = run_to_end(search_depth_first(register.steps, heuristic=True))
+            assert heuristic is None or agrees(register, isinstance(expected, list), heuristic), seed
     assert violations > 5
     assert len(restarts) > 100
 
@@ -166,7 +166,7 @@ def test_depth_first_search_and_the_frontier_fail_at_the_same_response() -> None
         assert run_to_end(search_depth_first(register.steps)) == run_to_end(search_frontier(register.steps))
 
 
-def test_a_narrow_frontier_is_right_whenever_it_answers() -> None:
+def test_a_narrow_frontier_is_sound() -> None:
     answers = []
     for register, expected in cases("returned"):
         answer = run_to_end(search_frontier(register.steps, beam=1))
@@ -248,7 +248,7 @@ def test_long_histories_get_orders_from_every_search(timeout_rate: float) -> Non
     assert is_legal(register, run_to_end(search_frontier(register.steps, beam=2)))
 
 
-def test_a_search_without_budget_answers_nothing() -> None:
+def test_a_search_without_time_is_undecided() -> None:
     assert search(make_long_history(0.1).steps, lambda: True) == Undecided(0)
 
 

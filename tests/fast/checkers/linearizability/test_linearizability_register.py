@@ -125,7 +125,9 @@ def test_a_stale_read_is_named_with_the_write_that_it_missed() -> None:
 
 def test_a_write_that_reappears_may_be_the_retry_of_a_client() -> None:
     """If somebody sees the newer value afterwards, the write was not applied again: then the read was stale."""
-    retried = "Either that read was stale, or the write of 1 was applied again, as when a client retries by itself."
+    retried = (
+        "Either that read was stale, or the write of 1 was applied again, for example by a client's automatic retry."
+    )
     script = operation(0, "write", 1) + operation(1, "write", 2) + operation(2, "read", 2)
     assert only_anomaly(script + operation(2, "read", 1)).sentence.endswith(retried)
     assert retried not in only_anomaly(script + operation(2, "read", 1) + operation(2, "read", 2)).sentence
@@ -203,7 +205,7 @@ def test_repeated_values_are_checked_by_search() -> None:
     assert anomaly.rule == "search"
     assert anomaly.ops == (6, 8)
     assert anomaly.before == "1"
-    assert anomaly.sentence.startswith("p1 read 1 after p0 had written 2, and nothing made it 1 in between. Either ")
+    assert anomaly.sentence.startswith("p1 read 1 after p0 had written 2, and nothing wrote 1 in between. Either ")
 
 
 def test_a_proof_by_search_holds_only_what_it_needs() -> None:
@@ -245,7 +247,7 @@ def test_a_rejection_that_returns_the_state_is_a_read() -> None:
 
 def test_a_rejection_that_returns_the_expected_state_is_a_violation() -> None:
     anomaly = only_anomaly(operation(0, "write", 1) + refused([1, 2, 1]))
-    assert anomaly.sentence == "p5 was rejected a change from 1, but the answer was 1."
+    assert anomaly.sentence == "p5 failed a CAS from 1, but the response reported 1."
 
 
 # ── other models, and what is not a register ─────────────────────────────────────────────────────────────────────────
@@ -259,17 +261,19 @@ def test_a_mutex_is_held_by_one_at_a_time() -> None:
 
 
 def test_an_operation_that_the_model_lacks_is_rejected() -> None:
-    with pytest.raises(HistoryError, match="Event 0 asks for 'append'; the model register has read, write, cas"):
+    with pytest.raises(HistoryError, match="Event 0 calls 'append'; the model register has read, write, cas"):
         check(operation(0, "append", 1), model="register")
-    with pytest.raises(HistoryError, match=r"Event 0: a cas wants \[old, new\], found 3"):
+    with pytest.raises(HistoryError, match=r"Event 0: a cas needs \[old, new\], found 3"):
         check(operation(0, "cas", 3))
 
 
 def test_the_verdict_is_unknown_for_an_unknown_model() -> None:
     verdict = Linearizability().check(history_of(operation(0, "fly", 1), model="bird"), Budget())
     assert verdict.answer == "unknown"
-    assert verdict.reason.startswith("This checker knows the models cas-register, counter, fenced-lock, grow-set, kv,")
-    assert verdict.reason.endswith("; the history is of a bird.")
+    assert verdict.reason.startswith(
+        "This checker supports the models cas-register, counter, fenced-lock, grow-set, kv,"
+    )
+    assert verdict.reason.endswith("; the history's model is bird.")
 
 
 def test_the_model_given_wins_over_the_header() -> None:
@@ -280,7 +284,7 @@ def test_the_model_given_wins_over_the_header() -> None:
 # ── budget ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_past_its_budget_the_checker_says_what_it_did_not_decide() -> None:
+def test_after_a_timeout_the_checker_reports_what_it_did_not_decide() -> None:
     ticks = iter(range(0, 10**15, 10**9))  # a second passes between two readings of the clock
     lines: list[Line] = []
     for key in "abcdef":
@@ -289,11 +293,11 @@ def test_past_its_budget_the_checker_says_what_it_did_not_decide() -> None:
     assert verdict.answer == "unknown"
     assert verdict.certificate == {}
     assert verdict.counts["keys_decided"] < 6
-    assert verdict.reason.startswith("The budget of 8.5 s was spent: ")
+    assert verdict.reason.startswith("The time limit of 8.5 s was reached: ")
     assert "(2 operations, 0 of them indeterminate)" in verdict.reason
 
 
-def test_a_violation_counts_even_if_the_budget_ends_elsewhere() -> None:
+def test_a_violation_counts_even_if_another_key_times_out() -> None:
     ticks = iter([0, *[1] * 4, *[10**15] * 100])  # the budget is spent after five readings of the clock
     lines = on_key("bad", operation(0, "read", 9))
     for key in "abc":

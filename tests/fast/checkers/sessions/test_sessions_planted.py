@@ -70,7 +70,7 @@ def test_a_client_that_reads_two_writes_backwards_breaks_monotonic_reads():
     assert anomaly.guarantee == "monotonic-reads"
     assert anomaly.ops == (*writes, *reads)
     assert anomaly.culprit == reads[1]
-    assert anomaly.sentence == ("p1 read 2, then the older 1. The write of 1 had ended before the write of 2 began.")
+    assert anomaly.sentence == ("p1 read 2, then the older 1. The write of 1 completed before the write of 2 began.")
 
 
 def test_every_verdict_names_its_definition():
@@ -84,7 +84,7 @@ def test_every_verdict_names_its_definition():
     for definition, phrase in (
         (Definition(), "ne order of writes that respects real time"),
         (Definition("convergent"), "ne order of writes, regardless of real time"),
-        (Definition("weak", per_key=True), "n order of writes for each session, each key by itself"),
+        (Definition("weak", per_key=True), "n order of writes for each session, each key independently"),
     ):
         for example in (script, broken):
             assert phrase in check(Sessions(definition=definition), example).summary
@@ -138,7 +138,7 @@ def test_sessions_that_merely_disagree_keep_a_weaker_definition():
     reads = read_in_opposite_orders(script)
     anomaly = only_anomaly(MR, script)
     assert anomaly.ops == reads
-    assert anomaly.sentence == "No order of these writes fits: p1 read 5, then read 7; p2 read 7, then read 5."
+    assert anomaly.sentence == "These writes have no valid order: p1 read 5, then read 7; p2 read 7, then read 5."
     assert check(MonotonicReads(definition=Definition("weak")), script).answer == "valid"
 
 
@@ -207,7 +207,7 @@ def test_versions_of_each_key_alone_are_not_compared_with_those_of_another():
     assert check(Sessions(), script).answer == "valid"
 
 
-def test_a_version_tells_which_of_two_equal_writes_was_read():
+def test_a_version_identifies_which_of_two_equal_writes_was_read():
     for read, answer in (((1, 3), "valid"), ((1, 1), "invalid")):
         script = script_with_writes(5, 7, 5, versions=[(1, 1), (1, 2), (1, 3)])
         script.read(3, 7, (1, 2))
@@ -334,7 +334,7 @@ def test_a_compare_and_set_writes_and_a_failed_one_reads_where_the_header_says_s
 # ── levels ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_an_answer_without_its_question_breaks_causality_but_not_pram():
+def test_a_reply_without_its_question_violates_causality_but_not_pram():
     script = Script()
     script.write(1, "question", key="a")
     script.read(2, "question", key="a")
@@ -382,7 +382,7 @@ def test_a_hundred_anomalies_are_kept_and_all_are_counted():
     assert verdict.counts["anomalies"] == 150
 
 
-def test_a_spent_budget_leaves_the_rest_undecided(monkeypatch):
+def test_a_timeout_leaves_the_rest_undecided(monkeypatch):
     monkeypatch.setattr("splitbrain.checkers.sessions.exact.NUMBERS_AT_ONCE", 1)
     script = Script()
     script.event(8, "invoke", "write", 5)

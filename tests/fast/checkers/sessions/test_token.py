@@ -25,14 +25,14 @@ def read(script, value, version, applied, token=None):
     return begin
 
 
-def test_a_node_that_answers_before_it_has_reached_the_token_ignores_it():
+def test_a_node_that_responds_before_it_has_reached_the_token_ignores_it():
     script = Script()
     script.write(1, 5, (1, 4))
     culprit = read(script, 5, (1, 4), (1, 8), token=(1, 9))
     (anomaly,) = check(script).anomalies
     assert anomaly.name == "token-ignored"
     assert anomaly.culprit == culprit
-    assert anomaly.sentence == "At k, n3 answered a read that carried the token 1.9 when it was only at 1.8."
+    assert anomaly.sentence == "At k, n3 served a read that carried the token 1.9 when it was only at 1.8."
 
 
 def test_a_node_that_returns_an_older_version_than_it_claims_to_have_is_dishonest():
@@ -44,11 +44,11 @@ def test_a_node_that_returns_an_older_version_than_it_claims_to_have_is_dishones
     assert anomaly.name == "token-dishonest"
     assert anomaly.ops == (newer, culprit)
     assert anomaly.sentence == (
-        "At k, n3 said that it was at 1.9, but returned 5 (1.4), although the key was written at 1.7."
+        "At k, n3 reported version 1.9, but returned 5 (1.4), although the key was written at 1.7."
     )
 
 
-def test_a_lagging_node_that_says_so_is_honest():
+def test_a_lagging_node_that_reports_its_lag_is_honest():
     script = Script()
     script.write(1, 5, (1, 4))
     script.write(1, 6, (1, 7))
@@ -132,7 +132,7 @@ def test_the_verifier_rejects_false_claims():
     assert "older than its node had" in verify(script.history(), valid)[0]
     read(script, 6, (1, 6), (1, 8), token=(1, 9))
     both = msgspec.structs.replace(valid, certificate={"reads": 2})
-    assert "before its token" in verify(script.history(), both)[0]
+    assert "before its node had reached the token" in verify(script.history(), both)[0]
 
 
 def test_a_read_of_true_is_no_read_of_the_initial_value_1():
@@ -146,7 +146,7 @@ def test_a_read_of_true_is_no_read_of_the_initial_value_1():
     assert verify(history, verdict) == []
 
 
-def test_a_node_is_not_blamed_if_it_lacks_what_another_one_served_in_an_earlier_generation():
+def test_a_node_is_not_reported_if_it_lacks_what_another_one_served_in_an_earlier_generation():
     script = Script()
     script.write(1, 5, (1, 4))
     script.write(1, 6, (1, 7))

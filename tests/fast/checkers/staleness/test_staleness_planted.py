@@ -42,7 +42,7 @@ def test_writes_that_were_complete_and_missed_are_counted_in_writes_and_in_time(
     assert verdict.measures["delta_ms_max"] == 4.0
     assert verdict.measures["stale_share"] == verdict.measures["stale_after_1_ms"] == 0.5
     assert "stale_after_10_ms" not in verdict.measures
-    figures = "2 at worst, 4.0 ms behind (99 of 100: 4.0 ms)."
+    figures = "2 at worst, 4.0 ms behind (p99: 4.0 ms)."
     if versions:
         assert verdict.summary == f"1 of 2 reads missed completed writes: {figures}"
     else:
@@ -95,7 +95,7 @@ def test_without_versions_a_key_has_a_least_k_and_a_gamma():
     assert verdict.measures["gamma_ms_max"] == verdict.measures["gamma_ms_read_p99"] == 1.0
     assert verdict.measures["delta_atomicity_ms_max"] == pytest.approx(1.0, abs=0.002)
     assert check(script, k_max=2).answer == "valid"
-    assert "not known of 1 of 1 keys" in check(script, delta_ms_max=100.0).reason
+    assert "cannot be confirmed for 1 of 1 keys" in check(script, delta_ms_max=100.0).reason
 
 
 def test_gamma_of_reads_is_reported_by_node_and_by_fault():
@@ -140,7 +140,7 @@ def test_the_verifier_rejects_wrong_figures():
     bounded = msgspec.structs.replace(
         valid, certificate=valid.certificate | {"bounds": {"k_max": 2, "delta_ms_max": None}}
     )
-    assert "staler than allowed" in verify(history, bounded)[0]
+    assert "exceeds the staleness bound" in verify(history, bounded)[0]
     invalid = Staleness(k_max=2).check(history, Budget(10))
     certificate = invalid.anomalies[0].certificate
 
@@ -150,8 +150,8 @@ def test_the_verifier_rejects_wrong_figures():
         )
         return verify(history, msgspec.structs.replace(invalid, anomalies=(anomaly,)))
 
-    assert "has other figures" in verify_with(k=9)[0]
-    assert "has other figures" in verify_with(read=8)[0]
-    assert "not staler" in verify_with(bounds={"k_max": 5, "delta_ms_max": None})[0]
+    assert "has different measurements" in verify_with(k=9)[0]
+    assert "has different measurements" in verify_with(read=8)[0]
+    assert "within the staleness bound" in verify_with(bounds={"k_max": 5, "delta_ms_max": None})[0]
     assert "cannot be read" in verify_with(bounds={})[0]
     assert verify(history, msgspec.structs.replace(invalid, anomalies=())) == ["it shows no anomaly."]

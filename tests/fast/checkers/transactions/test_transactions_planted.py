@@ -92,7 +92,7 @@ PLANTED = {
         anomaly="internal",
         level="read-committed",
         witness_size=1,
-        phrase="left there itself",
+        phrase="had written itself",
     ),
     "own write unseen": PlantedAnomaly(
         counterexample=["0 x:=1 x->2", "1 x:=2"],
@@ -101,7 +101,7 @@ PLANTED = {
         anomaly="internal",
         level="read-committed",
         witness_size=1,
-        phrase="left there itself",
+        phrase="had written itself",
     ),
     "own append seen too early": PlantedAnomaly(
         counterexample=["0 x=1 x+1"],
@@ -110,7 +110,7 @@ PLANTED = {
         anomaly="future-read",
         level="read-committed",
         witness_size=1,
-        phrase="only later",
+        phrase="its own later write",
     ),
     "own write seen too early": PlantedAnomaly(
         counterexample=["0 x->1 x:=1"],
@@ -119,7 +119,7 @@ PLANTED = {
         anomaly="future-read",
         level="read-committed",
         witness_size=1,
-        phrase="only later",
+        phrase="its own later write",
     ),
     "garbage in a list": PlantedAnomaly(
         counterexample=["0 x=9"],
@@ -209,7 +209,7 @@ PLANTED = {
         anomaly="G1b",
         level="read-committed",
         witness_size=2,
-        phrase="halfway",
+        phrase="an intermediate value",
     ),
     "between two writes": PlantedAnomaly(
         counterexample=["0 x:=1 x:=2", "1 x->1"],
@@ -218,7 +218,7 @@ PLANTED = {
         anomaly="G1b",
         level="read-committed",
         witness_size=2,
-        phrase="halfway",
+        phrase="an intermediate value",
     ),
     "two lists": PlantedAnomaly(
         counterexample=["<0 x+1", "1 x+2", "0> x+1", "2 x=1,2", "3 x=2,1"],
@@ -227,7 +227,7 @@ PLANTED = {
         anomaly="incompatible-order",
         level="read-uncommitted",
         witness_size=2,
-        phrase="Neither is the beginning",
+        phrase="Neither is a prefix",
     ),
     "appends the wrong way round": PlantedAnomaly(
         counterexample=["0 x+1 x+2", "1 x=2,1"],
@@ -281,7 +281,7 @@ PLANTED = {
         anomaly="G-single-realtime",
         level="strong-snapshot-isolation",
         witness_size=2,
-        phrase="was over",
+        phrase="completed before",
     ),
     "append seen, then not": PlantedAnomaly(
         counterexample=["0 x+1", "1 x=1", "1 x="],
@@ -353,17 +353,17 @@ PLANTED = {
         anomaly="G-single-realtime",
         level="strong-snapshot-isolation",
         witness_size=2,
-        phrase="follows from others",
+        phrase="inferred, not observed",
     ),
 }
 
 
 @pytest.mark.parametrize("name", PLANTED)
-def test_a_planted_mistake_gets_a_small_witness_and_an_explanation(name):
+def test_a_seeded_bug_gets_a_small_witness_and_an_explanation(name):
     case = PLANTED[name]
     verdict = check(history_of(case.counterexample))
     assert verdict.answer == "invalid"
-    assert "broken: " in verdict.summary
+    assert "violated: " in verdict.summary
     by_name = {anomaly.name: anomaly for anomaly in reversed(verdict.anomalies)}
     anomaly = by_name[case.anomaly]
     assert case.phrase in anomaly.sentence
@@ -373,7 +373,7 @@ def test_a_planted_mistake_gets_a_small_witness_and_an_explanation(name):
 
 
 @pytest.mark.parametrize("name", PLANTED)
-def test_the_twin_of_a_planted_mistake_is_valid(name):
+def test_the_twin_of_a_seeded_bug_is_valid(name):
     assert check(history_of(make_twin(name))).answer == "valid"
 
 
@@ -391,7 +391,7 @@ def test_the_verifier_rejects_the_anomaly_on_the_twin(name):
 
 
 @pytest.mark.parametrize("name", PLANTED)
-def test_the_verifier_rejects_to_call_a_planted_mistake_valid(name):
+def test_the_verifier_rejects_a_valid_verdict_for_a_seeded_bug(name):
     verdict_on_twin = check(history_of(make_twin(name)))
     assert verify(history_of(PLANTED[name].counterexample), verdict_on_twin) != []
 
@@ -500,7 +500,7 @@ def test_a_history_breaks_exactly_the_levels_that_imply_its_weakest(counterexamp
     for level in LEVELS:
         expected = "invalid" if level.implies(BY_NAME[weakest_broken]) else "valid"
         assert check(history, level.name).answer == expected, level.name
-    assert check(history).summary.startswith(f"Weakest level broken: {weakest_broken}.")
+    assert check(history).summary.startswith(f"Weakest level violated: {weakest_broken}.")
 
 
 def test_every_synonym_and_every_suggested_weaker_level_can_be_checked():
@@ -519,7 +519,7 @@ UNDECIDED = {
     "one element twice": (["0 x+1", "1 x+1", "2 x=1"], {}, "more than once"),
     "a register and a list": (["0 x+1", "1 x:=2"], {}, "both written and appended to"),
     "a list that starts as a number": (["0 x=1 x+2"], {"initial": 1}, "a list cannot start as 1"),
-    "no real time": (["0 x+1"], {"order": "session", "level": "strict-serializable"}, "nothing is known of real time"),
+    "no real time": (["0 x+1"], {"order": "session", "level": "strict-serializable"}, "real-time order is unknown"),
 }
 
 
@@ -560,7 +560,7 @@ def test_a_session_that_goes_on_after_an_indeterminate_transaction_keeps_its_ord
         assert verify(history, forged) != []
 
 
-def test_the_verdict_is_unknown_if_the_budget_is_spent():
+def test_the_verdict_is_unknown_after_a_timeout():
     ticks = iter(range(0, 100_000_000_000, 10_000_000_000))  # 10 s pass between two readings of the clock
     verdict = Transactions().check(history_of(["0 x+1"]), Budget(1, now_ns=lambda: next(ticks)))
     assert verdict.answer == "unknown"

@@ -68,7 +68,7 @@ def test_a_plain_file_gives_the_same_table_as_the_general_reader(tmp_path):
     assert verdict.answer == "valid"
 
 
-def test_a_file_that_was_cut_off_is_read_up_to_its_last_whole_line(tmp_path):
+def test_a_truncated_file_is_read_up_to_its_last_whole_line(tmp_path):
     for head, last_line in ((HEADER_LINE, 12), ("", 11)):
         path = write_history(tmp_path, head + EVENTS + '{"process":9,"ty')
         history = read_transactions(path)
@@ -123,7 +123,7 @@ def test_a_missing_file_is_left_to_the_general_reader(tmp_path):
     assert read_transactions(tmp_path / "none.jsonl") is None
 
 
-def test_values_of_any_kind_are_checked():
+def test_values_of_any_type_are_checked():
     def history(*transactions):
         events = []
         for process, steps in enumerate(transactions):

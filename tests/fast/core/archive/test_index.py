@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.archive import index, marks
+from splitbrain.archive import index, known_findings
 from splitbrain.archive.record import Record, RecordedAnomaly, RunConfiguration
 from splitbrain.base.errors import StoreError, UsageError
 
@@ -22,7 +22,7 @@ def record(number: int, outcome: str = "valid") -> Record:
         at=f"2026-12-{number % 28 + 1:02}T02:00:00+00:00",
         configuration=STORE,
         outcome=outcome,  # type: ignore[arg-type]  # any string will do
-        findings=(RecordedAnomaly("lost-write", "Acknowledged writes were lost", "3 of 9 are gone", True),),
+        findings=(RecordedAnomaly("lost-write", "Lost writes", "3 of 9 are gone", True),),
         versions={"splitbrain": "0.1.0, commit 6692d454cef7", "Python": "3.11.7"},
         seed=number,
     )
@@ -44,7 +44,7 @@ def test_a_missing_index_is_rebuilt_from_the_runs(tmp_path: Path) -> None:
     assert index.rebuild(tmp_path) == 2
 
 
-def test_a_line_that_was_cut_off_is_restored_with_one_warning(tmp_path: Path, capsys) -> None:
+def test_a_line_that_was_truncated_is_restored_with_one_warning(tmp_path: Path, capsys) -> None:
     index.add(tmp_path, [record(0), record(1), record(2)])
     shutil.rmtree(tmp_path / record(0).run)
     path = tmp_path / index.INDEX
@@ -87,28 +87,30 @@ def test_settings_are_named_as_a_user_types_them() -> None:
     assert STORE.key == "store / register on sim, read follower, share 0.5, cas true"
 
 
-def test_marks_are_added_to_what_a_user_wrote_and_only_once(tmp_path: Path) -> None:
-    path = tmp_path / marks.KNOWN
+def test_known_findings_are_added_to_what_a_user_wrote_and_only_once(tmp_path: Path) -> None:
+    path = tmp_path / known_findings.KNOWN
     path.write_text("# ours\n", encoding="utf-8")
-    mark = marks.KnownFinding(configuration='a "b" \x7f', fault="kill", anomaly="lost-write", reason="line\nbreak")
-    marks.add_mark(path, mark)
-    assert marks.read_marks(path) == (mark,)
+    mark = known_findings.KnownFinding(
+        configuration='a "b" \x7f', fault="kill", anomaly="lost-write", reason="line\nbreak"
+    )
+    known_findings.add_known_finding(path, mark)
+    assert known_findings.read_known_findings(path) == (mark,)
     assert path.read_text(encoding="utf-8").startswith("# ours\n")
     with pytest.raises(UsageError, match="marked as known already"):
-        marks.add_mark(path, mark)
+        known_findings.add_known_finding(path, mark)
     path.write_text("[[known]]\nreason = 1\n", encoding="utf-8")
     with pytest.raises(UsageError, match="not a list of known findings"):
-        marks.read_marks(path)
+        known_findings.read_known_findings(path)
 
 
-def test_a_mark_never_breaks_a_file_that_has_a_list(tmp_path: Path) -> None:
-    path = tmp_path / marks.KNOWN
-    mark = marks.KnownFinding(configuration="a", fault="kill", anomaly="lost-write", reason="r")
+def test_a_triage_entry_never_breaks_a_file_that_has_a_list(tmp_path: Path) -> None:
+    path = tmp_path / known_findings.KNOWN
+    mark = known_findings.KnownFinding(configuration="a", fault="kill", anomaly="lost-write", reason="r")
     path.write_text("known = []  # none yet\n", encoding="utf-8")
-    marks.add_mark(path, mark)
-    assert marks.read_marks(path) == (mark,)
+    known_findings.add_known_finding(path, mark)
+    assert known_findings.read_known_findings(path) == (mark,)
     listed = 'known = [{configuration = "b", fault = "kill", anomaly = "lost-write", reason = "r"}]'
     path.write_text(listed, encoding="utf-8")
     with pytest.raises(UsageError, match="nothing can be added"):
-        marks.add_mark(path, mark)
+        known_findings.add_known_finding(path, mark)
     assert path.read_text(encoding="utf-8") == listed

@@ -72,7 +72,7 @@ def test_a_nightly_without_runs_is_rejected(tmp_path: Path) -> None:
         merge_nightly(tmp_path / "store", [tmp_path / "jobs" / "*"])
 
 
-def test_a_job_may_use_one_store_nightly_after_nightly(tmp_path: Path) -> None:
+def test_a_job_may_use_one_store_every_night(tmp_path: Path) -> None:
     store = tmp_path / "store"
     for at in ("01T01", "02T01", "02T01"):
         merge_nightly(store, [make_job(tmp_path / "a", at, "kill", "lost")])
@@ -95,19 +95,21 @@ def test_an_artefact_cannot_control_the_terminal(tmp_path: Path, capsys: pytest.
     main(["runs", "known", *files])
     main(["runs", "known", triage(index.read(tmp_path / "store")).findings[0].id, "why", *files])
     printed = capsys.readouterr().out
-    assert printed.count("forged") == 4
+    assert printed.count("forged") == 3
     assert "\x1b" not in printed
     assert "\n::" not in printed
 
 
-def test_the_page_marks_findings_in_the_file_that_the_nightly_read(tmp_path: Path) -> None:
+def test_the_html_report_marks_findings_in_the_file_that_the_nightly_read(tmp_path: Path) -> None:
     source = make_job(tmp_path / "a", "01T01", "kill", "lost")
     main(["runs", "summary", str(source), "--store", str(tmp_path / "store"), "--known", "plans/known.toml"])
     assert "--known plans/known.toml" in (tmp_path / "store/nights/latest.html").read_text()
 
 
 def list_gaps(store: Path, *jobs: Path, **options) -> list[str]:
-    return [gap.clause.replace(f"{store.parent}/", "") for gap in merge_nightly(store, jobs, **options).gaps]
+    return [
+        problem.clause.replace(f"{store.parent}/", "") for problem in merge_nightly(store, jobs, **options).problems
+    ]
 
 
 def test_a_job_that_did_not_run_again_is_stale_unless_its_pipeline_is_the_same(tmp_path: Path) -> None:
@@ -124,7 +126,7 @@ def test_a_job_that_did_not_run_again_is_stale_unless_its_pipeline_is_the_same(t
     )
 
 
-def test_a_pipeline_that_is_run_again_days_later_stays_red(tmp_path: Path) -> None:
+def test_a_pipeline_that_is_run_again_days_later_still_fails(tmp_path: Path) -> None:
     for at, pipeline, state in (("01T01", "1", "new"), ("04T01", "1", "new"), ("05T01", "2", "open")):
         merge_nightly(tmp_path / "store", [make_job(tmp_path / at, at, "kill", "lost")], pipeline=pipeline)
         assert list_states(tmp_path / "store") == [("lost", state)]
@@ -143,7 +145,7 @@ def test_a_summary_cannot_be_repeated_the_next_day(tmp_path: Path, monkeypatch: 
     assert list_gaps(tmp_path / "store", a) == ["job a is stale"]
 
 
-def test_a_job_of_the_nightly_before_is_missed_until_the_user_says_that_it_is_gone(tmp_path: Path) -> None:
+def test_a_job_of_the_previous_nightly_run_is_missed_until_the_user_says_that_it_is_gone(tmp_path: Path) -> None:
     store = tmp_path / "store"
     assert list_gaps(store, make_job(tmp_path / "1", "01T01", "kill"), make_job(tmp_path / "2", "01T01", "pause")) == []
     assert list_gaps(store, make_job(tmp_path / "3", "02T01", "kill"), make_job(tmp_path / "4", "02T01", "clock")) == []

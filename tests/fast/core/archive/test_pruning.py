@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain.archive import index
-from splitbrain.archive.marks import KnownFinding
+from splitbrain.archive.known_findings import KnownFinding
 from splitbrain.archive.pruning import Retention, parse_limit, prune
 from tests.support.archived_runs import STORE, make_run
 
@@ -89,7 +89,7 @@ def test_an_invalid_limit_is_rejected(text: str) -> None:
         parse_limit(text)
 
 
-def test_a_batch_stays_if_any_of_its_rows_shows_a_marked_finding(store: Path) -> None:
+def test_a_batch_stays_if_any_of_its_rows_shows_a_known_finding(store: Path) -> None:
     row = make_run(store, 1)
     index.add(store, [row, replace(row, faults=("pause",), findings=())])
     make_run(store, 2, "stale-read")

@@ -82,7 +82,7 @@ def test_no_link_in_a_run_directory_is_followed(tmp_path):
 
 
 def test_only_regular_files_are_opened(tmp_path):
-    """Reading a pipe would wait for ever."""
+    """Reading a pipe would wait forever."""
     run = create_run(tmp_path, Plan())
     os.mkfifo(run.path / "verdict.json")
     with pytest.raises(UsageError, match=r"verdict\.json is no file"):

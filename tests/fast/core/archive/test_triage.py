@@ -7,9 +7,9 @@ from datetime import date, timedelta
 
 from msgspec.structs import replace
 
-from splitbrain.archive.marks import KnownFinding
+from splitbrain.archive.known_findings import KnownFinding
 from splitbrain.archive.record import Record, RecordedAnomaly, RunConfiguration
-from splitbrain.archive.triage import RESOLVED_AFTER, Triage, estimate_share, triage
+from splitbrain.archive.triage import RESOLVED_AFTER, Triage, triage
 
 FIRST = date(2026, 11, 19)
 STORE = RunConfiguration("store", "register", "sim")
@@ -113,7 +113,7 @@ def test_a_resolved_finding_that_returns_is_a_regression_for_one_nightly() -> No
     assert list_words(RESOLVED_AFTER, marks=(mark,)) == ["known"]
 
 
-def test_a_finding_is_resolved_only_while_each_of_its_clean_nightlies_proves_something() -> None:
+def test_a_finding_is_resolved_only_while_each_of_its_clean_nightlies_has_a_verdict() -> None:
     records = [run(0, "lost-write"), *(run(number + 1) for number in range(RESOLVED_AFTER))]
     assert triage(records).of("resolved")
     for number in range(1, len(records)):
@@ -127,7 +127,7 @@ def test_a_finding_stays_new_when_its_nightly_is_repeated_even_after_midnight() 
     assert list_states(triage([first, run(1, "lost-write"), run(2, "lost-write")])) == {("kill", "lost-write"): "open"}
 
 
-def test_a_marked_finding_is_known_with_its_reason_and_others_stay_new() -> None:
+def test_a_triaged_finding_is_known_with_its_reason_and_others_stay_new() -> None:
     records = [run(0), run(1, "lost-write", "stale-read")]
     mark = KnownFinding(
         configuration=STORE.key, fault="kill", anomaly="lost-write", reason="until 2.0", link="https://x.org"
@@ -137,7 +137,7 @@ def test_a_marked_finding_is_known_with_its_reason_and_others_stay_new() -> None
     assert [(finding.why, finding.link) for finding in triaged.of("known")] == [("until 2.0", "https://x.org")]
 
 
-def test_an_untested_finding_dates_from_the_first_run_that_proved_nothing() -> None:
+def test_an_untested_finding_dates_from_the_first_run_without_a_verdict() -> None:
     def untested(number: int) -> Record:
         return run(number, outcome="untested", decided=0, headline="Proves nothing", reason="nobody wrote")
 
@@ -159,12 +159,6 @@ def test_a_new_finding_names_the_last_run_that_passed() -> None:
     [finding] = triage([run(0), run(1), run(2, "lost-write")]).findings
     assert finding.good == run(1)
     assert finding.example == run(2, "lost-write")
-
-
-def test_the_wilson_interval_has_its_published_values() -> None:
-    assert [round(bound, 3) for bound in estimate_share(0, 10)] == [0.0, 0.278]
-    assert [round(bound, 3) for bound in estimate_share(8, 90)] == [0.046, 0.166]
-    assert estimate_share(0, 0) == (0.0, 1.0)
 
 
 def test_an_allowed_failure_does_not_hide_a_broken_guarantee() -> None:

@@ -19,11 +19,11 @@ def started(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> list[str]:
     """The server commands that `shrink` would have run."""
     commands = []
 
-    def reduce_finding(_run, plan, *_arguments, **_settings):
+    def shrink_finding(_run, plan, *_arguments, **_settings):
         commands.append(plan.options["server"])
         raise UsageError("Far enough.")
 
-    monkeypatch.setattr("splitbrain.harness.cli.shrink.reduce_finding", reduce_finding)
+    monkeypatch.setattr("splitbrain.harness.cli.shrink.shrink_finding", shrink_finding)
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     return commands
 
@@ -45,9 +45,9 @@ def test_only_the_users_own_commands_are_started_unless_the_plan_is_named(starte
     assert started == ["mine", "foreign"]
 
 
-@pytest.mark.parametrize("drawn", "123")
-def test_a_masked_command_is_given_again_and_keeps_its_choice(started, tmp_path, capsys, drawn) -> None:
-    server = SERVER.replace("}", f"->{drawn}}}")
+@pytest.mark.parametrize("sampled", "123")
+def test_a_masked_command_is_given_again_and_keeps_its_choice(started, tmp_path, capsys, sampled) -> None:
+    server = SERVER.replace("}", f"->{sampled}}}")
     run = store_run(tmp_path, server)
     main(["shrink", str(run.path)])
     assert "Give --server again" in capsys.readouterr().err

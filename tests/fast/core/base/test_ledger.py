@@ -183,7 +183,7 @@ def test_ledgers_are_in_one_place_and_a_test_never_sees_those_of_others(
 def test_no_directory_is_made_where_everybody_could_replace_it(tmp_path: Path) -> None:
     (tmp_path / "open").mkdir()
     (tmp_path / "open").chmod(0o777)
-    with pytest.raises(InfrastructureError, match="everybody can replace"), temporary_directory(tmp_path / "open"):
+    with pytest.raises(InfrastructureError, match="is world-writable"), temporary_directory(tmp_path / "open"):
         pass
     (tmp_path / "open").chmod(0o1777)
     with temporary_directory(tmp_path / "open") as directory:

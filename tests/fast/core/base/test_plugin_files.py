@@ -53,7 +53,7 @@ def test_a_file_imports_the_modules_beside_it(tmp_path, monkeypatch):
         ("raise SystemExit(0)", "mine.py, line 1: SystemExit"),
     ],
 )
-def test_a_mistake_in_the_file_is_reported_before_the_command_starts(source, message, tmp_path, capsys):
+def test_an_error_in_the_file_is_reported_before_the_command_starts(source, message, tmp_path, capsys):
     assert main(["list", "systems", "--plugin", write_plugin(tmp_path, source)]) == 254
     assert message in capsys.readouterr().err
 

@@ -41,7 +41,7 @@ def test_basic_authentication_is_removed_whatever_the_user(user):
     assert len(before) <= 6 and len(after.rstrip("=")) <= 1
 
 
-def test_a_secret_that_was_cut_off_is_removed_but_not_a_word_that_it_begins_with():
+def test_a_secret_that_was_truncated_is_removed_but_not_a_word_that_it_begins_with():
     redaction.add("postgres42-Canary-77")
     assert redact("postgres got postgres42-Can… and …2-Canary-77") == "postgres got ***… and …***"
 

@@ -37,7 +37,7 @@ def test_delay_catches_up_when_it_is_behind():
     assert [op.time for op in invocations(history)] == [0, 10, 20, 30]
 
 
-def test_stagger_has_the_asked_mean_and_gaps_up_to_twice_it():
+def test_stagger_has_the_requested_mean_and_gaps_up_to_twice_it():
     history = quick(clients(stagger(0.01, limit(2000, repeat(Op(f="read"))))), concurrency=10)
     times = [op.time for op in invocations(history)]
     gaps = [later - sooner for sooner, later in pairwise(times)]
@@ -80,7 +80,7 @@ def test_time_limit_lets_nothing_begin_at_or_after_its_end():
     assert [op.time for op in invocations(history)] == [0, 30 * MS, 60 * MS, 90 * MS]
 
 
-def test_time_limit_counts_from_when_it_is_first_asked():
+def test_time_limit_counts_from_when_it_is_first_polled():
     part = time_limit(0.1, delay(0.06, repeat(Op(f="read"))))
     history = quick([sleep(1), part], concurrency=2)
     assert [op.time for op in invocations(history)] == [1000 * MS, 1060 * MS]

@@ -83,7 +83,7 @@ def test_operations_with_equal_timestamps_overlap(tmp_path):
 # ── keys ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_pairs_are_keys_and_values_if_a_read_asks_for_one(tmp_path):
+def test_pairs_are_keys_and_values_if_a_read_requests_one(tmp_path):
     writes = [event(0, "invoke", "write", [1, 5]), event(0, "ok", "write", [1, 5])]
     assert list_keys_and_values(read(tmp_path, *writes)) == [(None, [1, 5])] * 2
     reads = [event(0, "invoke", value=[2, None]), event(0, "fail", value="timeout")]
@@ -96,7 +96,7 @@ def test_in_a_keyed_history_every_value_needs_a_key(tmp_path, odd):
         read(tmp_path, event(0, "invoke", value=[2, None]), odd)
 
 
-def test_an_answer_about_another_key_is_rejected(tmp_path):
+def test_a_response_about_another_key_is_rejected(tmp_path):
     with pytest.raises(HistoryError, match=r"line 2: the value must be \[key, value\]"):
         read(tmp_path, event(0, "invoke", value=[2, None]), event(0, "ok", value=[3, 1]))
 

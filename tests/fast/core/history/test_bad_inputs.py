@@ -42,7 +42,7 @@ JSON_LINES = [
     (HEAD + '{"type":"invoke"}\n', "line 2: the event names neither its process nor what was done"),
     (HEAD + INVOKE + INVOKE, "line 3: process 0 invokes write while its write of line 2 is still running."),
     (HEAD + "\x00\n" + INVOKE, "line 2: this is not JSON (invalid character (byte 0))"),
-    ("", "the file is empty; wanted a history."),
+    ("", "the file is empty; expected a history."),
 ]
 EDN_INVOKE = "{:type :invoke, :f :read, :process 0}\n"
 EDN = [
@@ -50,7 +50,10 @@ EDN = [
         "{:type :invoke, :process 0\n" + EDN_INVOKE,
         "line 1: this is not EDN: found '{' that is not closed before the next",
     ),
-    ("[{:type :invoke, :process 0\n " + EDN_INVOKE + "]", "line 3: this is not EDN: found ']', wanted the '}' of '{'"),
+    (
+        "[{:type :invoke, :process 0\n " + EDN_INVOKE + "]",
+        "line 3: this is not EDN: found ']', expected the '}' of '{'",
+    ),
     (
         EDN_INVOKE + "{:type :done, :f :read, :process 0}\n",
         'line 2: the type must be invoke, ok, fail or info, not "done".',
@@ -62,9 +65,15 @@ EDN = [
         'line 1: the time must be a number of nanoseconds that fits in 64 bits, not "noon".',
     ),
     (EDN_INVOKE + "\n{:type :ok, :f}\n", "line 3: this is not EDN: found a map with a key and no value."),
-    (EDN_INVOKE + "]\n", "line 2: this is not EDN: found ']', wanted a value."),
-    ("{:type :invoke, :f :write, :process 0, :value 12x}\n", "line 1: this is not EDN: found '12x', wanted a number."),
-    ("{:type :invoke, :f :write, :process 0, :value 1/0}\n", "line 1: this is not EDN: found '1/0', wanted a number."),
+    (EDN_INVOKE + "]\n", "line 2: this is not EDN: found ']', expected a value."),
+    (
+        "{:type :invoke, :f :write, :process 0, :value 12x}\n",
+        "line 1: this is not EDN: found '12x', expected a number.",
+    ),
+    (
+        "{:type :invoke, :f :write, :process 0, :value 1/0}\n",
+        "line 1: this is not EDN: found '1/0', expected a number.",
+    ),
     ("[1 2 3]\n", "line 1: an event is an object with fields such as process, type and f, not 1."),
     (
         EDN_INVOKE + "{:type :ok, :process 0, :version [1 2 3]}\n",
@@ -75,20 +84,20 @@ EDN = [
 LOG_INVOKE = "INFO  jepsen.util - 0\t:invoke\t:write\t1\n"
 LOG_OK = "INFO  jepsen.util - 0\t:ok\t:write\t"
 LOGS = [
-    (LOG_INVOKE + LOG_OK + "[1 2}\n", "line 2: its value is not EDN: found '}', wanted the ']' of '['."),
-    (LOG_INVOKE + LOG_OK + "12x\n", "line 2: its value is not EDN: found '12x', wanted a number."),
+    (LOG_INVOKE + LOG_OK + "[1 2}\n", "line 2: its value is not EDN: found '}', expected the ']' of '['."),
+    (LOG_INVOKE + LOG_OK + "12x\n", "line 2: its value is not EDN: found '12x', expected a number."),
     (LOG_INVOKE + LOG_OK + '"abc\n', "line 2: its value is not EDN: '\"abc' ends too early."),
     (LOG_INVOKE + LOG_OK + "[1 2\n", "line 2: its value is not EDN: '[1 2' ends too early."),
     (LOG_INVOKE + LOG_OK + "{:a}\n", "line 2: its value is not EDN: found a map with a key and no value."),
-    (LOG_INVOKE + LOG_OK + "1/0\n", "line 2: its value is not EDN: found '1/0', wanted a number."),
-    (LOG_INVOKE + LOG_OK + "]\n", "line 2: its value is not EDN: found ']', wanted a value."),
+    (LOG_INVOKE + LOG_OK + "1/0\n", "line 2: its value is not EDN: found '1/0', expected a number."),
+    (LOG_INVOKE + LOG_OK + "]\n", "line 2: its value is not EDN: found ']', expected a value."),
     (
         LOG_INVOKE + "INFO  jepsen.util - 0\t:done\t:write\t1\n",
-        "line 2: found process 0 and type :done; wanted a number",
+        "line 2: found process 0 and type :done; expected a number",
     ),
     (
         LOG_INVOKE + "INFO  jepsen.util - x\t:ok\t:write\t1\n",
-        "line 2: found process x and type :ok; wanted a number or",
+        "line 2: found process x and type :ok; expected a number or",
     ),
     (
         "\n" + LOG_INVOKE * 2 + "INFO  jepsen.util - 0\t:ok\t:cas\t[1 2]\n",
@@ -98,7 +107,7 @@ LOGS = [
 ]
 TXN = '{"type":"invoke","process":0,"f":"txn","value":[["r","x",null]]}'
 ELLE = [
-    (f'[{TXN},\n{{"type":"ok"', "line 2: this is not a whole JSON array: input data was truncated."),
+    (f'[{TXN},\n{{"type":"ok"', "line 2: this is not a complete JSON array: input data was truncated."),
     (f'[{TXN},\n{{"type":"fine","process":0}}]', 'line 2: the type must be invoke, ok, fail or info, not "fine".'),
     ('[{"type":"invoke","process":[0],"f":"txn"}]', "line 1: the process must be a whole number or a name, not [0]."),
     (f"[{TXN},\n\n7]", "line 3: an event is an object with fields such as process, type and f, not 7."),
@@ -108,8 +117,8 @@ ELLE = [
         'line 1: the time must be a number of nanoseconds that fits in 64 bits, not "noon".',
     ),
     ('[{"type":"invoke","process":0,"f":[]}]', "line 1: the f must be a name, not []."),
-    (f"[{TXN},,]", "line 1: this is not a whole JSON array: invalid character"),
-    (f"[{TXN}\n{TXN}]", "line 2: this is not a whole JSON array: expected ',' or ']'"),
+    (f"[{TXN},,]", "line 1: this is not a complete JSON array: invalid character"),
+    (f"[{TXN}\n{TXN}]", "line 2: this is not a complete JSON array: expected ',' or ']'"),
     (
         '[{"process":0,"f":"txn","version":[1]}]',
         "line 1: the version must be two whole numbers, [generation, index], not [1].",

@@ -242,7 +242,7 @@ def test_events_of_a_file_that_has_changed_are_rejected(tmp_path: Path) -> None:
         history.events[3]
 
 
-def test_a_file_that_was_cut_off_is_read_plainly(tmp_path: Path) -> None:
+def test_a_file_that_was_truncated_is_read_plainly(tmp_path: Path) -> None:
     path = write_history(tmp_path / "history.jsonl", random_events(Random(1), [1, 2], [None], 100))
     path.write_text(path.read_text()[:-20])
     assert read_history(path).truncated

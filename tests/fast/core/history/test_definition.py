@@ -6,10 +6,10 @@ import msgspec
 import pytest
 
 from splitbrain.base.errors import HistoryError
-from splitbrain.history.answers import MALFORMED, AnswerCheck
 from splitbrain.history.header import Header
 from splitbrain.history.op import Op
 from splitbrain.history.reader import read_history
+from splitbrain.history.responses import MALFORMED, ResponseCheck
 from splitbrain.history.validate import MODELS, EventCheck, quote_value
 
 
@@ -117,7 +117,7 @@ def test_a_write_without_a_value_has_an_unknown_one_and_one_of_null_has_null(tmp
     assert [op.value for op in history.events] == [None, None, None, 7, None, None, None, 7, None, None]
 
 
-def test_a_cas_that_answers_false_changed_nothing(tmp_path):
+def test_a_cas_that_returns_false_changed_nothing(tmp_path):
     events = read(tmp_path, event("invoke", "cas", [1, 2]), event("ok", "cas", False), model="register").events
     assert (events[1].type, events[1].error) == ("fail", "mismatch")
     events = read(tmp_path, event("invoke", "cas", [1, 2]), event("ok", "cas", True), model="register").events
@@ -143,8 +143,8 @@ def test_the_fast_check_accepts_only_well_formed_events(model):
         assert not check.describe_problem(*case), case
 
 
-def test_an_answer_for_another_range_is_recorded_as_malformed():
-    check = AnswerCheck(Header(model="transactions"))
+def test_a_response_for_another_range_is_recorded_as_malformed():
+    check = ResponseCheck(Header(model="transactions"))
     scan = Op(f="txn", value=[("rr", ("a", "d"), None)])
     assert check.sanitize(scan, scan.ok(value=[["rr", ["a", "d"], {}]])).type == "ok"
     assert check.sanitize(scan, scan.ok(value=[["rr", ["a", "b"], {}]])).error.startswith(MALFORMED)

@@ -50,7 +50,7 @@ def test_a_drain_may_miss_a_concurrent_enqueue() -> None:
 
 def test_a_drain_without_a_list_is_rejected() -> None:
     for value in (3, [None]):
-        with pytest.raises(HistoryError, match="a drain took"):
+        with pytest.raises(HistoryError, match="a drain returned"):
             check_queue(*ENQUEUE, (1, "invoke", "drain", None), (1, "ok", "drain", value))
 
 

@@ -115,5 +115,5 @@ def test_damaged_data_is_rejected_in_one_sentence(run: Run) -> None:
     run.pack_history()
     content = run.history_path.read_bytes()
     run.history_path.write_bytes(content[: len(content) // 2])
-    with pytest.raises(HistoryError, match="cannot be read: its compressed data is damaged or cut off"):
+    with pytest.raises(HistoryError, match="cannot be read: its compressed data is corrupt or truncated"):
         read_history(run.history_path)

@@ -48,10 +48,10 @@ def test_a_history_without_header_is_foreign(tmp_path):
     assert read_history(write_file(tmp_path, encode_line(READ) + encode_line(DONE))).header.splitbrain == 0
 
 
-def test_a_cut_off_history_is_read_up_to_its_last_whole_line(tmp_path):
+def test_a_truncated_history_is_read_up_to_its_last_whole_line(tmp_path):
     history = read_history(write_file(tmp_path, HEADER + encode_line(READ) + encode_line(DONE)[:-9]))
     assert list(history.events) == [READ]
-    assert history.truncated == "history.jsonl was cut off inside line 3; events kept: the 1 before it."
+    assert history.truncated == "history.jsonl is truncated in line 3; events kept: the 1 before it."
 
 
 def test_a_last_line_without_newline_is_whole_if_it_is_json(tmp_path):
@@ -68,9 +68,9 @@ def test_a_broken_line_in_the_middle_rejects_the_file(tmp_path):
 @pytest.mark.parametrize(
     ("content", "message"),
     [
-        (b"", "the file is empty; wanted a history."),
-        (b"\n \n", "the file is empty; wanted a history."),
-        (b"hello", "line 1: found hello; wanted a history: one JSON operation per line, a JSON array"),
+        (b"", "the file is empty; expected a history."),
+        (b"\n \n", "the file is empty; expected a history."),
+        (b"hello", "line 1: found hello; expected a history: one JSON operation per line, a JSON array"),
         (
             HEADER + b'{"process":0,"type":"maybe","f":"read"}\n',
             'line 2: the type must be invoke, ok, fail or info, not "maybe".',
@@ -110,8 +110,8 @@ def test_a_json_array_is_a_history_with_or_without_header(tmp_path):
         assert list(read_history(write_file(tmp_path, content)).events) == [READ, DONE]
 
 
-def test_a_json_array_that_is_cut_off_is_rejected_with_its_line(tmp_path):
-    assert "line 2: this is not a whole JSON array" in error_for(
+def test_a_json_array_that_is_truncated_is_rejected_with_its_line(tmp_path):
+    assert "line 2: this is not a complete JSON array" in error_for(
         tmp_path, b"[" + encode_line(READ) + b",{", "history.json"
     )
 
@@ -155,19 +155,19 @@ def test_jepsens_independent_keys_are_split_from_values(tmp_path):
     assert [(op.key, op.value) for op in events] == [(7, None), (7, 3), (7, [3, 4]), (7, [3, 4])]
 
 
-def test_a_cut_off_edn_history_keeps_its_whole_operations(tmp_path):
+def test_a_truncated_edn_history_keeps_its_whole_operations(tmp_path):
     text = '[{:type :invoke, :f :read, :process 0}\n{:type :ok, :f :read, :process 0, :error "tim'
     history = read_history(write_file(tmp_path, text.encode(), "history.edn"))
     assert len(history.events) == 1
-    assert "cut off inside line 2" in history.truncated
+    assert "truncated in line 2" in history.truncated
 
 
 @pytest.mark.parametrize(
     ("text", "message"),
     [
         ("{:type :ok :f}", "line 1: this is not EDN: found a map with a key and no value"),
-        ("{:type :ok\n]", "line 2: this is not EDN: found ']', wanted the '}' of '{'"),
-        ("{:type :ok :process 0\n :value 1/0}", "line 2: this is not EDN: found '1/0', wanted a number"),
+        ("{:type :ok\n]", "line 2: this is not EDN: found ']', expected the '}' of '{'"),
+        ("{:type :ok :process 0\n :value 1/0}", "line 2: this is not EDN: found '1/0', expected a number"),
         ("{:type :late, :f :read, :process 0}", 'line 1: the type must be invoke, ok, fail or info, not "late".'),
         (
             "\n{:type :invoke :f :write :process 0}{:type :ok :f :read :process 0}{:type :ok :f :read :process 0}",

@@ -21,7 +21,7 @@ def released(process: int, key: str, type_: str = "ok") -> Op:
     return Op(process=process, type=type_, f="release", key=key, value=1, node="n1")  # type: ignore[arg-type]  # a name of few
 
 
-def test_the_node_of_a_holder_is_the_one_that_answered_or_else_its_home() -> None:
+def test_the_node_of_a_holder_is_the_one_that_responded_or_else_its_home() -> None:
     assert holder_after() is None
     assert holder_after(acquired(4, "k", "n3")) == "n3"
     assert holder_after(acquired(4, "k")) == "n2"

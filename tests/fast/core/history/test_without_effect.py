@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.health.evidence import weigh_claims
+from splitbrain.harness.health.evidence import check_requirements
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.runs.custom_faults import declare_custom_faults
 from splitbrain.history import Header, History
@@ -40,16 +40,16 @@ def make_history(*events: Op) -> History:
 
 def list_reasons(*events: Op) -> list[str]:
     kinds = tuple({op.value["kind"] for op in events if op.process == NEMESIS and op.value})
-    claims = weigh_claims(RecordedRun(make_history(*events), Plan(nemesis=kinds), None))
+    claims = check_requirements(RecordedRun(make_history(*events), Plan(nemesis=kinds), None))
     [gaps] = [claim.gaps for claim in claims if claim.name == "faults"]
     return [gap.detail for gap in gaps if gap.detail != "No operation ran during a fault."]
 
 
 @pytest.mark.parametrize("kind", ["kill", "stop", "power", "pause", "freeze", "corrupt"])
-def test_a_node_that_answers_while_it_is_silenced_refutes_the_fault(kind: str) -> None:
+def test_a_node_that_responds_while_it_is_silenced_refutes_the_fault(kind: str) -> None:
     events = fault(kind, 1, operation())
     assert list_reasons(*events) == [
-        f"{kind}-1 did not stop n1: it answered the operation 'read' 0.30 s after the injection began."
+        f"{kind}-1 did not stop n1: it served the operation 'read' 0.30 s after the injection began."
     ]
     [window] = assess_faults(make_history(*events))
     assert not window.proven
@@ -61,7 +61,7 @@ def test_several_refuted_faults_of_a_kind_share_one_sentence() -> None:
     assert reason.endswith("The same holds for 1 more fault.")
 
 
-def test_failed_operations_and_answers_of_other_nodes_refute_nothing() -> None:
+def test_failed_operations_and_responses_of_other_nodes_refute_nothing() -> None:
     assert list_reasons(*fault("pause", 1, operation(node="n2") + operation("fail") + operation("info"))) == []
 
 
@@ -73,7 +73,7 @@ def test_an_operation_that_began_before_the_injection_or_ended_after_the_healing
     assert list_reasons(start, started, invocation, stop, completion, stopped) == []
 
 
-def test_a_server_that_only_restarts_or_is_cut_off_may_answer() -> None:
+def test_a_server_that_only_restarts_or_is_partitioned_may_respond() -> None:
     for kind in ("restart", "crash-loop", "partition", "cpu"):
         assert list_reasons(*fault(kind, 1, operation())) == []
 
@@ -87,7 +87,7 @@ def test_a_kind_of_fault_is_ineffective_only_if_none_reached_the_servers() -> No
     assert [window.proven for window in assess_faults(make_history(*both))] == [False, True]
 
 
-def test_a_stop_that_a_crash_point_cut_short_is_not_refuted() -> None:
+def test_a_stop_that_a_crash_point_interrupted_is_not_refuted() -> None:
     invocation, completion, *rest = fault("stop", 1, operation())
     assert list_reasons(invocation, replace(completion, value=completion.value | {"cut_short": True}), *rest) == []
 
@@ -100,7 +100,7 @@ def test_a_crash_during_a_stop_ends_when_the_stop_is_healed() -> None:
     assert list_reasons(stop, cut_short, kill, killed, *operation(), start, started, heal, healed) != []
 
 
-def test_a_fault_of_which_nothing_is_known_does_not_excuse_those_that_missed() -> None:
+def test_a_fault_of_which_nothing_is_known_does_not_exempt_those_that_missed() -> None:
     missed = {"reached": False, "evidence": ["no packet met it"]}
     reason, _ = list_reasons(*fault("port", 1, [], **missed), *fault("port", 2, []))
     assert reason == "No port fault reached the servers: no packet met it."
@@ -119,7 +119,7 @@ def test_short_cuts_that_nothing_met_are_no_test_if_there_was_no_other_fault() -
 def test_the_advice_for_a_refuted_fault_of_the_plan_is_about_its_commands() -> None:
     plan = Plan(nemesis=("nap",), custom_faults={"nap": CustomFault(inject="true", heal="true", effect="pauses")})
     declare_custom_faults(plan)
-    claims = weigh_claims(RecordedRun(make_history(*fault("nap", 1, operation())), plan, None))
+    claims = check_requirements(RecordedRun(make_history(*fault("nap", 1, operation())), plan, None))
     [advice] = [gap.advice for claim in claims for gap in claim.gaps if "did not stop" in gap.detail]
     assert advice.startswith("Check custom_faults.nap: `inject`")
 
@@ -133,7 +133,7 @@ def slow_operation() -> list[Op]:
     ("during", "had_effect"),
     [(operation(), False), (operation("fail"), True), (operation("info"), True), (slow_operation(), True)],
 )
-def test_packets_of_bystanders_count_only_if_the_clients_felt_the_fault(during: list[Op], had_effect: bool) -> None:
+def test_packets_of_bystanders_count_only_if_the_fault_affected_the_clients(during: list[Op], had_effect: bool) -> None:
     events = fault("partition", 1, during, reached=True, only_bystanders=True)
     [window] = assess_faults(make_history(*operation(), *events))
     assert window.had_effect == had_effect
@@ -147,14 +147,14 @@ def test_packets_of_bystanders_count_only_if_the_clients_felt_the_fault(during: 
         pytest.param(operation("fail") * 9 + operation() * 20 + operation("info"), True, id="a new timeout"),
     ],
 )
-def test_routine_errors_do_not_show_that_a_fault_was_felt(during: list[Op], had_effect: bool) -> None:
+def test_routine_errors_do_not_show_that_a_fault_affected_clients(during: list[Op], had_effect: bool) -> None:
     usual = operation("fail") * 10 + operation() * 20
     [window] = assess_faults(make_history(*usual, *fault("partition", 1, during, reached=True, only_bystanders=True)))
     assert window.had_effect == had_effect
 
 
 @pytest.mark.parametrize("suffering", [operation("fail"), slow_operation()])
-def test_what_clients_felt_during_another_fault_does_not_count(suffering: list[Op]) -> None:
+def test_client_errors_during_another_fault_do_not_count(suffering: list[Op]) -> None:
     during = [*operation(), *fault("restart", 2, suffering)]
     events = fault("partition", 1, during, reached=True, only_bystanders=True)
     partition, _ = assess_faults(make_history(*operation(), *events))

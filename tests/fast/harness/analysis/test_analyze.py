@@ -97,7 +97,7 @@ def check_busy_history(*checkers):
         ([VALID, RaisingChecker()], "inconclusive", 2),
     ],
 )
-def test_the_worst_answer_decides(checkers, outcome, code):
+def test_the_worst_result_decides(checkers, outcome, code):
     result = check_busy_history(*checkers)
     assert result.outcome == outcome
     assert result.exit_code == code
@@ -228,7 +228,7 @@ def test_the_headline_says_when_there_were_no_faults_and_what_was_not_checked():
 def test_a_log_that_could_not_be_read_leaves_a_run_untested():
     result = check_as_run(busy_history(), Plan(nemesis=()), [VALID], "again", unread_logs=["n2"])
     assert result.outcome == "untested"
-    assert result.reason == "The log of n2 could not be read. Run it again and let it finish."
+    assert result.reason == "The log of n2 could not be read. Rerun the test and let it finish."
 
 
 def test_operations_are_counted_by_how_they_ended():

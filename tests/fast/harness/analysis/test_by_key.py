@@ -12,7 +12,7 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.harness.analysis.analyze import analyze
 from splitbrain.harness.analysis.by_key import ONE_BY_ONE, Divided, Pool, can_divide, merge_verdicts
-from splitbrain.harness.analysis.choosing import choose_checkers
+from splitbrain.harness.analysis.checker_selection import choose_checkers
 from splitbrain.harness.analysis.options import CheckOptions
 from splitbrain.harness.analysis.outcome import REFUTED
 from splitbrain.harness.analysis.suites import suite_of
@@ -153,10 +153,10 @@ def test_a_hard_key_gets_its_share_of_the_time_first_and_the_rest_last(monkeypat
     assert budget.left_s() == pytest.approx(60 - 60 * 2 / 5 - 1, abs=1)
 
 
-def test_parts_that_the_budget_does_not_reach_are_not_called_valid():
+def test_parts_that_the_time_limit_does_not_reach_are_not_called_valid():
     verdict, _ = check_divided(build_registers(8), Linearizability(), budget=Budget(0)).verdicts
     assert verdict.answer == "unknown"
-    assert verdict.reason == "the budget of 0 s was spent after 0 of 4 groups of keys."
+    assert verdict.reason == "the time limit of 0 s expired after 0 of 4 groups of keys."
 
 
 def test_undecided_keys_of_all_parts_are_named_together():
@@ -171,11 +171,11 @@ def test_undecided_keys_of_all_parts_are_named_together():
     assert whole.reason == "These keys were not decided: a, b, c and more. For one group of keys: Time ran out."
 
 
-def test_a_part_that_is_not_rechecked_shows_in_the_verdict():
+def test_a_part_that_is_not_verified_shows_in_the_verdict():
     rechecked = Verdict("linearizability", "valid", counts={"keys": 2, "keys_decided": 2, "anomalies": 0})
-    skipped = msgspec.structs.replace(rechecked, not_rechecked="re-checked 1 of 2 keys")
+    skipped = msgspec.structs.replace(rechecked, not_rechecked="verified 1 of 2 keys")
     whole = merge_verdicts(Linearizability(), [rechecked, skipped, skipped])
-    assert whole.not_rechecked == "re-checked 1 of 3 groups of keys in full"
+    assert whole.not_rechecked == "verified 1 of 3 groups of keys in full"
 
 
 def test_a_broken_executor_makes_a_checker_unknown():

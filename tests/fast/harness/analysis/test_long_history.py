@@ -7,7 +7,7 @@ import re
 import pytest
 
 from splitbrain.checkers.core import separate_process
-from splitbrain.checkers.core.compose import check_here
+from splitbrain.checkers.core.compose import check_in_process
 from splitbrain.harness.analysis import by_key, options
 from splitbrain.harness.analysis.options import CheckOptions
 from splitbrain.harness.cli import main
@@ -20,7 +20,7 @@ SMALL = ("--memory", "1")
 @pytest.fixture(autouse=True)
 def in_this_process(monkeypatch):
     monkeypatch.setattr(by_key, "call_isolated", lambda function, budget, _: function(budget))
-    monkeypatch.setattr(separate_process, "check_isolated", check_here)
+    monkeypatch.setattr(separate_process, "check_isolated", check_in_process)
     monkeypatch.setattr(blocks, "BLOCK_BYTES", 5000)
 
 
@@ -43,7 +43,7 @@ def compare(capsys, path, *words):
     return divided
 
 
-def test_a_valid_history_is_rechecked_and_an_answer_in_one_part_refutes_its_fault(path, capsys):
+def test_a_valid_history_is_verified_and_a_response_in_one_part_refutes_its_fault(path, capsys):
     result = compare(capsys, path)
     assert result["outcome"] == "valid"
     assert "not_rechecked" not in result["verdicts"][0]
@@ -57,7 +57,7 @@ def test_a_violation_is_found_and_told(path, broken, capsys):
     assert result["counterexample"]["moments"]
 
 
-def test_a_violation_gets_a_page(path, tmp_path):
+def test_a_violation_gets_an_html_report(path, tmp_path):
     page = tmp_path / "page.html"
     assert main(["check", str(write_registers(path, broken={5})), *SMALL, "--html", str(page)]) == 1
     assert "does not fit into --memory" in page.read_text()
@@ -68,9 +68,9 @@ def test_a_compressed_file_is_divided(path, capsys):
     assert compare(capsys, path)["outcome"] == "valid"
 
 
-def test_a_file_that_was_cut_off_is_checked_up_to_its_last_whole_line(path, capsys):
+def test_a_file_that_was_truncated_is_checked_up_to_its_last_whole_line(path, capsys):
     path.write_bytes(path.read_bytes()[:-420])
-    assert "was cut off inside line" in compare(capsys, path)["truncated"]
+    assert "is truncated in line" in compare(capsys, path)["truncated"]
 
 
 def test_a_file_without_a_header_has_its_model_guessed(path, capsys):
@@ -132,7 +132,7 @@ def test_a_key_that_does_not_fit_is_inconclusive(path, capsys):
 @pytest.mark.parametrize(
     ("change", "why"),
     [
-        (lambda lines: lines.append(lines.pop(9)), "give another order than its lines"),
+        (lambda lines: lines.append(lines.pop(9)), "contradict the order of its lines"),
         (lambda lines: lines.append('{"process":7,"f":"read"}'), "some events have an index"),
         (lambda lines: lines.append('{"index":9999,"process":7,"f":"write"}'), "without its value"),
         (lambda lines: lines.append('{"index":9999,"process":7,"f":"read","value":[1,null]}'), "may be [key, value]"),
@@ -191,7 +191,7 @@ def test_the_temporary_file_never_has_a_name(path, tmp_path, monkeypatch):
     assert not any(listings)
 
 
-def test_the_default_budget_grows_with_a_long_file(path, monkeypatch):
+def test_the_default_time_limit_grows_with_a_long_file(path, monkeypatch):
     assert CheckOptions(path).new_budget(str).seconds == 120
     monkeypatch.setattr(options, "BYTES_PER_S", 1)
     assert CheckOptions(path).new_budget(str).seconds == path.stat().st_size

@@ -26,11 +26,11 @@ def test_no_report_calls_an_unclear_anomaly_a_violation_or_expected(tmp_path, ca
     run = copy_recording("loss-seen-after-slow-stop", tmp_path)
     assert main(["check", str(run.path)]) == 2
     terminal = " ".join(capsys.readouterr().out.split())
-    assert "Unclear: An acknowledged write was lost" in terminal
+    assert "Unclear: Lost write" in terminal
     assert "neither a bug nor a pass: n2 was killed" in terminal
     assert "Raise --stop-limit" in terminal
     assert "<failure" not in (run.path / "junit.xml").read_text()
-    assert "Known:" not in run.report_path.read_text()
+    assert "Expected with" not in run.report_path.read_text()
     assert "**durability** (unclear)" in render_markdown(run.result())
 
 
@@ -66,7 +66,7 @@ def test_a_run_with_a_truncated_archive_names_the_damage(tmp_path, capsys):
     history.with_suffix(".jsonl.gz").write_bytes(gzip.compress(history.read_bytes())[:-40])
     history.unlink()
     assert main(["check", str(run.path)]) not in (0, 1)
-    assert "compressed data is damaged" in " ".join("".join(capsys.readouterr()).split())
+    assert "compressed data is corrupt" in " ".join("".join(capsys.readouterr()).split())
 
 
 def test_a_run_without_its_plan_is_not_checked_as_a_plain_history(tmp_path, capsys):

@@ -74,14 +74,14 @@ def test_a_write_that_only_an_allowed_stale_read_missed_leaves_no_doubt():
 
 
 @pytest.mark.parametrize("kind", ["corrupt", "disk-lying-fsync"])
-def test_a_wrong_answer_is_not_guaranteed_after_a_fault_that_voids_guarantees_but_is_before(kind):
+def test_a_wrong_response_is_not_guaranteed_after_a_fault_that_voids_guarantees_but_is_before(kind):
     after = analyze_run(fault(kind), STALE_READ)
     assert after.outcome == "untested"
     assert f"no system guarantees anything after {kind}-1" in after.reason
     assert list_bugs(analyze_run(STALE_READ, fault(kind))) == ["stale-read"]
 
 
-def test_a_fault_that_allows_stale_reads_does_not_excuse_those_before_it():
+def test_a_fault_that_allows_stale_reads_does_not_exempt_those_before_it():
     breaks = [Break("linearizability", "it is weak", faults="partition")]
     assert list_bugs(analyze_run(fault("partition"), STALE_READ, breaks=breaks)) == []
     assert list_bugs(analyze_run(fault("kill"), STALE_READ, fault("partition"), breaks=breaks)) == ["stale-read"]
@@ -104,7 +104,7 @@ def test_what_was_acknowledged_must_hold_under_a_disk_error(kind):
         ("clock-skew", "clock-drift clock-strobe clock-freeze", "cpu"),
     ],
 )
-def test_a_fault_excuses_what_the_faults_that_it_can_amount_to_excuse(named, alike, unlike):
+def test_a_fault_exempts_what_the_faults_that_it_can_amount_to_exempt(named, alike, unlike):
     table = GuaranteeTable({}, Break("linearizability", "it is weak", faults=named))
     guarantees = RunGuarantees(system="store", table=table, settings={})
     for kind in f"{alike} {unlike}".split():

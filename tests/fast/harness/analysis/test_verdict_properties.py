@@ -14,10 +14,10 @@ from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.harness.analysis import exemptions
 from splitbrain.harness.analysis.analyze import analyze
 from splitbrain.harness.analysis.run_facts import RunFacts
-from splitbrain.harness.campaigns.cases import WorkerContext
+from splitbrain.harness.campaigns.hunt.hunt_run import HuntRun
 from splitbrain.harness.campaigns.hunt.instruments import InstrumentCheck
-from splitbrain.harness.campaigns.hunt.rounds import Round
-from splitbrain.harness.campaigns.nightly.campaign import NightlyCase
+from splitbrain.harness.campaigns.nightly.campaign import ConfigurationRun
+from splitbrain.harness.campaigns.planned_runs import WorkerContext
 from splitbrain.harness.cli import main
 from splitbrain.harness.health import exemptions as node_exemptions
 from splitbrain.harness.health.exemptions import Exemption
@@ -186,21 +186,21 @@ def test_run_check_hunt_and_nightly_agree_on_the_findings_of_one_run(options, gu
     assert main(["check", str(run.path)]) == 1
     assert run.result().findings == result.findings
 
-    hunted = make_here(Round(name="hunt", plan=run.plan()))
+    hunted = make_here(HuntRun(name="hunt", plan=run.plan()))
     assert {broken.anomaly for broken in hunted.facts.broken} == bugs
     assert hunted.outcome == result.for_campaigns.outcome
 
-    nightly = make_here(NightlyCase(name="nightly", plan=run.plan()), tmp_path)
+    nightly = make_here(ConfigurationRun(name="nightly", plan=run.plan()), tmp_path)
     assert nightly.run.result().findings == result.findings
     assert nightly.is_surprising == bool(bugs)
 
 
 def test_check_agrees_with_a_hunt_that_blames_its_own_tracer(tmp_path, monkeypatch):
-    blame = InstrumentCheck(sentence="It fails only when traced.", blames_tracer=True)
-    monkeypatch.setattr("splitbrain.harness.campaigns.hunt.rounds.check_instruments", lambda *_: blame)
+    blame = InstrumentCheck(sentence="It fails only when traced.", is_caused_by_tracer=True)
+    monkeypatch.setattr("splitbrain.harness.campaigns.hunt.hunt_run.check_instruments", lambda *_: blame)
     options = {"bug": "cas-outside-log", "keys": 1}
     plan = resolve({"nodes": 3, "time_limit_s": 0.3, "rate": 1000, "nemesis": [], "seed": 1, "options": options}).plan
     run = create_run(tmp_path, plan)
-    hunted = Round(name="hunt", plan=plan).make(WorkerContext(run, Observer()))
+    hunted = HuntRun(name="hunt", plan=plan).make(WorkerContext(run, Observer()))
     assert (hunted.outcome, hunted.reason, hunted.facts.broken) == ("untested", blame.sentence, ())
     assert main(["check", str(run.path)]) == 2

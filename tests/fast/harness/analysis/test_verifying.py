@@ -5,13 +5,13 @@ import pytest
 from splitbrain.base import deadline
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.recheck import TOO_LONG
-from splitbrain.harness.analysis.verifying import verify_verdicts
+from splitbrain.harness.analysis.verification import verify_verdicts
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from splitbrain.verdicts.verdict import Verdict
 
 HISTORY = History(Header(), [Op(index=index, process=index, type="invoke", f="read") for index in range(100)])
-NOT_RECHECKED = f"not re-checked: {TOO_LONG}"
+NOT_RECHECKED = f"not verified: {TOO_LONG}"
 
 
 class SlowVerifier:

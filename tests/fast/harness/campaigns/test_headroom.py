@@ -1,4 +1,4 @@
-"""Real runs are made side by side while the machine has idle cores and free memory, and only then."""
+"""Real runs execute concurrently while the machine has idle cores and free memory, and only then."""
 
 import pytest
 

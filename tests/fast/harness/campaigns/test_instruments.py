@@ -1,4 +1,4 @@
-"""A finding that was made under an instrument says whether it repeats without, and only a proof blames the tracer."""
+"""An instrumented finding is rerun without instrumentation, and attributed to the tracer only with evidence."""
 
 from __future__ import annotations
 
@@ -37,24 +37,24 @@ def finish(plan: Plan, checker: str, took_s: float = 1000) -> Stub:
 
 
 @pytest.mark.parametrize(
-    ("first", "untraced", "traced", "words", "blames_tracer"),
+    ("first", "untraced", "traced", "words", "is_caused_by_tracer"),
     [
-        ("servers", "servers", "servers", "It repeats without", False),
+        ("servers", "servers", "servers", "It also reproduces uninstrumented", False),
         ("servers", "", "servers", "fail under strace", True),
         ("logs", "", "logs", "fail under strace", True),
-        ("servers", "", "", "did not repeat", False),  # it needs the crash point
-        ("durability", "", "durability", "did not repeat", False),
-        ("servers", "cut", "servers", "No run without was completed", False),
+        ("servers", "", "", "did not reproduce", False),  # it needs the crash point
+        ("durability", "", "durability", "did not reproduce", False),
+        ("servers", "cut", "servers", "No uninstrumented run finished", False),
     ],
 )
-def test_the_tracer_is_blamed_only_for_servers_that_fail_with_it_and_not_without(
-    first: str, untraced: str, traced: str, words: str, blames_tracer: bool, monkeypatch: pytest.MonkeyPatch
+def test_failures_are_attributed_to_the_tracer_only_for_servers_that_fail_with_it_and_not_without(
+    first: str, untraced: str, traced: str, words: str, is_caused_by_tracer: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(instruments, "resolve", lambda plan, base_image: plan)
     context = Stub(cut_off_by="", execute_aside=lambda plan: finish(plan, traced if plan.traces_files else untraced))
     check = check_instruments(finish(TRACED, first), {"found"}, context)
     assert words in check.sentence
-    assert check.blames_tracer == blames_tracer
+    assert check.is_caused_by_tracer == is_caused_by_tracer
 
 
 def test_a_run_that_ended_at_its_finding_is_repeated_only_for_as_long(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -65,7 +65,7 @@ def test_a_run_that_ended_at_its_finding_is_repeated_only_for_as_long(monkeypatc
     traced = Plan(on="local", watch_files=True, time_limit_s=60, faults=faults)
     check = check_instruments(finish(traced, "durability", took_s=20), {"found"}, context)
     assert [(plan.time_limit_s, plan.faults) for plan in repeated] == [(20, faults[:1])]
-    assert check.sentence.endswith("It did not repeat in one run without.")
+    assert check.sentence.endswith("It did not reproduce in one uninstrumented run.")
 
 
 @pytest.mark.parametrize(
@@ -85,13 +85,13 @@ def test_a_failed_start_after_a_crash_point_is_not_repeated(
     finished.result.counts = Stub(ok=1)
     repeated = []
     context = Stub(cut_off_by="", execute_aside=lambda plan: repeated.append(plan) or finish(plan, ""))
-    assert not check_instruments(finished, {"found"}, context).blames_tracer
+    assert not check_instruments(finished, {"found"}, context).is_caused_by_tracer
     assert len(repeated) == runs
 
 
-@pytest.mark.parametrize(("crashed", "blames_tracer"), [(("n1",), True), (("n1", "n2"), False)])
-def test_the_tracer_is_not_blamed_for_a_failed_start_if_another_server_came_back_under_it(
-    crashed: tuple[str, ...], blames_tracer: bool, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(("crashed", "is_caused_by_tracer"), [(("n1",), True), (("n1", "n2"), False)])
+def test_a_failed_start_is_not_attributed_to_the_tracer_if_another_server_came_back_under_it(
+    crashed: tuple[str, ...], is_caused_by_tracer: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     crash = FaultWindow("kill-1", "kill", nodes=crashed, start_ns=10**9, stop_ns=2 * 10**9)
     failed_start = ServerExit(node="n1", code=1, last_lines="", started_s=2, noticed_s=3)
@@ -103,7 +103,7 @@ def test_the_tracer_is_not_blamed_for_a_failed_start_if_another_server_came_back
     finished.history = Stub(events=())
     finished.result.counts = Stub(ok=1)
     context = Stub(cut_off_by="", execute_aside=lambda plan: finish(plan, "servers" if plan.traces_files else ""))
-    assert check_instruments(finished, {"found"}, context).blames_tracer == blames_tracer
+    assert check_instruments(finished, {"found"}, context).is_caused_by_tracer == is_caused_by_tracer
 
 
 def test_a_run_without_instruments_is_not_repeated() -> None:

@@ -1,4 +1,4 @@
-"""The runner, with cases that only return a result: order, retries, Ctrl-C, exit codes and what it stores."""
+"""The runner, with runs that only return a result: order, retries, Ctrl-C, exit codes and what it stores."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from splitbrain.archive import index
 from splitbrain.archive.store import Run
 from splitbrain.base import shutdown
 from splitbrain.base.errors import StoreError
-from splitbrain.harness.campaigns.cases import Case, CaseResult
-from splitbrain.harness.campaigns.nightly.campaign import Nightly, NightlyCase, NightlyConfiguration
+from splitbrain.harness.campaigns.nightly.campaign import ConfigurationRun, Nightly, NightlyConfiguration
+from splitbrain.harness.campaigns.planned_runs import PlannedRun, WorkerResult
 from splitbrain.harness.campaigns.runner import ATTEMPTS, run_campaign
 from splitbrain.plan import Plan
 from tests.support.campaigns import Listed, workers_here
@@ -23,22 +23,22 @@ from tests.support.campaigns import Listed, workers_here
 PATIENCE_S = 60
 
 
-def case(name="a", seed=0):
-    return Case(name=name, plan=Plan(seed=seed))
+def planned_run(name="a", seed=0):
+    return PlannedRun(name=name, plan=Plan(seed=seed))
 
 
 def make_result(outcome, *, is_allowed=False, **fields):
     is_surprising = outcome == "violation" and not is_allowed
-    return CaseResult(
+    return WorkerResult(
         outcome=outcome, is_surprising=is_surprising, is_decided=outcome in ("valid", "violation"), **fields
     )
 
 
 def run_outcomes(outcomes, store, **fields):
-    """Run a case for each outcome."""
-    cases = [case(seed=seed) for seed in range(len(outcomes))]
-    workers = workers_here(lambda case, _store: make_result(outcomes[case.plan.seed], **fields))
-    return run_campaign(Listed(cases), workers, store)
+    """Run a run for each outcome."""
+    planned_runs = [planned_run(seed=seed) for seed in range(len(outcomes))]
+    workers = workers_here(lambda planned_run, _store: make_result(outcomes[planned_run.plan.seed], **fields))
+    return run_campaign(Listed(planned_runs), workers, store)
 
 
 @pytest.mark.parametrize(
@@ -59,8 +59,8 @@ def test_the_exit_code_follows_from_the_outcomes(outcomes, is_allowed, code, tmp
 
 def test_each_configuration_of_a_nightly_needs_a_decided_run_of_its_own(tmp_path):
     outcomes = {"a": "valid", "b": "untested"}
-    nightly = Nightly([NightlyConfiguration(NightlyCase(name=name, plan=Plan()), runs=1) for name in outcomes])
-    run_campaign(nightly, workers_here(lambda case, _store: make_result(outcomes[case.name])), tmp_path)
+    nightly = Nightly([NightlyConfiguration(ConfigurationRun(name=name, plan=Plan()), runs=1) for name in outcomes])
+    run_campaign(nightly, workers_here(lambda planned_run, _store: make_result(outcomes[planned_run.name])), tmp_path)
     assert nightly.exit_code == 2
 
 
@@ -71,57 +71,57 @@ def test_untested_runs_are_shown_and_do_not_tighten_the_bound(tmp_path):
 
 
 @pytest.mark.parametrize("is_in_order", [False, True])
-def test_a_slow_case_holds_up_no_other(is_in_order, tmp_path):
+def test_a_slow_run_holds_up_no_other(is_in_order, tmp_path):
     last_has_begun = threading.Event()
 
-    def make_case(case, _store):
-        if case.plan.seed == 19:
+    def execute_in_worker(planned_run, _store):
+        if planned_run.plan.seed == 19:
             last_has_begun.set()
-        if case.plan.seed == 0:
+        if planned_run.plan.seed == 0:
             assert last_has_begun.wait(PATIENCE_S)
         return make_result("valid")
 
-    campaign = Listed(case(seed=seed) for seed in range(20))
+    campaign = Listed(planned_run(seed=seed) for seed in range(20))
     campaign.is_in_order = is_in_order
     with ThreadPoolExecutor(2) as threads:
-        assert run_campaign(campaign, workers_here(make_case, threads, 2), tmp_path).finish() == 0
-    seeds = [case.plan.seed for case, _ in campaign.results]
+        assert run_campaign(campaign, workers_here(execute_in_worker, threads, 2), tmp_path).finish() == 0
+    seeds = [planned_run.plan.seed for planned_run, _ in campaign.results]
     assert sorted(seeds) == list(range(20))
     assert (seeds == sorted(seeds)) == is_in_order
 
 
-def test_cases_and_results_are_not_held_after_they_are_counted(tmp_path):
+def test_runs_and_results_are_not_held_after_they_are_counted(tmp_path):
     alive = weakref.WeakValueDictionary()
     alive_max = 0
 
-    def make_case(case, _store):
+    def execute_in_worker(planned_run, _store):
         nonlocal alive_max
         result = make_result("valid")
-        alive[f"case {case.plan.seed}"] = case
-        alive[f"result {case.plan.seed}"] = result
+        alive[f"run {planned_run.plan.seed}"] = planned_run
+        alive[f"result {planned_run.plan.seed}"] = result
         alive_max = max(alive_max, len(alive))
         return result
 
-    campaign = Listed(case(seed=seed) for seed in range(500))
-    campaign.add = lambda _case, _result: None
-    assert run_campaign(campaign, workers_here(make_case, count=4), tmp_path).total.runs == 500
+    campaign = Listed(planned_run(seed=seed) for seed in range(500))
+    campaign.add = lambda _run, _result: None
+    assert run_campaign(campaign, workers_here(execute_in_worker, count=4), tmp_path).total.runs == 500
     assert alive_max <= 12
 
 
-def test_a_case_that_the_executor_loses_is_tried_again_but_not_forever(tmp_path, capsys):
+def test_a_run_that_the_executor_loses_is_retried_but_not_forever(tmp_path, capsys):
     attempts = {"once": 0, "always": 0}
 
-    def make_case(case, _store):
-        attempts[case.name] += 1
-        if case.name == "always" or attempts[case.name] == 1:
+    def execute_in_worker(planned_run, _store):
+        attempts[planned_run.name] += 1
+        if planned_run.name == "always" or attempts[planned_run.name] == 1:
             raise ConnectionError("the worker is gone")
         return make_result("valid")
 
-    campaign = Listed([case("once"), case("always")])
-    assert run_campaign(campaign, workers_here(make_case), tmp_path).finish() == 255
+    campaign = Listed([planned_run("once"), planned_run("always")])
+    assert run_campaign(campaign, workers_here(execute_in_worker), tmp_path).finish() == 255
     assert attempts == {"once": 2, "always": ATTEMPTS}
     printed = capsys.readouterr().err
-    assert printed.count("was lost, so it is made again") == ATTEMPTS
+    assert printed.count("was lost, so it is retried") == ATTEMPTS
     assert campaign.by_name()["once"].outcome == "valid"
     assert "Attempt 1 of once with seed 0 was lost" in printed
     (record,) = index.read(tmp_path)
@@ -131,20 +131,20 @@ def test_a_case_that_the_executor_loses_is_tried_again_but_not_forever(tmp_path,
 
 
 @pytest.mark.parametrize(("cut_short", "counted", "code"), [("untested", 2, 130), ("violation", 3, 1)])
-def test_ctrl_c_keeps_what_has_finished_and_a_violation_that_was_cut_short(
+def test_ctrl_c_keeps_what_has_finished_and_a_violation_that_was_interrupted(
     cut_short, counted, code, tmp_path, monkeypatch
 ):
     monkeypatch.setattr(shutdown, "exit_code", 130)
     dismissed = []
 
-    def make_case(case, _store):
-        if case.plan.seed < 2:
+    def execute_in_worker(planned_run, _store):
+        if planned_run.plan.seed < 2:
             return make_result("valid")
         signal.raise_signal(signal.SIGINT)
         return make_result(cut_short, is_interrupted=True)
 
-    workers = replace(workers_here(make_case), dismiss=lambda: dismissed.append(True))
-    result = run_campaign(Listed(case(seed=seed) for seed in range(100)), workers, tmp_path)
+    workers = replace(workers_here(execute_in_worker), dismiss=lambda: dismissed.append(True))
+    result = run_campaign(Listed(planned_run(seed=seed) for seed in range(100)), workers, tmp_path)
     assert result.total.runs == counted
     assert dismissed
     with pytest.raises(KeyboardInterrupt):
@@ -154,8 +154,8 @@ def test_ctrl_c_keeps_what_has_finished_and_a_violation_that_was_cut_short(
 
 def test_a_store_that_cannot_be_written_ends_the_campaign_with_a_sentence(tmp_path):
     (tmp_path / "file").touch()
-    workers = workers_here(lambda _case, _store: make_result("valid", is_worth_keeping=True))
-    result = run_campaign(Listed(case(seed=seed) for seed in range(100)), workers, tmp_path / "file")
+    workers = workers_here(lambda _run, _store: make_result("valid", is_worth_keeping=True))
+    result = run_campaign(Listed(planned_run(seed=seed) for seed in range(100)), workers, tmp_path / "file")
     assert result.final_exit_code() == 255
     with pytest.raises(StoreError, match="cannot be made"):
         result.finish()
@@ -167,8 +167,8 @@ def test_no_name_from_another_machine_leads_out_of_the_run_directory(run_id, tmp
     hostile = ["../x", "../../../x", str(tmp_path / "x"), "nodes/../../x", "", ".", "a//b", "a\0b", "a/" * 50 + "b"]
     files = dict.fromkeys([*hostile, "plan.json", "record.jsonl", "nodes/n1/server.log"], b"theirs")
     result = make_result("harness", is_worth_keeping=True, run_id=run_id, files=files, run=Run(tmp_path / "elsewhere"))
-    campaign = Listed([case(seed=7)])
-    run_campaign(campaign, replace(workers_here(lambda _case, _store: result), shares_store=False), store)
+    campaign = Listed([planned_run(seed=7)])
+    run_campaign(campaign, replace(workers_here(lambda _run, _store: result), shares_store=False), store)
     run = campaign.by_name()["a"].run
     assert run.path.parent == store / "leader-follower-register"
     theirs = [path for path in tmp_path.rglob("*") if path.is_file() and path.read_bytes() == b"theirs"]
@@ -180,7 +180,9 @@ def test_no_name_from_another_machine_leads_out_of_the_run_directory(run_id, tmp
 
 def test_a_worker_cannot_overwrite_a_run_by_repeating_its_name(tmp_path):
     result = make_result("harness", is_worth_keeping=True, run_id="20260101T000000-abcdef")
-    run_campaign(Listed([case(seed=1), case(seed=2)]), workers_here(lambda _case, _store: result), tmp_path)
+    run_campaign(
+        Listed([planned_run(seed=1), planned_run(seed=2)]), workers_here(lambda _run, _store: result), tmp_path
+    )
     assert sorted(Run(tmp_path / record.run).plan().seed for record in index.read(tmp_path)) == [1, 2]
 
 
@@ -188,7 +190,7 @@ def test_a_worker_cannot_overwrite_a_run_by_repeating_its_name(tmp_path):
 def test_a_campaign_without_a_line_of_progress_is_silent(line, tmp_path, monkeypatch):
     shown = []
     monkeypatch.setattr("splitbrain.harness.campaigns.runner.StatusLine.show", lambda _self, text: shown.append(text))
-    campaign = Listed([case()])
+    campaign = Listed([planned_run()])
     campaign.describe_progress = lambda _total: line
-    run_campaign(campaign, workers_here(lambda _case, _store: make_result("valid")), tmp_path)
+    run_campaign(campaign, workers_here(lambda _run, _store: make_result("valid")), tmp_path)
     assert set(shown) == {line} - {""}

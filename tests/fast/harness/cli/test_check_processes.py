@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from splitbrain.checkers.core import separate_process
-from splitbrain.checkers.core.compose import check_here
+from splitbrain.checkers.core.compose import check_in_process
 from splitbrain.harness.analysis import by_key
 from splitbrain.harness.campaigns import executors
 from splitbrain.harness.cli import main
@@ -19,7 +19,7 @@ def memory_limits(monkeypatch):
 
     def fake_check_isolated(history, checker, budget):
         limits.append(budget.mebibytes)
-        return check_here(history, checker, budget)
+        return check_in_process(history, checker, budget)
 
     def fake_call_isolated(function, budget, _times):
         limits.append(budget.mebibytes)

@@ -74,7 +74,7 @@ def test_the_initial_value_can_be_given(tmp_path):
     [
         (["chekc"], "check"),
         (["check", "nowhere.jsonl"], "nowhere.jsonl"),
-        (["check"], "which history?"),
+        (["check"], "specify a history file"),
         (["run", "--workload", "regster"], "Did you mean 'register'"),
         (["show", "nowhere"], "not a run directory"),
         (["doctor", "mysql"], "`splitbrain run mysql --dry-run`"),
@@ -82,7 +82,7 @@ def test_the_initial_value_can_be_given(tmp_path):
         (["hunt", "--jobs", "257"], "can be at most 256 processes, not '257'"),
     ],
 )
-def test_mistakes_exit_254_with_one_sentence(argv, complaint, capsys):
+def test_errors_exit_254_with_one_sentence(argv, complaint, capsys):
     assert main(argv) == 254
     output = capsys.readouterr()
     assert output.out == ""
@@ -111,7 +111,7 @@ def test_a_model_that_cannot_be_inferred_is_asked_for(tmp_path, capsys):
     assert "--model" in capsys.readouterr().err
 
 
-def test_a_history_that_was_cut_off_is_checked_and_says_so(tmp_path, capsys):
+def test_a_history_that_was_truncated_is_checked_and_says_so(tmp_path, capsys):
     assert main(["check", save(tmp_path, GOOD + '{"index":4,"time":40,"proc'), "--json"]) == 0
     assert json.loads(capsys.readouterr().out)["truncated"]
 
@@ -261,8 +261,8 @@ def test_transactions_without_a_name_are_checked(tmp_path, capsys):
         (("--model", "session"), 1, "one order of writes that respects real time"),
         (("--model", "session", "--sessions", "convergent"), 1, "one order of writes, regardless of real time"),
         (("--model", "session", "--sessions", "weak"), 0, "n order of writes for each session"),
-        (("--check", "monotonic-reads+writes-follow-reads", "--sessions", "weak,per-key"), 0, "each key by itself"),
-        (("--check", "monotonic-reads,writes-follow-reads", "--sessions", "weak,per-key"), 0, "each key by itself"),
+        (("--check", "monotonic-reads+writes-follow-reads", "--sessions", "weak,per-key"), 0, "each key independently"),
+        (("--check", "monotonic-reads,writes-follow-reads", "--sessions", "weak,per-key"), 0, "each key independently"),
     ],
 )
 def test_the_definition_of_session_guarantees_is_an_option_and_appears_in_the_verdict(
@@ -328,8 +328,8 @@ def test_fields_of_a_value_have_no_order(model, write, read, tmp_path):
         ("deep.edn", "{:process 0 :f :write :value " + "[" * 999 + "]" * 999 + "}", "more than 400 brackets"),
         ("late.jsonl", '{"process":0,"f":"write","time":' + "9" * 30 + "}\n", "fits in 64 bits"),
         ("huge.jsonl", '{"process":0,"f":"write","value":1e999}\n', "number out of range"),
-        ("mac.jsonl", '{"process":0,"f":"write","value":1}\r{"process":0,"type":"ok"}\r', "not one whole operation"),
-        ("history.jsonl.gz", "\x1f\x8b\x08", "is damaged or cut off"),
+        ("mac.jsonl", '{"process":0,"f":"write","value":1}\r{"process":0,"type":"ok"}\r', "has no complete operation"),
+        ("history.jsonl.gz", "\x1f\x8b\x08", "is corrupt or truncated"),
         (
             "twice.jsonl",
             '{"process":0,"f":"read"}\n' + '{"process":0,"type":"ok","f":"read","value":1}\n' * 2,
@@ -376,14 +376,14 @@ def test_a_value_that_is_nested_too_deeply_is_one_sentence(tmp_path, capsys):
 
 
 @pytest.mark.parametrize("target", ["copy.jsonl", "copy.edn"])
-def test_the_copy_of_a_history_that_was_cut_off_says_so(target, tmp_path, capsys):
+def test_the_copy_of_a_history_that_was_truncated_says_so(target, tmp_path, capsys):
     source = save(tmp_path, GOOD)
     with (tmp_path / source).open("a") as file:
         file.write('{"process": 0, "ty')
     assert main(["check", source, "--convert-to", str(tmp_path / target)]) == 0
     capsys.readouterr()
     assert main(["check", str(tmp_path / target), "--json"]) == 0
-    assert "was cut off inside line" in json.loads(capsys.readouterr().out)["truncated"]
+    assert "is truncated in line" in json.loads(capsys.readouterr().out)["truncated"]
 
 
 def test_convert_replaces_regular_files_only(tmp_path, capsys):

@@ -51,8 +51,8 @@ def test_every_command_has_a_help_under_its_own_name_that_fits_80_columns(
         ("demo anomaly", "Did you mean 'anomalies'?"),
         ("list runs", "`splitbrain runs list`"),
         ("--completion tcsh", "SHELL cannot be 'tcsh'"),
-        ("check x.jsonl --convert-to x.txt", "End it with .jsonl or .edn"),
-        ("check x.jsonl --convert-to x.edn --html x.html", "checks nothing: leave out --html"),
+        ("check x.jsonl --convert-to x.txt", "Use the extension .jsonl or .edn"),
+        ("check x.jsonl --convert-to x.edn --html x.html", "does not check the history: remove --html"),
     ],
 )
 def test_a_wrong_command_gets_one_sentence_of_advice(words: str, advice: str, capsys: Output) -> None:

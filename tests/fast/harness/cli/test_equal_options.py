@@ -40,7 +40,7 @@ def parse_plan(monkeypatch: pytest.MonkeyPatch) -> Any:
     """Parses a command line. The system and the workload both have `read`; the system and docker both have `port`."""
     system = Etcd()
     system.options = (*system.options, Option("port", 7, "a number"))
-    parts = Parts(system, replace(WORKLOAD, options=(*WORKLOAD.options, Option("read", 0.5, "share of reads"))))
+    parts = Parts(system, replace(WORKLOAD, options=(*WORKLOAD.options, Option("read", 0.5, "fraction of reads"))))
 
     class FakeRegistry:
         load = staticmethod(parts.load)
@@ -65,7 +65,7 @@ def test_the_repeat_command_prefixes_ambiguous_options(parse_plan: Any) -> None:
 
 
 def test_a_row_of_the_matrix_prefixes_ambiguous_options(monkeypatch: pytest.MonkeyPatch) -> None:
-    workload = replace(WORKLOAD, options=(*WORKLOAD.options, Option("read", 0.5, "share of reads")))
+    workload = replace(WORKLOAD, options=(*WORKLOAD.options, Option("read", 0.5, "fraction of reads")))
     monkeypatch.setattr(matrix, "registry", Parts(Etcd(), workload))
     cell = Cell(workload="register", configuration={"read": "serializable"}, faults=(), guarantees={})
     plan = matrix.build_row_plan(cell, "etcd", "docker")

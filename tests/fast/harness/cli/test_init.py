@@ -123,7 +123,7 @@ def test_a_run_of_the_plan_for_a_service_soon_kills_its_database(monkeypatch: py
     monkeypatch.setattr(ComposeEnvironment, "list_services", lambda _self, _options: services)
     init("  app: {build: ., ports: [80]}\n  db: {image: redis}")
     plan = resolve(read_fields(PLAN)).plan
-    assert "durability" in plan.guarantees
+    assert "durability" in plan.check
     assert "kill-all" in plan.scenarios[:2]
 
 

@@ -13,14 +13,14 @@ from splitbrain.archive.record import DECIDED
 from splitbrain.archive.store import create_run
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness import cli
-from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.nightly import known_anomalies as entries
-from splitbrain.harness.campaigns.nightly.campaign import NightlyCase
+from splitbrain.harness.campaigns.nightly.campaign import ConfigurationRun
+from splitbrain.harness.campaigns.planned_runs import WorkerResult
 from splitbrain.harness.cli import known_anomalies
 from splitbrain.plan import Plan
 from splitbrain.verdicts.anomalies import find_kind
 from splitbrain.verdicts.result import Counts, Finding, Result
-from tests.support.campaigns import make_cases_here
+from tests.support.campaigns import execute_runs_here
 from tests.support.made_entries import ENTRY, write_entry
 
 FOUND = "read-your-writes"  # the anomaly that the entry expects
@@ -41,7 +41,7 @@ def plan_command(command: str, **_: bool) -> Plan:
     return Plan(seed=1)
 
 
-def end_as(step: str, case: NightlyCase, store: Path) -> CaseResult[None]:
+def end_as(step: str, case: ConfigurationRun, store: Path) -> WorkerResult[None]:
     """Make a case whose run has this outcome, or shows this anomaly."""
     result = Result(step, "", "", Counts(0, 0, 0, 0), ())
     if step in (FOUND, OTHER):
@@ -49,7 +49,7 @@ def end_as(step: str, case: NightlyCase, store: Path) -> CaseResult[None]:
         result = structs.replace(result, outcome="violation", findings=(finding,))
     run = create_run(store, case.plan)
     run.write("verdict.json", result.to_json())
-    concluded = CaseResult(
+    concluded = WorkerResult(
         outcome=result.outcome,
         is_decided=result.outcome in DECIDED,
         is_surprising=bool(result.findings),
@@ -66,16 +66,16 @@ def play(monkeypatch: pytest.MonkeyPatch) -> Play:
     def call(script: list[str], *options: str) -> tuple[int, list[str]]:
         runs = []
 
-        def make_case(case: NightlyCase, store: Path) -> CaseResult[None]:
+        def execute_in_worker(case: ConfigurationRun, store: Path) -> WorkerResult[None]:
             runs.append(f"{case.expect} {case.plan.seed}")
             step = script[len(runs) - 1]
             if step == "Ctrl-C":
                 signal.raise_signal(signal.SIGINT)
-                return CaseResult(outcome="untested", is_interrupted=True)
+                return WorkerResult(outcome="untested", is_interrupted=True)
             return end_as(step, case, store)
 
         monkeypatch.setattr(known_anomalies, "plan_command", plan_command)
-        make_cases_here(monkeypatch, make_case)
+        execute_runs_here(monkeypatch, execute_in_worker)
         code = cli.main(["demo", "anomalies", *options])
         assert len(runs) == len(script)
         return code, runs

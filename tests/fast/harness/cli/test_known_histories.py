@@ -51,12 +51,12 @@ KNOWN = {
             *read(1, 1),
         ],
         1,
-        "as when a client retries by itself",
+        "for example by a client's automatic retry",
     ),
     "a client may have retried an append": (
         [*operation(0, "txn", [["append", "x", 1]]), *operation(1, "txn", [["r", "x", [1, 1]]])],
         1,
-        "a client that retries by itself sent it twice",
+        "a client's automatic retry sent it twice",
     ),
     "an element is appended twice": (
         [{"splitbrain": 1, "model": "list"}, *operation(0, "append", 1), *operation(0, "append", 1), *read(1, [1, 1])],
@@ -76,7 +76,7 @@ KNOWN = {
     "nobody knows what was written": (
         [*operation(1, "write", kind="info"), *read(0, 5)],
         2,
-        "does not say what p1 wrote",
+        "does not record what p1 wrote",
     ),
     "it was read before that began": ([*read(0, 5), *operation(1, "write", kind="info")], 1, "p0 read 5"),
     "it was written to another key": (
@@ -103,7 +103,7 @@ KNOWN = {
 
 
 @pytest.mark.parametrize(("events", "code", "message"), KNOWN.values(), ids=KNOWN)
-def test_a_small_history_has_its_known_answer(events, code, message, tmp_path, capsys):
+def test_a_small_history_has_its_known_outcome(events, code, message, tmp_path, capsys):
     text = events if isinstance(events, str) else format_lines(events)
     (tmp_path / "history").write_text(text)
     assert main(["check", str(tmp_path / "history")]) == code

@@ -22,14 +22,14 @@ def test_a_confirmed_violation_survives_the_refutation_of_another():
     assert [verdict.answer for verdict in result.verdicts] == ["unknown", "invalid"]
 
 
-def test_the_terminal_says_how_much_was_rechecked(capsys):
+def test_the_terminal_says_how_much_was_verified(capsys):
     after = recheck(verdict_of("one"), FakeChecker("one", confirms, gives_up))
     print_result(None, after, counterexamples.build_counterexample_within(None, after, EMPTY_HISTORY), as_json=False)
     assert "one: Re-checked 1 of 2 anomalies." in " ".join(capsys.readouterr().out.split())
 
 
 @pytest.mark.parametrize(("extent", "checked"), [("none", 0), ("quick", 1), ("all", 1)])
-def test_the_command_rechecks_as_much_as_it_is_asked_to(tmp_path, monkeypatch, capsys, extent, checked):
+def test_the_command_verifies_as_much_as_it_is_asked_to(tmp_path, monkeypatch, capsys, extent, checked):
     calls = []
 
     def verify(*_):
@@ -43,7 +43,7 @@ def test_the_command_rechecks_as_much_as_it_is_asked_to(tmp_path, monkeypatch, c
     )
     assert main(["check", str(path), "--model", "register", "--verify", extent]) == 0
     assert len(calls) == checked
-    assert ("Not re-checked: --verify none" in " ".join(capsys.readouterr().out.split())) == (extent == "none")
+    assert ("Not verified: --verify none" in " ".join(capsys.readouterr().out.split())) == (extent == "none")
 
 
 # ── reading ──────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -54,4 +54,4 @@ def test_a_file_that_takes_too_long_to_read_is_inconclusive(tmp_path, monkeypatc
     path.write_text("")
     monkeypatch.setattr("splitbrain.harness.analysis.whole_history.load_history", lambda path, given: endless(path))
     assert main(["check", str(path), "--model", "register", "--check-timeout", "0.1"]) == 2
-    assert "takes longer than the budget of 0.1 s" in capsys.readouterr().err
+    assert "takes longer than the time limit of 0.1 s" in capsys.readouterr().err

@@ -41,7 +41,7 @@ def find_two_values(parser, action):
         try:
             parse(parser, action, *values)
         except UsageError as error:
-            if "is for your own server" in str(error):
+            if "is for a custom system" in str(error):
                 return None
         else:
             return values

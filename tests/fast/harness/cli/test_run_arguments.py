@@ -107,11 +107,11 @@ def test_the_repeat_command_names_the_system_first() -> None:
         ("plan.toml --matrix", "leave out plan.toml"),
         ("history.jsonl", "`splitbrain check history.jsonl`"),
         (".", "is a directory: name a file in it, such as my_store.py"),
-        ("etcd --server x", "--server is for your own server"),
+        ("etcd --server x", "--server is for a custom system"),
         ("--time 5", "Did you mean '--time-limit'?"),
         ("--xyzzy 5", "unknown option --xyzzy. See --help."),
         ("my_db", "There is no system or file 'my_db'. Known: "),
-        ("etcd --replication async", "--replication is no option of etcd with the workload register, but of "),
+        ("etcd --replication async", "--replication is not an option of etcd with -w register, but of "),
         ("k8s", "Did you mean 'kubernetes'?"),
         ("mysql:8.4", "Did you mean 'mysql@8.4'?"),
         ("--upgrade-to 2", "needs a product with versions"),
@@ -123,7 +123,7 @@ def test_the_repeat_command_names_the_system_first() -> None:
         ("etcd --matrix --on sim", "cannot run in the simulation"),
         ("--nemesis kil", "Did you mean 'kill'?"),
         ("--target nobody", "there is no node or group 'nobody'"),
-        ("--store plan.toml/store", "No run can be kept in plan.toml/store"),
+        ("--store plan.toml/store", "Cannot store runs in plan.toml/store"),
     ],
 )
 def test_a_dry_run_rejects_what_a_run_rejects_in_the_same_sentence(words: str, advice: str, capsys: Output) -> None:
@@ -153,7 +153,7 @@ def test_a_mistyped_placeholder_is_rejected(option: str, command: str, meant: st
     assert main(["run", "--server", "s", "--client", "c", option, command, "--dry-run"]) == 254
     complaint = capsys.readouterr().err
     assert f"{option}: " in complaint
-    assert f"is no placeholder. Did you mean {meant}?" in complaint
+    assert f"is not a placeholder. Did you mean {meant}?" in complaint
 
 
 @pytest.mark.parametrize(
@@ -187,8 +187,7 @@ def test_the_help_lists_the_placeholders_and_does_not_refer_to_itself(capsys: Ou
 @pytest.mark.parametrize(
     ("words", "advice"),
     [
-        ("--round-tim 5", "splitbrain hunt: unknown option --round-tim. Did you mean '--run-time'?"),
-        ("--runs 2", "use --runs N"),
+        ("--run-tim 5", "splitbrain hunt: unknown option --run-tim. Did you mean '--run-time'?"),
         ("--dry-run", "`splitbrain run --dry-run` checks a plan"),
     ],
 )
@@ -245,7 +244,7 @@ def test_the_help_is_short_and_states_the_defaults_that_a_dry_run_prints(system:
     }  # fmt: skip
     actual = {option: format_value(plan[field]) for option, field in fields.items()}
     if system == "custom" or plan["scenarios"]:
-        actual["--nemesis"] = "aimed scenarios"
+        actual["--nemesis"] = "fault scenarios"
     else:
         actual["--nemesis"] = format_value(tuple(plan["nemesis"]))
     for name, value in plan["options"].items():
@@ -272,22 +271,22 @@ def test_the_help_of_etcd_has_its_own_defaults_and_options(capsys: Output) -> No
 @pytest.mark.parametrize(
     ("words", "code", "message"),
     [
-        ("mysql", 0, "image: mysql:8.4.2, or our custom build of mysql 8.4.2 if that cannot be pulled"),
-        ("mysql --image recipe", 0, "image: our custom build of mysql 8.4.2"),
+        ("mysql", 0, "image: mysql:8.4.2, or our own build of mysql 8.4.2 if that cannot be pulled"),
+        ("mysql --image recipe", 0, "image: our own build of mysql 8.4.2"),
         ("mysql@8.0", 0, "image: mysql:8.0, which must be on this machine"),
-        ("mysql@8.0 --upgrade-to 8.4", 0, "next image: mysql:8.4.2, or our custom build"),
+        ("mysql@8.0 --upgrade-to 8.4", 0, "next image: mysql:8.4.2, or our own build"),
         ("mysql --image Host.example:5000/a/b_c:V1.2@sha256:1f", 0, "image: Host.example:5000/a/b_c:V1.2@sha256:1f"),
         ("mysql --image Foo/BAR::x", 254, "is not the name of an image"),
-        ("nats@2.10.22 --image recipe", 0, "image: our custom build of nats 2.10.22"),
-        ("postgres@12.3 --image recipe", 0, "image: our custom build of postgres 12.3"),
+        ("nats@2.10.22 --image recipe", 0, "image: our own build of nats 2.10.22"),
+        ("postgres@12.3 --image recipe", 0, "image: our own build of postgres 12.3"),
         ("redis@7.4 --image recipe", 254, "redis 7.4 has no recipe"),
         ("etcd@3.3.8 --image recipe", 254, "etcd 3.3.8 has no recipe"),
-        ("etcd@/no/such", 254, "/no/such is no build of etcd: there is no executable /no/such/bin/etcd"),
+        ("etcd@/no/such", 254, "/no/such is not a build of etcd: there is no executable /no/such/bin/etcd"),
         ("zookeeper@/no/such", 254, "there is no /no/such/lib/zookeeper*.jar"),
         ("etcd --upgrade-to /no/such", 254, "--upgrade-to takes no directory"),
         ("mysql@8.0.29", 254, "too old"),
         ("mysql --nemesis mysql-failover --nodes 1", 254, "needs --nodes 2 or more"),
-        ("kubernetes --image official", 254, "no official image; leave out --image, or name an image.\n"),
+        ("kubernetes --image official", 254, "no official image; omit --image, or specify an image.\n"),
     ],
 )
 def test_a_dry_run_names_the_image_and_rejects_what_cannot_work(

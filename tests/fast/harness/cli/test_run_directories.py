@@ -10,7 +10,7 @@ import pytest
 from splitbrain.archive.store import Run, create_run
 from splitbrain.base.errors import StoreError
 from splitbrain.harness.cli import cleanup, main
-from splitbrain.harness.cli.check_page import check_file
+from splitbrain.harness.cli.history_report import check_file
 from splitbrain.plan import Plan
 
 LOST = """{"splitbrain":1,"model":"cas-register","workload":"register"}
@@ -81,7 +81,7 @@ def test_a_run_of_a_system_that_is_not_installed_is_still_checked(
 
 
 @pytest.mark.parametrize("name", ["log.jsonl", "shrunk.json"])
-def test_the_page_shows_nothing_from_behind_a_link(name: str, run: Run, tmp_path: Path) -> None:
+def test_the_html_report_shows_nothing_from_behind_a_link(name: str, run: Run, tmp_path: Path) -> None:
     sizes = dict.fromkeys(("operations", "faults", "clients", "nodes"), 987)
     content = json.dumps({"versions": {"password": "precious"}, "before": sizes, "after": sizes})
     (run.path / name).unlink(missing_ok=True)

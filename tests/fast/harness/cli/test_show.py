@@ -35,7 +35,7 @@ def output_of(capsys: Output, *words: str) -> str:
 @pytest.mark.parametrize("command", ["show", "show --web", "replay", "shrink"])
 def test_without_any_run_a_command_says_what_to_do(command: str, capsys: Output) -> None:
     assert main(command.split()) == 254
-    assert "There is no run in store yet. Make one with `splitbrain run`" in capsys.readouterr().err
+    assert "There is no run in store yet. Start one with `splitbrain run`" in capsys.readouterr().err
 
 
 def test_a_replay_is_the_same_in_whatever_order_the_world_was_typed(capsys: Output) -> None:
@@ -70,7 +70,7 @@ def test_each_format_prints_its_own_kind_of_text(capsys: Output) -> None:
     assert (run / "junit.xml").is_file()
 
 
-def test_a_store_is_shown_as_the_list_of_its_runs_or_as_its_page(capsys: Output) -> None:
+def test_a_store_is_shown_as_the_list_of_its_runs_or_as_its_html_report(capsys: Output) -> None:
     run = make_run(capsys, 1)
     listed = output_of(capsys, "show", "store")
     assert listed.split()[:2] == [str(run), "valid"]

@@ -143,7 +143,7 @@ CLASSES = "from store_beside_it import MyStore\nfrom splitbrain.harness.products
         (CLASSES + "    options = (Option('rate', 1, ''),)\n", "The option --rate of bad is taken"),
     ],
 )
-def test_a_mistake_in_the_file_gets_one_sentence(source: str, sentence: str, capsys: Output) -> None:
+def test_an_error_in_the_file_gets_one_sentence(source: str, sentence: str, capsys: Output) -> None:
     Path("mine/bad.py").write_text(source)
     Path("mine/broken_beside_it.py").write_text("1 / 0\n")
     assert main(["run", "mine/bad.py"]) == 254
@@ -152,9 +152,7 @@ def test_a_mistake_in_the_file_gets_one_sentence(source: str, sentence: str, cap
 
 
 @pytest.mark.parametrize(("method", "code"), [("wait_ready", 255), ("client", 2)])
-def test_a_mistake_that_shows_only_during_the_run_is_named_with_its_line(
-    method: str, code: int, capsys: Output
-) -> None:
+def test_an_error_that_shows_only_during_the_run_is_named_with_its_line(method: str, code: int, capsys: Output) -> None:
     Path("mine/bad.py").write_text(f"{CLASSES}    def {method}(self, *_):\n        return tpyo\n")
     assert main(["run", "mine/bad.py", *SHORT]) == code
     printed = " ".join(capsys.readouterr().out.split())

@@ -13,7 +13,7 @@ from splitbrain.harness.analysis import suites
 from splitbrain.harness.analysis.options import CheckOptions
 from splitbrain.harness.cli import main
 from splitbrain.harness.cli.check import _check
-from splitbrain.harness.publishing import pages
+from splitbrain.harness.publishing import html_reports
 from splitbrain.plan import Plan
 from splitbrain.verdicts.states import find_level_states
 
@@ -42,7 +42,7 @@ def save(model, operations, end="ok"):
 
 def find_levels(**options):
     checked = _check(CheckOptions(Path(FILE), **options), lambda _: None)
-    return find_level_states([*checked.result.verdicts, *pages.check_levels(checked.result, checked.history)])
+    return find_level_states([*checked.result.verdicts, *html_reports.check_levels(checked.result, checked.history)])
 
 
 CORRECT = [
@@ -57,7 +57,7 @@ CORRECT = [
 
 
 @pytest.mark.parametrize(("model", "operations"), CORRECT)
-def test_no_checker_accuses_a_correct_history(model, operations):
+def test_no_checker_flags_a_correct_history(model, operations):
     save(model, operations)
     codes = {name: main(["check", FILE, "--check", name]) for name in registry.names("checkers")}
     assert {name: code for name, code in codes.items() if code not in (0, 2, 254)} == {}
@@ -65,7 +65,7 @@ def test_no_checker_accuses_a_correct_history(model, operations):
 
 def test_a_run_rejects_a_checker_of_another_model(capsys):
     assert main(["run", "--workload", "set", "--check", "monotonic-reads", "--time-limit", "1"]) == 254
-    assert "monotonic-reads cannot check the model set" in capsys.readouterr().err
+    assert "set workload tests none of --check monotonic-reads" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("name", registry.names("workloads"))
@@ -79,7 +79,7 @@ def test_the_checkers_of_a_workload_can_be_named(name):
 @pytest.mark.parametrize("model", ["register", "session"])
 @pytest.mark.parametrize(("writer", "state"), [(0, "broken"), (2, "held")])
 def test_a_violation_of_real_time_breaks_no_level_that_ignores_it(model, writer, state, monkeypatch):
-    monkeypatch.setattr(pages, "LEVELS_BUDGET_S", 600.0)
+    monkeypatch.setattr(html_reports, "LEVELS_BUDGET_S", 600.0)
     save(model, f"0 write 1; {writer} write 2; 1 read 2; 1 read 1")
     states = find_levels()
     assert {states[name].state for name in ("pram", "causal-convergent", "sequential")} == {state}
@@ -93,7 +93,7 @@ def test_the_levels_of_registers_are_not_checked_on_a_set():
 
 
 @pytest.mark.parametrize("page", [FILE, "link.html", "missing/page.html"])
-def test_a_page_in_a_bad_place_is_rejected_and_the_history_stays(page):
+def test_an_html_report_in_a_bad_place_is_rejected_and_the_history_stays(page):
     save("register", "0 write 1")
     before = Path(FILE).read_text()
     Path("link.html").symlink_to(FILE)
@@ -101,7 +101,7 @@ def test_a_page_in_a_bad_place_is_rejected_and_the_history_stays(page):
     assert Path(FILE).read_text() == before
 
 
-def test_the_command_on_the_page_gives_the_same_verdict():
+def test_the_command_on_the_html_report_gives_the_same_verdict():
     save("register", '0 read "a"')
     assert main(["check", FILE, "--initial", '"a"', "--check", "sequential,pram", "--html", "page.html"]) == 0
     command = re.search(r">splitbrain (check [^<]*)<", Path("page.html").read_text(encoding="utf-8"))[1]
@@ -113,9 +113,9 @@ def test_the_command_on_the_page_gives_the_same_verdict():
     [
         ("grow-set", "0 add 1; 0 add 2; 1 read []", "2 of 2 acknowledged elements"),
         ("register", "0 write 1; 0 write 2; 1 read 1", "read: 1 "),
-        ("stack", "0 push 1; 1 push 2; 2 pop 1; 3 pop 2", "A stack changed the order"),
+        ("stack", "0 push 1; 1 push 2; 2 pop 1; 3 pop 2", "Stack order (LIFO) violated"),
         ("stack", "0 push 1; 1 push 2; 2 pop 1; 3 pop 2", "p2 pops 1 from x"),
-        ("session", "0 write 1; 1 read 1; 1 write 2 y; 2 read 2 y; 2 read null", "No order of writes explains"),
+        ("session", "0 write 1; 1 read 1; 1 write 2 y; 2 read 2 y; 2 read null", "no consistent write order"),
     ],
 )
 def test_the_verdict_names_what_was_found(model, operations, message, capsys):
@@ -133,4 +133,6 @@ def test_a_checker_that_reports_one_anomaly_per_key_gives_only_a_lower_bound(cap
 def test_an_untested_history_says_so_once(capsys):
     save("register", "0 write 1", end="fail")
     assert main(["check", FILE]) == 2
-    assert re.findall(r"This \w+ proves nothing", capsys.readouterr().out) == ["This history proves nothing"]
+    output = capsys.readouterr().out
+    assert output.startswith("UNTESTED ?  None of the 1 operations succeeded\n")
+    assert output.count("operations succeeded") == 1

@@ -5,7 +5,7 @@ from itertools import product
 import pytest
 
 from splitbrain.base.errors import PlanError
-from splitbrain.harness.campaigns.nightly.campaign import Nightly, NightlyCase, NightlyConfiguration
+from splitbrain.harness.campaigns.nightly.campaign import ConfigurationRun, Nightly, NightlyConfiguration
 from splitbrain.harness.clients.choices import find_choices, reopen, with_commands
 from splitbrain.harness.products.custom_server import fill_in
 from splitbrain.harness.publishing.records import configuration_of
@@ -23,24 +23,24 @@ def format_command(plan):
     return fill_in(plan.options["server"], "n1", ADDRESSES)
 
 
-def test_each_choice_is_drawn_by_itself_and_inserted_as_it_was_typed():
+def test_each_choice_is_sampled_by_itself_and_inserted_as_it_was_typed():
     commands = {format_command(make_plan(SERVER, seed)) for seed in range(20)}
     pairs = product((20, 5000), repeat=2)
     assert commands == {f"""CONF='{{"every":{every}}}' db 80 --retry={retry}""" for every, retry in pairs}
 
 
-def test_a_plan_holds_what_was_drawn_whatever_its_next_seed():
+def test_a_plan_holds_what_was_sampled_whatever_its_next_seed():
     plan = make_plan(SERVER)
     assert {format_command(make_plan(plan.options["server"], seed)) for seed in range(10)} == {format_command(plan)}
 
 
-def test_many_runs_of_one_plan_draw_anew():
+def test_many_runs_of_one_plan_sample_new_values():
     plan = reopen(make_plan(SERVER), {"server": SERVER})
-    campaign = Nightly([NightlyConfiguration(NightlyCase(name="own", plan=plan), runs=20)])
-    assert len({format_command(case.plan) for case in iter(campaign.next_case, None)}) == 4
+    campaign = Nightly([NightlyConfiguration(ConfigurationRun(name="own", plan=plan), runs=20)])
+    assert len({format_command(case.plan) for case in iter(campaign.next_run, None)}) == 4
 
 
-def test_the_value_that_was_drawn_makes_no_new_finding():
+def test_the_value_that_was_sampled_makes_no_new_finding():
     assert len({configuration_of(make_plan(SERVER, seed)).key for seed in range(10)}) == 1
 
 
@@ -51,11 +51,11 @@ def test_a_choice_is_named_after_the_word_before_it():
 @pytest.mark.parametrize(
     ("choice", "message"),
     [
-        ("{choose:20}", "leaves nothing to choose"),
+        ("{choose:20}", "needs at least two values"),
         ("{chose:1,2}", "is not a valid choice"),
         ("{choose:20,30", "is not closed"),
         ("{choose:{data},x}", "has braces inside"),
-        ("{choose:1,2->3}", "'3' is none of the values"),
+        ("{choose:1,2->3}", "'3' is not one of the values"),
     ],
 )
 def test_a_malformed_choice_is_rejected(choice, message):
@@ -63,7 +63,7 @@ def test_a_malformed_choice_is_rejected(choice, message):
         make_plan(f"db {choice}")
 
 
-def test_a_masked_draw_is_not_guessed():
+def test_a_masked_choice_is_not_guessed():
     drawn = "db --password {choose:alpha1,beta22->beta22}"
     stored = make_plan(drawn).masked()
     with pytest.raises(PlanError, match="Add ->VALUE"):

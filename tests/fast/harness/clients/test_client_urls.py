@@ -175,7 +175,7 @@ def test_a_refused_login_that_passes_does_not_shorten_the_start_limit(monkeypatc
     assert clients.prepare.call_count == 3
 
 
-def test_what_a_failed_start_has_created_is_removed_through_a_node_that_answers() -> None:
+def test_what_a_failed_start_has_created_is_removed_through_a_node_that_responds() -> None:
     asked = []
 
     async def remove(members) -> None:
@@ -245,7 +245,7 @@ def test_data_stays_in_the_ledger_unless_its_creation_definitely_failed(error, i
     assert any(clients.data_name in change.entry.name for change in list_leftovers()) == is_kept
 
 
-def test_a_slow_removal_is_not_cut_off_when_the_time_for_retries_ends(monkeypatch) -> None:
+def test_a_slow_removal_is_not_interrupted_when_the_time_for_retries_ends(monkeypatch) -> None:
     monkeypatch.setattr(urls, "REMOVE_S", 0)
     monkeypatch.setattr(urls, "RETRY_S", 0.001)
     removed = []

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from splitbrain.base.errors import PlanError
-from splitbrain.harness.clients.http_requests import AnswerShapeError, find_value, format_values, parse_api
+from splitbrain.harness.clients.http_requests import ResponseShapeError, find_value, format_values, parse_api
 from splitbrain.harness.runs.resolve import resolve
 
 READ = {"http_read": "GET /items/{key}"}
@@ -46,7 +46,7 @@ def test_the_value_is_found(answer: Any, place: str, value: Any) -> None:
 
 
 def test_a_missing_value_is_not_taken_for_an_absent_key() -> None:
-    with pytest.raises(AnswerShapeError, match="no `value`"):
+    with pytest.raises(ResponseShapeError, match="no `value`"):
         find_value({"error": "try again"}, "value")
 
 
@@ -67,19 +67,19 @@ def test_the_workload_follows_from_the_requests(options: dict[str, str], workloa
 @pytest.mark.parametrize(
     ("options", "workload", "message"),
     [
-        (READ, "register", "Say how the service changes a key"),
-        (WRITE, "register", "Say how to read"),
+        (READ, "register", "Specify how to update a key"),
+        (WRITE, "register", "Specify how to read"),
         (READ | WRITE, "append", "needs --http-append"),
         (READ | WRITE, "txn", "needs a client program"),
         (READ | {"http_increment": "POST /{key}"}, "ids", "needs the result"),
         (READ | {"http_write": "/items/{key}"}, "register", "a method and a path"),
         (READ | {"http_write": "PUT /items {value}"}, "register", r"must contain \{key\}"),
         (READ | {"http_write": "PUT /{key} {vaule}"}, "register", "Did you mean 'value'"),
-        (READ | WRITE | {"http_absent": "4xx"}, "register", "takes statuses"),
+        (READ | WRITE | {"http_absent": "4xx"}, "register", "takes comma-separated statuses"),
         (READ | WRITE | {"http_headers": "Key: ${NO_SUCH_VARIABLE}"}, "register", "no variable"),
     ],
 )
-def test_a_mistake_is_rejected(options: dict[str, str], workload: str, message: str) -> None:
+def test_an_error_is_rejected(options: dict[str, str], workload: str, message: str) -> None:
     with pytest.raises(PlanError, match=message):
         resolve(plan_with(options, workload=workload))
 
@@ -95,8 +95,8 @@ def test_a_variable_with_a_line_break_is_rejected_and_not_shown(monkeypatch: pyt
 def test_a_list_whose_reads_may_lag_is_rejected_with_advice_that_works(guarantee: str) -> None:
     request = "POST /items/{key} {value}"
     with pytest.raises(PlanError, match="as --http-add, with --check eventual"):
-        resolve(plan_with(READ | {"http_append": request}, guarantees=(guarantee,)))
-    test = resolve(plan_with(READ | {"http_add": request}, guarantees=("eventual",)))
+        resolve(plan_with(READ | {"http_append": request}, check=(guarantee,)))
+    test = resolve(plan_with(READ | {"http_add": request}, check=("eventual",)))
     assert [checker.info.name for checker in test.checkers] == ["eventual"]
 
 

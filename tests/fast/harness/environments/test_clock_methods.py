@@ -5,12 +5,12 @@ from pathlib import Path
 import pytest
 
 from splitbrain.base.errors import PlanError
-from splitbrain.harness.environments.clock_methods import find_lacking_clocks, uses_faketime
+from splitbrain.harness.environments.clock_methods import find_unsupported_clocks, uses_faketime
 from splitbrain.harness.environments.docker import availability
 from splitbrain.harness.environments.docker.engine import EngineMachine
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.simulation.fault_interfaces import SimClocks
-from splitbrain.harness.faults.blind_spots import describe_blind_spots
+from splitbrain.harness.faults.not_tested import list_not_tested
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.interfaces.system import System
@@ -44,10 +44,10 @@ def test_libfaketime_is_for_other_processors_unless_it_is_forced() -> None:
 
 
 def test_each_method_lacks_what_it_cannot_do() -> None:
-    assert find_lacking_clocks({}, "x86_64", System()) == {}
-    assert set(find_lacking_clocks({}, "aarch64", System())) == {"rates"}
-    assert set(find_lacking_clocks({"clock_method": "vdso"}, "aarch64", System())) == {"clocks"}
-    assert set(find_lacking_clocks({"clocks": "all"}, "aarch64", System())) == {"clocks"}
+    assert find_unsupported_clocks({}, "x86_64", System()) == {}
+    assert set(find_unsupported_clocks({}, "aarch64", System())) == {"rates"}
+    assert set(find_unsupported_clocks({"clock_method": "vdso"}, "aarch64", System())) == {"clocks"}
+    assert set(find_unsupported_clocks({"clocks": "all"}, "aarch64", System())) == {"clocks"}
 
 
 @pytest.mark.usefixtures("arm_engine")
@@ -56,7 +56,7 @@ def test_a_product_in_go_is_rejected_clock_faults_and_its_default_run_says_that_
         resolve({"system": "etcd", "nemesis": ("clock-skew",)})
     test = resolve({"system": "etcd"})
     assert "clock-skew" not in test.plan.nemesis
-    assert "libfaketime cannot reach" in " ".join(describe_blind_spots(test.build_environment(), test.plan.options))
+    assert "libfaketime cannot reach" in " ".join(list_not_tested(test.build_environment(), test.plan.options))
 
 
 @pytest.mark.usefixtures("missed_servers")

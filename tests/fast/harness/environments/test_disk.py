@@ -56,7 +56,7 @@ def test_truncate_cuts_the_end_off(disk):
 @pytest.mark.parametrize("size", [-1, 4])
 def test_truncate_does_not_make_a_file_longer(disk, size):
     disk.append("log", b"abc")
-    with pytest.raises(ValueError, match=f"log has 3 bytes and cannot be cut to {size}"):
+    with pytest.raises(ValueError, match=f"log has 3 bytes and cannot be truncated to {size}"):
         disk.truncate("log", size)
     assert disk.read("log") == b"abc"
 

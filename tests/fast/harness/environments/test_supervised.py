@@ -259,4 +259,4 @@ def test_a_program_that_does_not_stop_is_killed_at_the_limit():
 
     supervise(node, work)
     [overrun] = node.slow_stops
-    assert overrun.detail == "n1: the program store had not exited 0.01 s after it was asked to, and was killed."
+    assert overrun.detail == "n1: the program store had not exited 0.01 s after the stop signal, and was killed."

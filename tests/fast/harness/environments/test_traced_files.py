@@ -25,7 +25,7 @@ class Node:
         self.verbs.append(verb)
         if not self.is_reachable:
             raise InfrastructureError("no route")
-        return await asyncio.to_thread(file_calls.answer, verb, self.state, question)
+        return await asyncio.to_thread(file_calls.handle_request, verb, self.state, question)
 
     def hold(self, number):
         with file_calls.lock_state(self.state) as state:
@@ -51,7 +51,7 @@ def test_unchanged_crash_points_are_sent_once_and_a_held_thread_is_reported_and_
         assert await files.watch("n1", {}) == []
 
     asyncio.run(watch())
-    assert json.loads(file_calls.answer("wait", node.state, b"0")) == []
+    assert json.loads(file_calls.handle_request("wait", node.state, b"0")) == []
 
 
 def test_a_node_that_was_unreachable_is_told_its_crash_points_again(node):

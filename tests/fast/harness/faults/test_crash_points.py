@@ -16,10 +16,10 @@ from splitbrain.harness.environments.linux.node_image.file_calls import (
     lock_state,
     record_call,
 )
-from splitbrain.harness.faults.blind_spots import describe_blind_spots
 from splitbrain.harness.faults.catalogue import find_fault, validate_faults
 from splitbrain.harness.faults.crash_points import GATHER_S, HOLD_S, REST_S, REST_S_MAX, CrashPoints
 from splitbrain.harness.faults.fault import FaultContext
+from splitbrain.harness.faults.not_tested import list_not_tested
 from splitbrain.harness.faults.phases import NodePhases
 from splitbrain.harness.faults.runner import FaultRunner
 from splitbrain.harness.faults.schedule.script import TRIGGERED, WITHDRAWN
@@ -162,7 +162,7 @@ def test_a_busy_nemesis_loses_the_server_and_gets_a_later_call():
 
 
 @pytest.mark.parametrize("index", [0, 7], ids=["refused", "another fault comes first"])
-def test_a_fault_that_cannot_strike_at_its_call_waits_for_the_next(index):
+def test_a_fault_that_cannot_fire_at_its_call_waits_for_the_next(index):
     async def nemesis(points, files):
         await asyncio.sleep(1.1)
         points.on_event(start(points, index).fail("no-target"))
@@ -205,7 +205,7 @@ def test_interleaved_reports_of_strace_are_told_apart(monkeypatch):
     ]
 
 
-def test_a_simulated_run_counts_its_file_calls_and_strikes_at_one_of_them():
+def test_a_simulated_run_counts_its_file_calls_and_fires_at_one_of_them():
     fields = {"nodes": 3, "time_limit_s": 1.5, "quiet_s": 0.2, "rate": 40.0, "seed": 1}
     without_faults = execute_in_scratch(resolve(fields | {"nemesis": (), "watch_files": True}))
     counts = [operation.count for operation in without_faults.file_operations]
@@ -237,7 +237,7 @@ def test_opening_a_file_is_a_creation_only_if_it_does_not_exist(monkeypatch):
     assert find_events("old", "O_WRONLY|O_CREAT") == find_events("new", "O_RDONLY") == set()
 
 
-def test_a_tracer_is_disarmed_even_if_its_node_does_not_answer_at_first():
+def test_a_tracer_is_disarmed_even_if_its_node_does_not_respond_at_first():
     class SlowNode(FakeFileWatcher):
         failures_left = 2
 
@@ -302,7 +302,7 @@ def test_a_simulated_crash_waits_for_the_phase_that_another_fault_causes(writes,
     assert finished.result.outcome == "valid"
 
 
-def test_maintenance_waits_until_its_server_answers(monkeypatch):
+def test_maintenance_waits_until_its_server_responds(monkeypatch):
     async def find_no_version(*_arguments):
         return None
 
@@ -343,8 +343,8 @@ class FakeEnvironment(Environment):
 
 
 def test_the_bugs_that_cannot_show_are_named_with_a_remedy():
-    power, clock = describe_blind_spots(FakeEnvironment(), {})
+    power, clock = list_not_tested(FakeEnvironment(), {})
     assert power == "A missing fsync cannot be found here: no disks; run as root."
-    assert "wrong clock" in clock
+    assert "clock skew" in clock
     assert "--on docker" in clock
-    assert describe_blind_spots(FakeEnvironment(), {"root": True}) == [clock]
+    assert list_not_tested(FakeEnvironment(), {"root": True}) == [clock]

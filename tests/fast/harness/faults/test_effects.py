@@ -129,7 +129,7 @@ METHOD_OF_FAULT = {
 
 
 @pytest.mark.parametrize("kind", METHOD_OF_FAULT)
-def test_a_fault_that_silently_does_nothing_is_not_proven(kind: str) -> None:
+def test_a_fault_that_silently_does_nothing_is_not_verified(kind: str) -> None:
     (start,), to_heal = run_faults(FakeMachines(METHOD_OF_FAULT[kind]), f"start-{kind}")
     assert start.type == "ok"
     assert start.value["proven"] is False
@@ -137,7 +137,7 @@ def test_a_fault_that_silently_does_nothing_is_not_proven(kind: str) -> None:
 
 
 @pytest.mark.parametrize(("kind", "limit"), [("cpu", "cpu_share"), ("memory", "memory_mib")])
-def test_the_evidence_names_a_limit_that_is_still_in_force(kind: str, limit: str) -> None:
+def test_the_evidence_names_a_limit_that_is_still_active(kind: str, limit: str) -> None:
     machines = FakeMachines(METHOD_OF_FAULT[kind])
     machines.limited["n2"][limit] = 1
     (_, stop), _ = run_faults(machines, f"start-{kind}", f"stop-{kind}")
@@ -148,7 +148,7 @@ def test_the_evidence_names_a_limit_that_is_still_in_force(kind: str, limit: str
 def test_a_fault_that_could_not_be_healed_stays_active() -> None:
     machines = FakeMachines("repair_disk")
     (_, stop), to_heal = run_faults(machines, "start-disk-hung", "stop-disk-hung")
-    assert (stop.type, stop.error) == ("info", "not-healed: n2: its disk should be well again.")
+    assert (stop.type, stop.error) == ("info", "not-healed: n2: its disk should have recovered.")
     assert to_heal == ["stop-disk-hung"]
 
 
@@ -182,7 +182,7 @@ def test_a_freeze_is_healed_first_and_link_faults_late() -> None:
     ]
 
 
-def test_a_crash_loop_strikes_until_it_is_healed_and_a_rolling_restart_takes_turns() -> None:
+def test_a_crash_loop_fires_until_it_is_healed_and_a_rolling_restart_takes_turns() -> None:
     machines = FakeMachines()
     (_, stop), _ = run_faults(machines, "start-crash-loop", "stop-crash-loop", wait_s=10.0)
     assert 6 <= machines.kills <= 60
@@ -257,7 +257,7 @@ def test_a_server_that_rejects_its_damaged_files_does_not_void_the_fault() -> No
     assert "stopped; the damage stays" in stop.value["evidence"]
 
 
-def test_a_clock_that_drifts_with_all_others_is_not_proven() -> None:
+def test_a_clock_that_drifts_with_all_others_is_not_verified() -> None:
     class MachinesWithOneClock(FakeMachines):
         async def set_rate_ppm(self, node: str, ppm: int) -> None:
             for other in NODES:
@@ -328,7 +328,12 @@ def test_a_link_is_calm_when_nothing_is_lost_and_nothing_is_late() -> None:
     ("kind", "offered", "lacking", "message"),
     [
         ("disk-full", {"disks", "processes"}, {}, "The docker environment cannot inject disk-full"),
-        ("membership", set(), {}, "leader-follower does not change its members, which the fault membership needs"),
+        (
+            "membership",
+            set(),
+            {},
+            "leader-follower does not support membership changes, which the fault membership needs",
+        ),
         (
             "clock-skew",
             {"clocks"},
@@ -483,7 +488,7 @@ def test_a_disk_fault_is_proven_only_where_the_server_uses_a_file(kind: str) -> 
         assert start.value["evidence"].endswith("the server had this file open, or had written it")
 
 
-def test_every_kind_of_fault_says_which_real_event_it_stands_for() -> None:
+def test_every_fault_type_says_which_real_event_it_stands_for() -> None:
     assert [name for name, kind in general_faults().items() if not kind.real_event or not kind.differs] == []
 
 

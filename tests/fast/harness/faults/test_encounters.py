@@ -70,14 +70,14 @@ def inject_and_heal(kind: str, after_s: float = 3.0, meanwhile: str = "") -> dic
 def test_a_fault_of_the_links_that_servers_use_reaches_them(kind: str) -> None:
     value = inject_and_heal(kind)
     assert value["reached"] is True
-    assert value["evidence"][-1].startswith("messages from server to server that met it: ")
+    assert value["evidence"][-1].startswith("server-to-server messages affected: ")
 
 
 def test_a_cut_of_a_port_that_servers_do_not_use_between_themselves_reaches_nobody() -> None:
     value = inject_and_heal("port")
     assert value["proven"] is True
     assert value["reached"] is False
-    assert value["evidence"][-1].startswith("no message from server to server met it")
+    assert value["evidence"][-1].startswith("no server-to-server message was affected")
 
 
 def test_reached_is_omitted_if_the_fault_was_brief_or_the_server_is_down() -> None:

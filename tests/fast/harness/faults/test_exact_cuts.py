@@ -41,7 +41,7 @@ def cut_fault(kind: str, *cuts: tuple[str, str]) -> PlannedFault:
     return PlannedFault(kind=kind, cuts=cuts)
 
 
-def test_an_end_of_a_cut_may_be_a_role() -> None:
+def test_an_end_of_a_partition_may_be_a_role() -> None:
     machines = FakeMachines()
     (start,) = run_steps(machines, [cut_fault("partition", ("leader", "follower-2"), ("n1", "leader"))], "start 0")
     assert machines.cuts == {("n2", "n3"), ("n1", "n2")}
@@ -54,7 +54,7 @@ def test_a_role_that_nobody_has_is_no_target() -> None:
         assert (start.type, start.error) == ("fail", f"no-target: the cluster has no {role}")
 
 
-def test_exact_cuts_of_different_kinds_are_in_force_together_on_different_links() -> None:
+def test_exact_partitions_of_different_kinds_are_active_together_on_different_links() -> None:
     faults = [cut_fault("reset", ("n1", "n2")), cut_fault("partition", ("n2", "n3"), ("n3", "n2"))]
     machines = FakeMachines()
     completions = run_steps(machines, faults, "start 0", "start 1")
@@ -81,7 +81,7 @@ def test_a_fault_on_a_link_that_is_already_cut_waits(second: PlannedFault) -> No
     assert completions[1].error == "in-force: reset-1 is not healed yet"
 
 
-def test_exact_cuts_wait_for_links_that_are_clogged() -> None:
+def test_exact_partitions_wait_for_links_that_are_clogged() -> None:
     faults = [PlannedFault(kind="clog", target="n1"), cut_fault("partition", ("n2", "n3"))]
     assert run_steps(FakeMachines(), faults, "start 0", "start 1")[1].error == "in-force: clog-1 is not healed yet"
 
@@ -106,7 +106,7 @@ def test_impossible_endpoints_and_followers_are_rejected() -> None:
     for name in ("leader", "lock-holder", "follower-2", "n3"):
         validate_end(name, NODES)
     for name in ("followers", "all", "follower-3", "follower-0", "n4", "n1,n2"):
-        with pytest.raises(PlanError, match="is no node"):
+        with pytest.raises(PlanError, match="is not a node"):
             validate_end(name, NODES)
     validate("follower-2", NODES)
     with pytest.raises(PlanError, match="no node or group 'follower-3'"):

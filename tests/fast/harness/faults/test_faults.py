@@ -122,13 +122,13 @@ def test_a_partition_is_proven_when_it_holds_and_when_it_is_healed():
     assert cluster.net.cuts == set()
 
 
-def test_a_partition_that_silently_does_nothing_is_not_proven():
+def test_a_partition_that_silently_does_nothing_is_not_verified():
     _, (start,) = run_faults(FakeCluster(net=FakeNet(works=False)), "start-partition", target="leader")
     assert start.value["proven"] is False
     assert "still passing" in start.value["evidence"]
 
 
-def test_a_heal_that_silently_does_nothing_is_not_proven():
+def test_a_heal_that_silently_does_nothing_is_not_verified():
     _, (_, stop) = run_faults(
         FakeCluster(net=FakeNet(heals=False)), "start-partition", "stop-partition", target="leader"
     )
@@ -148,7 +148,7 @@ def test_a_process_fault_is_proven_by_the_state_of_the_process(kind, state):
     assert nemesis.healing_ops() == []
 
 
-def test_a_kill_that_leaves_the_process_running_is_not_proven():
+def test_a_kill_that_leaves_the_process_running_is_not_verified():
     _, (start,) = run_faults(FakeCluster(processes=FakeProcesses(unkillable=("n1",))), "start-kill", target="n1")
     assert start.value["proven"] is False
     assert "n1 running" in start.value["evidence"]
@@ -234,7 +234,7 @@ def test_healing_an_inactive_fault_fails():
         (Plan(nemesis=("partitoin",)), "Did you mean 'partition'"),
         (Plan(nemesis=("power",), on="docker"), "cannot inject power, because it does not control disks"),
         (Plan(nemesis=("clock-skew",), on="docker"), "cannot inject clock-skew, because it does not control clocks"),
-        (Plan(nemesis=("kill", "partition"), nodes=1), "A single node cannot be cut off"),
+        (Plan(nemesis=("kill", "partition"), nodes=1), "A single node cannot be partitioned"),
         (Plan(nemesis=("kill",), target="n9"), "n9"),
         (Plan(nemesis=("partition",), partition="rign"), "shape"),
     ],

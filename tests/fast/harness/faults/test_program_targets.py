@@ -20,15 +20,18 @@ class Registers(TwoPrograms):
     [
         ({"target": "leader:helpr"}, r"two-programs has no program 'helpr'\. Its programs: store, helper\.$"),
         ({"target": "leader:"}, "has no program ''"),
-        ({"target": "helper"}, "say on which nodes, as in leader:helper"),
+        ({"target": "helper"}, "specify the nodes, as in leader:helper"),
         ({"target": "n9:helper"}, "there is no node or group 'n9'"),
         ({"target": "lock-holder:helper"}, "needs a workload that takes locks"),
-        ({"target": "all:helper", "nemesis": ["partition"]}, "partition cannot hit one program. These faults .* kill"),
+        (
+            {"target": "all:helper", "nemesis": ["partition"]},
+            "partition cannot target a single program. These faults .* kill",
+        ),
         (
             {"faults": [{"kind": "clock-skew", "target": "n1:helper"}]},
-            "^Fault 1 of the plan: .* clock-skew cannot hit one",
+            "^Fault 1 of the plan: .* clock-skew cannot target a single",
         ),
-        ({"target": "all:helper", "on": "running", "options": {"addresses": "a:1"}}, "can only hit whole nodes"),
+        ({"target": "all:helper", "on": "running", "options": {"addresses": "a:1"}}, "can only target whole nodes"),
     ],
 )
 def test_a_target_that_cannot_be_hit_is_rejected(fields, rejection):

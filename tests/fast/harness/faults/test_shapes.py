@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from splitbrain.harness.faults.shapes import SHAPES, draw_shape
+from splitbrain.harness.faults.shapes import SHAPES, sample_shape
 from splitbrain.randomness.streams import Streams
 
 NODES = ("n1", "n2", "n3", "n4", "n5")
@@ -23,7 +23,7 @@ def heard_by(node, nodes, cuts):
 @given(st.integers(3, 9), st.integers(0, 1000), st.sampled_from([s for s in SHAPES if s != "auto"]))
 def test_every_shape_cuts_links_between_different_nodes_of_the_cluster(count, seed, kind):
     nodes = tuple(f"n{i}" for i in range(count))
-    shape = draw_shape(kind, nodes, (), make_random(seed))
+    shape = sample_shape(kind, nodes, (), make_random(seed))
     assert shape.cuts
     assert len(set(shape.cuts)) == len(shape.cuts)
     for source, destination in shape.cuts:
@@ -35,43 +35,43 @@ def test_every_shape_cuts_links_between_different_nodes_of_the_cluster(count, se
 @given(st.integers(3, 9), st.integers(0, 1000))
 def test_in_a_ring_of_majorities_everybody_hears_a_majority_and_no_two_the_same(count, seed):
     nodes = tuple(f"n{i}" for i in range(count))
-    cuts = set(draw_shape("majorities-ring", nodes, (), make_random(seed)).cuts)
+    cuts = set(sample_shape("majorities-ring", nodes, (), make_random(seed)).cuts)
     views = [frozenset(heard_by(node, nodes, cuts)) for node in nodes]
     assert all(len(view) > count // 2 for view in views)
     assert len(set(views)) == count
 
 
-def test_isolating_the_aimed_node_leaves_the_others_together():
-    shape = draw_shape("isolate", NODES, ("n3",), make_random())
+def test_isolating_the_target_node_leaves_the_others_together():
+    shape = sample_shape("isolate", NODES, ("n3",), make_random())
     assert shape.detail == "n3 | n1 n2 n4 n5"
     assert heard_by("n3", NODES, shape.cuts) == {"n3"}
     assert heard_by("n1", NODES, shape.cuts) == {"n1", "n2", "n4", "n5"}
 
 
 def test_isolating_all_nodes_leaves_each_alone():
-    shape = draw_shape("isolate", NODES, NODES, make_random())
+    shape = sample_shape("isolate", NODES, NODES, make_random())
     assert (shape.nodes, shape.detail) == (NODES, "n1 | n2 | n3 | n4 | n5")
     assert all(heard_by(node, NODES, shape.cuts) == {node} for node in NODES)
 
 
-def test_halves_put_the_aimed_node_on_the_smaller_side():
+def test_halves_put_the_target_node_on_the_smaller_side():
     for seed in range(20):
-        shape = draw_shape("random-halves", NODES, ("n5",), make_random(seed))
+        shape = sample_shape("random-halves", NODES, ("n5",), make_random(seed))
         assert "n5" in shape.nodes
         assert len(shape.nodes) == 2
 
 
 def test_a_bridge_is_heard_by_both_sides_that_do_not_hear_each_other():
-    shape = draw_shape("bridge", NODES, ("n2",), make_random(3))
+    shape = sample_shape("bridge", NODES, ("n2",), make_random(3))
     assert heard_by("n2", NODES, shape.cuts) == set(NODES)
     others = [node for node in NODES if node != "n2"]
     assert all(len(heard_by(node, NODES, shape.cuts)) == 3 for node in others)
 
 
-def test_one_way_cuts_only_one_direction_and_draws_both():
+def test_one_way_cuts_only_one_direction_and_samples_both():
     details = set()
     for seed in range(20):
-        shape = draw_shape("one-way", NODES, ("n1",), make_random(seed))
+        shape = sample_shape("one-way", NODES, ("n1",), make_random(seed))
         details.add(shape.detail)
         reversed_cuts = {(destination, source) for source, destination in shape.cuts}
         assert reversed_cuts.isdisjoint(shape.cuts)
@@ -80,7 +80,7 @@ def test_one_way_cuts_only_one_direction_and_draws_both():
 
 @pytest.mark.parametrize("seed", range(6))
 def test_of_three_or_more_blocks_none_sees_another(seed):
-    shape = draw_shape("blocks", NODES, ("n2",), make_random(seed))
+    shape = sample_shape("blocks", NODES, ("n2",), make_random(seed))
     blocks = [set(block.split()) for block in shape.detail.split(" | ")]
     assert 3 <= len(blocks) <= 5
     assert sorted(node for block in blocks for node in block) == sorted(NODES)
@@ -95,5 +95,5 @@ def test_of_three_or_more_blocks_none_sees_another(seed):
 @pytest.mark.parametrize(
     "kind", ["isolate", "halves", "random-halves", "blocks", "bridge", "one-way", "majorities-ring"]
 )
-def test_the_same_seed_draws_the_same_shape(kind):
-    assert draw_shape(kind, NODES, (), make_random(9)) == draw_shape(kind, NODES, (), make_random(9))
+def test_the_same_seed_samples_the_same_shape(kind):
+    assert sample_shape(kind, NODES, (), make_random(9)) == sample_shape(kind, NODES, (), make_random(9))

@@ -17,9 +17,9 @@ from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.guarantees import find_checked, find_untested_guarantees
 from splitbrain.harness.runs.read_back import read_and_check
 from splitbrain.harness.runs.resolve import resolve
-from splitbrain.history.answers import MALFORMED
 from splitbrain.history.op import FINAL_READS, NEMESIS
 from splitbrain.history.reader import read_history
+from splitbrain.history.responses import MALFORMED
 from splitbrain.history.servers import read_servers
 from splitbrain.verdicts.verdict import Verdict
 
@@ -168,7 +168,7 @@ def let_one_node_answer(copy):
 
 def keep_the_cluster_unhealthy(copy):
     reject(copy.answers(final=True))
-    copy.observation("ready").update(ending="timed out", problem="no node leads")
+    copy.observation("ready").update(ending="timed out", problem="there is no leader")
     copy.remove(lambda event: event["f"] == "probe" and event["value"]["probe"] == "reads")
 
 
@@ -179,7 +179,7 @@ def accept_writes_only_after_the_workload(copy):
 
 
 def add_a_guarantee_without_a_checker(copy):
-    plan = structs.replace(copy.test.plan, guarantees=("read-your-writes", "serializable"))
+    plan = structs.replace(copy.test.plan, check=("read-your-writes", "serializable"))
     copy.test = replace(copy.test, plan=plan)
 
 
@@ -255,7 +255,7 @@ DAMAGES = {
 }
 
 
-def test_the_undamaged_run_shows_every_claim(valid_run, tmp_path):
+def test_the_undamaged_run_meets_every_requirement(valid_run, tmp_path):
     copy = RunCopy(valid_run, tmp_path / "run")
     copy.save()
     _, result = read_and_check(copy.test, copy.run.path)
@@ -273,7 +273,7 @@ def list_needs():
 
 
 @pytest.mark.parametrize(("name", "need"), list_needs())
-def test_a_claim_does_not_survive_the_loss_of_evidence_that_it_declares(valid_run, tmp_path, name, need):
+def test_a_requirement_does_not_survive_the_loss_of_evidence_that_it_declares(valid_run, tmp_path, name, need):
     copy = RunCopy(valid_run, tmp_path / "run")
     DAMAGES[need.__name__](copy)  # a KeyError means that a new need has no entry in DAMAGES yet
     copy.save()
@@ -291,7 +291,7 @@ def test_a_claim_does_not_survive_the_loss_of_evidence_that_it_declares(valid_ru
 
 
 @pytest.mark.parametrize(("kind", "outcome"), [("default", "untested"), ("estimate", "untested"), ("set", "violation")])
-def test_a_cluster_that_accepts_no_write_again_is_blamed_only_with_a_limit(valid_run, tmp_path, kind, outcome):
+def test_a_cluster_that_accepts_no_write_again_is_flagged_only_with_a_limit(valid_run, tmp_path, kind, outcome):
     copy = RunCopy(valid_run, tmp_path / "run")
     copy.servers["recovery"]["kind"] = kind
     never_accept_writes_again(copy)
@@ -309,7 +309,7 @@ def test_a_run_is_untested_without_a_readable_record_of_its_servers(valid_run, t
     copy.save()
     _, result = read_and_check(copy.test, copy.run.path)
     assert result.outcome == "untested"
-    assert "Nothing says whether servers exited" in result.reason
+    assert "It is unknown whether servers exited" in result.reason
 
 
 @pytest.mark.parametrize("f", ["start-partition", "stop-partition", "start-kill", "stop-kill"])
@@ -322,7 +322,7 @@ def test_a_run_is_untested_without_the_evidence_of_any_step_of_a_fault(valid_run
 
 
 @pytest.mark.parametrize("share", [0.01, 0.5, 0.9, 0.99])
-def test_a_history_that_was_cut_off_at_the_end_of_a_line_is_not_valid(valid_run, tmp_path, share):
+def test_a_history_that_was_truncated_at_the_end_of_a_line_is_not_valid(valid_run, tmp_path, share):
     copy = RunCopy(valid_run, tmp_path / "run")
     del copy.events[int(share * len(copy.events)) :]
     copy.save()

@@ -50,7 +50,7 @@ def fault(kind, node="n2"):
         ([fault("disk-full")], 19.5, 21, True),
     ],
 )
-def test_only_a_fault_that_affected_the_server_excuses_its_exit(faults, started_s, noticed_s, is_finding):
+def test_only_a_fault_that_affected_the_server_exempts_its_exit(faults, started_s, noticed_s, is_finding):
     server_exit = ServerExit(node="n2", code=1, last_lines="oh", started_s=started_s, noticed_s=noticed_s)
     verdict = check_servers(make_servers(exits=(server_exit,), events=1), faults)
     assert (verdict is not None) == is_finding
@@ -61,7 +61,7 @@ def test_an_exit_names_the_crash_after_which_the_server_was_started():
     crash = replace(fault("power"), crash_point="just after `log` is renamed")
     faults = [crash, fault("kill", node="n1"), fault("partition")]
     (anomaly,) = check_servers(make_servers(exits=(server_exit,), events=1), faults).anomalies
-    assert "That start followed a power failure at 10.0 s, just after `log` is renamed. " in anomaly.sentence
+    assert "That start followed a power loss at 10.0 s, just after `log` is renamed. " in anomaly.sentence
 
 
 def test_an_exit_after_a_power_failure_says_what_was_torn_and_quotes_no_line_of_the_process_before():
@@ -145,7 +145,7 @@ def test_a_crash_is_a_finding_with_status_and_last_lines_also_when_checked_again
     assert result.to_json() == finished.result.to_json()
 
 
-def test_a_kill_of_a_dead_server_is_not_proven_and_its_restart_hides_nothing(tmp_path):
+def test_a_kill_of_a_dead_server_is_not_verified_and_its_restart_hides_nothing(tmp_path):
     kill = {"kind": "kill", "at_s": 3.0, "duration_s": 0.3, "target": "n3"}
     result = run(CrashingSystem(), tmp_path, kill).result
     assert result.outcome == "violation"

@@ -51,7 +51,7 @@ def test_a_write_is_lost_unless_a_replica_shows_its_value(written, answers, is_l
 def test_a_replica_that_is_silent_in_the_final_audit_is_named():
     audit = Audit(began_s=0, ended_s=1, state="agreed", is_final=True, nodes=("n1", "n2"), silent=("n3",))
     [gap] = find_gaps(make_servers(events=None, audits=(audit,), recovery=Lifecycle().recovery), [])
-    assert "n3 did not answer" in gap.detail
+    assert "n3 did not respond" in gap.detail
 
 
 @pytest.mark.parametrize(

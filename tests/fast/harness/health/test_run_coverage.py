@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.health.coverage import Coverage
-from splitbrain.harness.health.evidence import SUCCESSES_MIN, weigh_claims
+from splitbrain.harness.health.evidence import SUCCESSES_MIN, check_requirements
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.history.op import FINAL_READS, INTERRUPTED, NEMESIS
 from splitbrain.plan import Plan
@@ -25,7 +25,7 @@ def weigh(
     servers = make_servers(events=len(script.events), only_leader_answers=only_leader_answers)
     return {
         claim.name: claim
-        for claim in weigh_claims(RecordedRun(history=script.history(), plan=plan, servers=servers, **evidence))
+        for claim in check_requirements(RecordedRun(history=script.history(), plan=plan, servers=servers, **evidence))
     }
 
 
@@ -63,8 +63,8 @@ def test_a_run_with_all_its_evidence_says_how_strong_it_is():
     assert [claim.shown or claim.gaps[0].detail for claim in claims.values()] == [
         "24 of 24 operations succeeded.",
         "1 fault took effect; 3 operations ran during faults.",
-        "No change of leader was seen.",
-        "All 3 nodes answered.",
+        "No leader change was observed.",
+        "All 3 nodes responded.",
         "Checked 2 reads after a write on another node.",
         "Checked 2 reads after a read on another node.",
         "The cluster served at the end; the recovery of writes was not tested. Time to recover: writes 0.00 s.",
@@ -86,7 +86,7 @@ def test_a_history_without_a_success_proves_nothing():
 
 
 @pytest.mark.parametrize("end", ["fail", "info"])
-def test_a_kind_of_operation_that_never_succeeded_was_not_tested(end):
+def test_a_operation_type_that_never_succeeded_was_not_tested(end):
     script = Script()
     add_writes(script, 2)
     script.event(1, "invoke", "cas", [1, 2])
@@ -173,22 +173,22 @@ def test_an_untested_history_quotes_its_three_commonest_errors():
 # ── nodes ────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_under_faults_more_than_one_node_must_answer_unless_only_the_leader_does():
+def test_under_faults_more_than_one_node_must_respond_unless_only_the_leader_does():
     script = Script()
     script.write(1, 5, node="n1")
     script.read(1, 5, node="n2", end="fail")
-    assert describe_gaps("nodes", script, faults=("kill",), nodes=3) == "Only n1 of the 3 nodes ever answered."
+    assert describe_gaps("nodes", script, faults=("kill",), nodes=3) == "Only n1 of the 3 nodes ever responded."
     assert describe_gaps("nodes", script, nodes=3) == ""
     assert describe_gaps("nodes", script, faults=("kill",), nodes=1) == ""
     [gap] = weigh(script, faults=("kill",), nodes=3, only_leader_answers=True)["nodes"].gaps
     assert gap.is_tolerated is True
-    assert gap.caveat == "no change of leader was tested"
+    assert gap.caveat == "no failover was tested"
 
 
 # ── faults ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_each_kind_of_fault_that_was_asked_for_must_happen():
+def test_each_fault_type_that_was_asked_for_must_happen():
     assert describe_gaps("faults", covered_script(), faults=("partition", "kill")) == "No kill was injected."
     assert describe_gaps("faults", covered_script(), faults=("partition",)) == ""
     assert describe_gaps("faults", covered_script()) == ""
@@ -459,7 +459,7 @@ def test_the_pauses_of_a_workload_between_bursts_are_no_outage():
     assert "unavailable" not in describe_gaps("operations", script)
 
 
-def test_a_redirected_write_does_not_excuse_sessions_that_never_hop():
+def test_a_redirected_write_does_not_exempt_sessions_that_never_hop():
     script = Script()
     script.event(0, "invoke", "write", 1, node="n2")
     script.event(0, "ok", "write", 1, node="n1")
@@ -469,7 +469,7 @@ def test_a_redirected_write_does_not_excuse_sessions_that_never_hop():
     assert "No session moved to another replica" in gaps
 
 
-def test_an_outage_that_only_a_late_crash_point_excuses_is_reported():
+def test_an_outage_that_only_a_late_crash_point_exempts_is_reported():
     script = Script()
     add_writes(script, 5)
     add_writes(script, 18, end="fail")

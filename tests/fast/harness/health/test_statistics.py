@@ -80,7 +80,7 @@ def test_idle_time_is_not_an_outage():
     assert measures["unavailable_s_total"] == 0.0
 
 
-def test_waiting_for_an_answer_counts_as_unavailable_time():
+def test_waiting_for_a_response_counts_as_unavailable_time():
     measures = measure(timed_script((0, 1, "ok"), (2, 4000, "info"), (4000, 4001, "ok"))).measures
     assert measures["unavailable_s_max"] == pytest.approx(4.0)
 

@@ -58,7 +58,7 @@ def test_a_container_gets_no_build_whose_server_is_a_link_out_of_its_directory(t
     for directory in ("linked", "real/bin"):
         (tmp_path / directory).mkdir()
         (tmp_path / directory / "etcd").symlink_to(real)
-    assert f"leads to {real}" in why_no_image(registry.load("systems", f"etcd@{tmp_path}/linked"), "")
+    assert f"links to {real}" in why_no_image(registry.load("systems", f"etcd@{tmp_path}/linked"), "")
     assert why_no_image(registry.load("systems", f"etcd@{tmp_path}/real"), "") == ""
 
 

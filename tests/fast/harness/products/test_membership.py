@@ -44,7 +44,7 @@ class FakeProduct(Elastic):
         self.ids = {"n1": 1, "n2": 2}
 
     def status(self, node: Any) -> Status:
-        return Status(leads=node.name == "n1")
+        return Status(is_leader=node.name == "n1")
 
     def list_members(self, leader: Any) -> dict[str, int]:
         return self.ids
@@ -71,7 +71,9 @@ def test_a_removed_member_comes_back_without_its_data() -> None:
 def test_a_member_defragments_its_database(monkeypatch: pytest.MonkeyPatch) -> None:
     node: Any = FakeNode("n1")
     asked = []
-    monkeypatch.setattr("splitbrain.system_under_test.etcd.ask", lambda http, path: asked.append((http.port, path)))
+    monkeypatch.setattr(
+        "splitbrain.system_under_test.etcd.send_request", lambda http, path: asked.append((http.port, path))
+    )
     ETCD.defragment(Members((node,)), node)
     assert asked == [(2379, "maintenance/defragment")]
 

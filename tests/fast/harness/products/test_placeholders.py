@@ -57,7 +57,7 @@ def test_each_node_gets_its_own_command(command, first, second):
         ("{each:{hots}}", "Did you mean {host}?"),
     ],
 )
-def test_a_mistake_gets_advice(command, advice):
+def test_an_error_gets_advice(command, advice):
     with pytest.raises(PlanError, match=re.escape(advice)):
         reject_typos("--server", f"db {command}")
 
@@ -95,4 +95,4 @@ def test_a_node_says_whether_it_leads_or_who_does(output, answer):
 def test_the_plan_of_valkey_is_a_whole_system(monkeypatch):
     monkeypatch.setattr("splitbrain.harness.environments.local.environment.why_no_namespaces", lambda: "")
     system = resolve(tomllib.loads((ROOT / "examples/valkey.toml").read_text())).system
-    assert (system.name, list(system.ports), system.has_shards) == ("own", ["client", "bus"], True)
+    assert (system.name, list(system.ports), system.has_shards) == ("custom", ["client", "bus"], True)

@@ -66,7 +66,10 @@ def test_conda_keeps_the_named_files_for_the_engines_processor(tmp_path: Path, m
 @pytest.mark.usefixtures("micromamba")
 @pytest.mark.parametrize(
     ("pattern", "architecture", "sentence"),
-    [("bin/srever", "amd64", "has no file bin/srever"), ("lib", "s390x", "no server=1.2 for the engine's processor")],
+    [
+        ("bin/srever", "amd64", "has no file bin/srever"),
+        ("lib", "s390x", "no server=1.2 for the engine's architecture"),
+    ],
 )
 def test_conda_says_what_it_lacks(tmp_path: Path, pattern: str, architecture: str, sentence: str) -> None:
     with pytest.raises(InfrastructureError, match=sentence):

@@ -8,7 +8,7 @@ from splitbrain.archive.store import MISSING_LOG, NO_ACCESS_TO_LOGS, create_run
 from splitbrain.base import registry
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.analysis.run_facts import Failure, find_log_checkers, read_failure
-from splitbrain.harness.publishing import counterexamples, keep
+from splitbrain.harness.publishing import counterexamples, saving
 from splitbrain.harness.runs.read_back import find_unchecked, read_and_check
 from splitbrain.harness.runs.resolve import resolve, resolve_stored
 from splitbrain.history import Header, History
@@ -81,7 +81,7 @@ def test_a_plan_chooses_other_checkers_than_its_workload():
     left_out = find_unchecked(test)
     assert [checker.info.name for checker in defaults[:2]] == ["sessions", "durability"]
     assert left_out == []
-    plan = Plan(workload="session", checkers=("durability", "writes-follow-reads"))
+    plan = Plan(workload="session", check=("durability", "writes-follow-reads"))
     test = resolve(plan)
     chosen = test.checkers
     left_out = find_unchecked(test)
@@ -108,7 +108,7 @@ STALE = """{"splitbrain":1,"model":"register"}
 def test_a_failure_of_the_infrastructure_does_not_undo_a_violation(run, failure, outcome):
     run.history_path.write_text(STALE)
     _, result = read_and_check(resolve_stored(run), run.path, failure=failure)
-    keep.write_result(run, result)
+    saving.write_result(run, result)
     assert result.outcome == outcome
     if failure is not None and outcome == "violation":
         assert result.headline.endswith(" Then the run failed.")

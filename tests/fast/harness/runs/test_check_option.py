@@ -10,6 +10,7 @@ from splitbrain.base.errors import UsageError
 from splitbrain.harness.cli import main, plan_arguments
 from splitbrain.harness.runs.guarantees import find_checked, guarantees_of
 from splitbrain.harness.runs.repeat_command import repeat_command
+from splitbrain.harness.runs.resolve import resolve
 from tests.support.any_machine import pretend_docker_works
 from tests.support.ground_truth import GUARANTEES, MAIN_JOB
 
@@ -47,10 +48,9 @@ def test_it_chooses_the_workload_and_exactly_the_named_checkers(options, workloa
         ("etcd", True),
         ("etcd --read serializable", False),
         ("--read follower", False),
-        ("--read follower --check read-your-writes", True),
     ],
 )
-def test_checked_means_guaranteed_unless_a_table_or_the_plan_decides(options, is_bug, monkeypatch):
+def test_checked_means_guaranteed_unless_a_table_decides(options, is_bug, monkeypatch):
     pretend_docker_works(monkeypatch)
     test = parse(f"{options} {THREE}")
     assert (
@@ -65,8 +65,7 @@ def test_checked_means_guaranteed_unless_a_table_or_the_plan_decides(options, is
         ("--check durability,statistics", "statistics is not a guarantee"),
         ("--check monotonic-read", "Did you mean 'monotonic-reads'"),
         ("--check serializable,read-committed", "several isolation levels"),
-        ("--check serializable --check read-committed", "leave out --check"),
-        ("--check durability --check pram", "--check replaces --check"),
+        ("--check serializable --check read-committed", "several isolation levels"),
         ("--check monotonic-reads -w queue", "Use -w session"),
     ],
 )
@@ -79,6 +78,11 @@ def test_what_cannot_be_checked_is_rejected(options, message):
 def test_a_run_rejects_guarantees_that_need_different_workloads(other, capsys):
     assert main(["run", "--check", f"monotonic-reads,{other}", "--dry-run"]) == 254
     assert "cannot test monotonic-reads" in capsys.readouterr().err
+
+
+def test_a_level_that_no_flag_implies_is_reproduced_from_the_plan_file():
+    plan = resolve({"workload": "txn", "level": "read-committed"}).plan
+    assert repeat_command(plan) == "splitbrain run plan.json"
 
 
 def test_clock_is_the_old_name_of_clock_skew():
@@ -117,7 +121,7 @@ def run_for_outcomes(options, store, capsys):
 
 
 def test_a_guarantee_that_is_not_checked_gets_a_row(tmp_path, capsys):
-    options = "--check linearizability --check linearizability,causal --nemesis none --time-limit 0.5"
+    options = "-w counter --check linearizability,causal --nemesis none --time-limit 0.5"
     assert run_for_outcomes(options, tmp_path, capsys)["causal"] == "untested"
 
 

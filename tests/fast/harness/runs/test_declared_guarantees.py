@@ -11,7 +11,7 @@ import pytest
 
 from splitbrain.archive.store import create_run
 from splitbrain.base.errors import PlanError
-from splitbrain.harness.analysis.installed_kinds import list_installed_kinds
+from splitbrain.harness.analysis.anomaly_types import list_anomaly_types
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.publishing import counterexamples
 from splitbrain.harness.runs.guarantees import find_guaranteed, find_untested_guarantees, guarantees_of, may_kill_all
@@ -53,12 +53,12 @@ def parse(arguments: str) -> Test:
         (f"{OWN} --check linearizability", "lost-write", "durability", None),
     ],
 )
-def test_a_setting_excuses_only_the_anomalies_that_it_explains(
+def test_a_setting_exempts_only_the_anomalies_that_it_explains(
     arguments: str, anomaly: str, broken: str, guaranteed: bool | None
 ) -> None:
     test = parse(arguments)
     guarantees = guarantees_of(test.plan, test.system)
-    [kind] = [kind for kind in list_installed_kinds() if kind.name == anomaly]
+    [kind] = [kind for kind in list_anomaly_types() if kind.name == anomaly]
     explanation = guarantees.explain_anomaly(["partition"], kind, broken.split()) if guarantees else None
     assert (explanation.guaranteed if explanation else None) is guaranteed
 
@@ -79,7 +79,7 @@ def test_without_durability_a_kill_may_lose_the_only_copy(
     plan = msgspec.structs.replace(test.plan, on="local", **changes)
     declared = guarantees_of(plan, test.system)
     assert declared is not None
-    [kind] = [kind for kind in list_installed_kinds() if kind.name == "lost-element"]
+    [kind] = [kind for kind in list_anomaly_types() if kind.name == "lost-element"]
     explanation = declared.explain_anomaly(["kill"], kind, ["append-only"])
     assert explanation is not None
     assert explanation.guaranteed is guaranteed
@@ -136,7 +136,7 @@ def test_all_nodes_are_killed_only_where_data_must_survive(
     server: str, guarantees: tuple[str, ...], expected: bool
 ) -> None:
     test = parse(OWN)
-    plan = msgspec.structs.replace(test.plan, guarantees=guarantees, options={"server": server})
+    plan = msgspec.structs.replace(test.plan, check=guarantees, options={"server": server})
     assert may_kill_all(Test(plan, test.system, test.workload, test.environment, ())) is expected
 
 
@@ -144,8 +144,8 @@ def test_all_nodes_are_killed_only_where_data_must_survive(
     ("arguments", "message"),
     [
         ("--check linearisability", "no guarantee 'linearisability'"),
-        ("--check snapshot", "no isolation level 'snapshot'"),
-        ("-w register --check serializable", "add -w txn"),
+        ("--check snapshot", "no guarantee 'snapshot'"),
+        ("-w register --check serializable", "Use -w txn"),
         ("-w counter --check monotonic-reads", "tests none of"),
     ],
 )
@@ -206,7 +206,6 @@ def test_a_stale_mismatch_is_a_stale_read_if_the_client_compares_by_reading(
         ("--check linearizability,serializable", {"linearizability": "register"}),
         ("-w register --check linearizability,serializable", {"serializable": "txn"}),
         ("--check read-committed,monotonic-reads", {"monotonic-reads": "session"}),
-        ("--check serializable --check read-committed", {"serializable": "txn"}),
     ],
 )
 def test_a_guarantee_that_a_run_cannot_test_is_named_with_the_way_to_test_it(

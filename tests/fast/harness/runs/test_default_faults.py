@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.harness.faults.schedule.sampling import draw_faults
+from splitbrain.harness.faults.schedule.sampling import sample_faults
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.plan.plan import merge_fields
@@ -10,15 +10,15 @@ from splitbrain.randomness.streams import Streams
 
 
 def list_aims(fields):
-    return {(fault.kind, fault.target) for fault in draw_faults(resolve(fields).plan, Streams(1))}
+    return {(fault.kind, fault.target) for fault in sample_faults(resolve(fields).plan, Streams(1))}
 
 
-def test_the_default_cuts_off_and_kills_the_leader_and_sets_its_clock():
+def test_the_default_isolates_and_kills_the_leader_and_sets_its_clock():
     assert {("partition", "leader"), ("kill", "leader"), ("clock-skew", "there"), ("kill", "all")} <= list_aims({})
 
 
 def test_only_a_system_that_guarantees_durability_loses_all_nodes():
-    aims = list_aims({"guarantees": ("linearizability",)})
+    aims = list_aims({"check": ("linearizability",)})
     assert {(kind, target) for kind, target in aims if kind in ("kill", "power")} == {("kill", "leader")}
 
 
@@ -49,7 +49,7 @@ def test_the_command_that_repeats_a_default_run_names_no_faults():
 def test_a_timing_option_does_not_kill_a_server_that_keeps_no_data(server, named, is_killed, monkeypatch):
     monkeypatch.setattr("splitbrain.harness.runs.resolve._check_environment", lambda test: None)
     options = {"server": server, "client": "client"}
-    plan = resolve({"options": options, "guarantees": ("linearizability",), "interval_s": 1.0, **named}).plan
+    plan = resolve({"options": options, "check": ("linearizability",), "interval_s": 1.0, **named}).plan
     assert ("kill" in plan.nemesis) == is_killed
     assert ("--nemesis" in repeat_command(plan)) == (server == "db")
 

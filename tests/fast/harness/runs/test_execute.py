@@ -1,4 +1,4 @@
-"""`resolve`, `execute` and `keep` as a Python program uses them."""
+"""`resolve`, `execute` and `save_run` as a Python program uses them."""
 
 import asyncio
 import os
@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain import Observer, Plan, execute, keep, resolve, run_plan
+from splitbrain import Observer, Plan, execute, resolve, run_plan, save_run
 from splitbrain.archive import index
 from splitbrain.base.errors import PlanError, SetupError
 from splitbrain.harness.cli import main, plan_arguments
@@ -44,14 +44,14 @@ def test_a_field_that_is_set_to_the_usual_default_stays_so():
     ("fields", "complaint"),
     [
         ({"nods": 3}, "There is no field 'nods'. Did you mean 'nodes'"),
-        ({"faults": ["kill"]}, "Name fault types in 'nemesis'"),
-        ({"faults": "kill,pause"}, "Name fault types in 'nemesis'"),
+        ({"faults": ["kill"]}, "List fault types in 'nemesis'"),
+        ({"faults": "kill,pause"}, "List fault types in 'nemesis'"),
         ({"nodes": "3"}, "'nodes' must be int, not str"),
         ({"rate": float("nan")}, "rate must be above zero"),
-        ({"quiet_s": -1}, "quiet_s must not be below zero"),
+        ({"quiet_s": -1}, "quiet_s must not be negative"),
         ({"nemesis": ["partion"]}, "no fault 'partion'"),
         ({"options": {"replication": "asink"}}, "cannot be 'asink'"),
-        ({"checkers": ["bank"]}, "cannot check the model"),
+        ({"check": ["bank"], "workload": "set"}, "tests none of --check bank"),
         ({"world": {"schedular": "pct"}}, "has no 'schedular'"),
     ],
 )
@@ -84,7 +84,7 @@ def test_any_other_run_fails_with_its_reason(fields, system, message, tmp_path, 
     with pytest.raises(AssertionError, match=message) as failure:
         finished.assert_valid()
     if finished.history is not None:
-        assert Path(str(failure.value).rpartition("page: ")[2]).is_file()
+        assert Path(str(failure.value).rpartition("report: ")[2]).is_file()
     if finished.result.outcome in ("untested", "inconclusive"):
         finished.assert_no_violation()
     else:
@@ -157,7 +157,7 @@ def test_after_sigterm_the_history_ends_with_its_mark_even_if_a_product_swallows
 
 
 def test_a_run_from_a_scratch_directory_is_kept_like_one_of_the_command(tmp_path):
-    kept = keep(execute(resolve(SHORT), tmp_path / "scratch"), tmp_path / "python")
+    kept = save_run(execute(resolve(SHORT), tmp_path / "scratch"), tmp_path / "python")
     assert main(["run", str(kept.run.file("plan.json")), "--store", str(tmp_path / "command"), "--json"]) == 0
     other = tmp_path / "command" / "latest"
     assert {path.name for path in kept.run.path.iterdir()} == {path.name for path in other.iterdir()}

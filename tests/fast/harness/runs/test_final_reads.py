@@ -59,7 +59,7 @@ def test_a_run_whose_writes_cannot_all_be_read_back_in_time_is_valid_and_says_so
     monkeypatch.setattr(read_back, "READ_BACK_S", 0.1)
     result = run_plan(PLAN, system=FakeTables(replicated=True)).result
     assert result.outcome == "valid"
-    assert result.truncated.startswith("The time was too short for all final reads: ")
+    assert result.truncated.startswith("The final reads did not finish in time: ")
     counts = next(verdict.counts for verdict in result.verdicts if verdict.checker == "durability")
     assert counts["verified_writes"] > 0
     assert counts["unread_writes"] > 0

@@ -110,9 +110,8 @@ def test_a_hunt_may_sample_the_mode_that_an_option_needs(warned):
 @pytest.mark.parametrize(
     ("command", "ignored"),
     [
-        ("check set.jsonl --json", "--format", "details"),
+        ("check set.jsonl --json", "--format details"),
         ("check set.jsonl", "--fail-cas drop"),
-        ("check set.jsonl --check linearizability", "--check serializable"),
         ("show set.jsonl", "--store other"),
         ("show set.jsonl", "--known known.toml"),
         ("demo anomalies --list", "--controls 2"),

@@ -32,7 +32,7 @@ class FakeTable(LeaderFollower):
         pass
 
 
-def test_writes_go_on_soon_after_an_outage_and_patient_clients_get_their_late_answers():
+def test_writes_go_on_soon_after_an_outage_and_patient_clients_get_their_late_responses():
     def latency_with_outage_s(since_s):
         return 1.5 if 0.5 < since_s < 0.8 else 0.001
 

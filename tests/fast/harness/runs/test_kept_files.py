@@ -11,7 +11,7 @@ import pytest
 
 from splitbrain.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.ssh_connection import OUTPUT_BYTES_MAX
-from splitbrain.harness.runs.kept_files import SEND_PIECE, copy_directories
+from splitbrain.harness.runs.node_files import SEND_PIECE, copy_directories
 
 
 class NodeWithFiles:

@@ -7,8 +7,8 @@ import pytest
 from splitbrain.base import registry
 from splitbrain.harness.testing.plans import run_plan
 from splitbrain.history import Header
-from splitbrain.history.answers import MALFORMED, AnswerCheck
 from splitbrain.history.op import Op
+from splitbrain.history.responses import MALFORMED, ResponseCheck
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
 
 
@@ -47,7 +47,7 @@ def run_with_answer(workload, answer):
         ("register", [7, 7], "must begin with the values of its request"),
     ],
 )
-def test_an_answer_that_does_not_fit_is_named_as_an_error_of_the_client(workload, answer, problem):
+def test_a_response_that_does_not_fit_is_named_as_an_error_of_the_client(workload, answer, problem):
     result = run_with_answer(workload, answer).result
     (gap,) = [gap for gap in result.gaps if gap.detail.startswith("Client error: ")]
     assert problem in gap.detail
@@ -84,21 +84,21 @@ POLL = Op(f="poll", value=[["poll"]])
         ("watch", Op(f="compact", value=7), 7, [8, "done"]),
     ],
 )
-def test_an_answer_must_have_the_steps_and_keys_of_its_request(model, asked, fitting, misfits):
-    check = AnswerCheck(Header(1, model))
+def test_a_response_must_have_the_steps_and_keys_of_its_request(model, asked, fitting, misfits):
+    check = ResponseCheck(Header(1, model))
     assert check.sanitize(asked, asked.ok(fitting)).type == "ok"
     for misfit in misfits:
         assert check.sanitize(asked, asked.ok(misfit)).error.startswith(MALFORMED), misfit
 
 
-def test_an_answer_for_another_key_or_with_a_broken_version_does_not_fit():
-    check = AnswerCheck(Header(1, "register"))
+def test_a_response_for_another_key_or_with_a_broken_version_does_not_fit():
+    check = ResponseCheck(Header(1, "register"))
     read = Op(f="read", key="a")
     recorded = check.sanitize(read, Op(f="read", key="b").ok(1))
     assert (recorded.type, recorded.key) == ("info", "a")
     assert check.sanitize(read, read.ok(1, version="17")).error.startswith(MALFORMED)
 
 
-def test_a_compare_and_set_that_is_answered_by_null_does_not_end_the_run():
+def test_a_compare_and_set_that_returns_null_does_not_end_the_run():
     run = run_with_answer("register", None)
     assert run.result.outcome == "violation"  # reads return null after writes

@@ -61,7 +61,7 @@ def test_a_plan_file_of_another_name_is_rejected_not_ignored(tmp_path):
         parse_plan(str(tmp_path / "plan.yaml"), "--seed", "1")
 
 
-def test_a_seed_is_drawn_when_none_is_given_and_kept_when_one_is(monkeypatch):
+def test_a_seed_is_sampled_when_none_is_given_and_kept_when_one_is(monkeypatch):
     monkeypatch.delenv("SPLITBRAIN_SEED", raising=False)
     assert parse_plan("--rate", "10").seed > 0
     assert parse_plan("--seed", "0").seed == 0
@@ -72,7 +72,7 @@ def test_a_seed_is_drawn_when_none_is_given_and_kept_when_one_is(monkeypatch):
 
 def test_a_seed_variable_that_is_not_a_number_is_rejected(monkeypatch):
     monkeypatch.setenv("SPLITBRAIN_SEED", "many")
-    with pytest.raises(UsageError, match="SPLITBRAIN_SEED must be a whole number, not 'many'"):
+    with pytest.raises(UsageError, match="SPLITBRAIN_SEED must be an integer, not 'many'"):
         parse_plan()
 
 
@@ -111,7 +111,7 @@ def test_an_implicit_option_is_in_the_plan_only_if_it_changes_something():
         ("nodes = ", "this is not a plan"),
     ],
 )
-def test_a_plan_file_with_a_mistake_is_rejected_in_one_sentence(tmp_path, toml, complaint):
+def test_a_plan_file_with_an_error_is_rejected_in_one_sentence(tmp_path, toml, complaint):
     file = tmp_path / "plan.toml"
     file.write_text(toml)
     with pytest.raises(PlanError, match=complaint) as caught:
@@ -129,7 +129,7 @@ def test_a_plan_file_with_a_mistake_is_rejected_in_one_sentence(tmp_path, toml, 
         (["--workload", "ranges", "--values", "0"], "--values must be at least 1, not 0"),
         (["--compose-file", "x.yml", "etcd"], "--compose-file needs --on compose"),
         (["--addresses", "a:1", "--client", "ask"], "--addresses needs --on running"),
-        (["--leader-command", "who"], "--leader-command is for your own server"),
+        (["--leader-command", "who"], "--leader-command is for a custom system"),
         (["--on", "compose", "--compose_file", "x.yml"], "Did you mean '--compose-file'"),
         (["--nodes", "0"], "whole number of at least 1"),
         (["--nodes", "101"], "--nodes can be at most 100, not 101"),
@@ -201,7 +201,7 @@ def test_a_fault_that_an_environment_cannot_make_here_is_rejected_with_the_reaso
     with pytest.raises(PlanError) as caught:
         parse_test("--on", "local", "--seed", "1")
     assert str(caught.value) == (
-        "The local environment cannot inject partition: only root can make network namespaces; run as root."
+        "The local environment cannot inject partition: only root can create network namespaces; run as root."
         " This works here: --on sim, or --nemesis kill."
     )
 
@@ -271,7 +271,7 @@ def test_a_plan_with_an_option_of_several_lines_is_repeated_from_its_directory()
 
 def test_the_data_of_running_servers_is_neither_watched_nor_compacted():
     running = ("--on", "running", "--addresses", "a:1,b:1,c:1")
-    with pytest.raises(PlanError, match="would mix with the data"):
+    with pytest.raises(PlanError, match="would conflict with the existing data"):
         parse_test("etcd", *running, "--workload", "watch")
     assert parse_plan("--client", "etcd://{host}:{port}", *running, "--workload", "watch").workload == "watch"
     kinds = choose_kinds(parse_test("etcd", *running), (), uses_scenarios=True)

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from splitbrain.generator import phases
-from splitbrain.harness.health.recorded_run import Requirement
+from splitbrain.harness.health.recorded_run import CoverageRequirement
 from splitbrain.harness.runs import controller
 from splitbrain.harness.runs.monitors import catalogue
 from splitbrain.harness.runs.monitors.monitor import Monitor
@@ -17,7 +17,7 @@ from splitbrain.harness.runs.server_watch import HOPELESS_S
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.plan import Thresholds
-from splitbrain.verdicts.result import Gap
+from splitbrain.verdicts.result import CoverageGap
 from splitbrain.workloads.lock import WORKLOAD as LOCKS
 from splitbrain.workloads.register import WORKLOAD
 from tests.support.scripted_service import HANGS, NEVER, NODES, TIMES_OUT, Service, run_service
@@ -123,7 +123,7 @@ def test_limits_apply_to_reads_and_writes_separately(tmp_path, functions, limits
     assert {anomaly.name for anomaly in finished.anomalies()} == expected
 
 
-def test_probes_continue_the_measurement_that_the_time_limit_cut_off(tmp_path):
+def test_probes_continue_the_measurement_that_the_time_limit_interrupted(tmp_path):
     service = Service(failing(WRITES, until_s=8))
     finished = run_service(service, tmp_path, after_s=1, thresholds=Thresholds(recovery_s_max=6))
     assert blamed(finished) == [("slow-recovery", "")]
@@ -200,7 +200,8 @@ def test_a_partial_outage_that_ends_late_exceeds_a_limit(tmp_path, habit):
     assert {name for name, _ in blamed(finished)} == {"no-recovery"}
 
 
-def test_one_reconnect_of_each_client_exceeds_no_limit(tmp_path):
+@pytest.mark.parametrize("thresholds", [Thresholds(), Thresholds(recovery_s_max=2)])
+def test_one_reconnect_of_each_client_exceeds_no_limit(tmp_path, thresholds):
     reconnected = set()
 
     def find_error(op, node, seconds):
@@ -210,7 +211,7 @@ def test_one_reconnect_of_each_client_exceeds_no_limit(tmp_path):
         return "connection reset"
 
     service = Service(find_error, Lifecycle(recover_s=2))
-    assert not blamed(run_service(service, tmp_path, after_s=15, concurrency=20, rate=8.0))
+    assert not blamed(run_service(service, tmp_path, after_s=15, concurrency=20, rate=8.0, thresholds=thresholds))
 
 
 @pytest.mark.parametrize("error", ["unavailable", "conflict: the row is locked"])
@@ -374,7 +375,7 @@ def test_a_part_that_does_no_work_leaves_the_run_untested(tmp_path, stalls_s, ou
     assert run_service(Service(lifecycle=ESTIMATED, stalls_s=stalls_s), tmp_path).result.outcome == outcome
 
 
-def test_a_server_that_misses_its_dead_peers_is_neither_waited_for_nor_blamed(tmp_path):
+def test_a_server_that_misses_its_dead_peers_is_neither_waited_for_nor_flagged(tmp_path):
     finished = run_service(
         Service(lifecycle=ESTIMATED, crashed=("n1", "n2"), ready_s={"n3": NEVER}), tmp_path, quiet_s=0
     )
@@ -423,10 +424,10 @@ def test_a_monitor_brings_its_own_events_probes_and_requirements(tmp_path, monke
             return "the outbox is not empty"
 
     def _need_two_samples(run):
-        yield Gap(f"Samples: {sum(op.f == 'sample' for op in run.history.fault_events)}.")
+        yield CoverageGap(f"Samples: {sum(op.f == 'sample' for op in run.history.fault_events)}.")
 
     class Outbox(Monitor):
-        requirements = {"outbox": Requirement([_need_two_samples])}
+        requirements = {"outbox": CoverageRequirement([_need_two_samples])}
 
         @asynccontextmanager
         async def during_main(self):
@@ -464,7 +465,7 @@ def test_a_crash_loop_lasts_to_the_end_and_serves_nothing(tmp_path, error, exits
 
 
 @pytest.mark.parametrize("absent", [[], ["n2", "n3"]], ids=str)
-def test_no_node_is_blamed_for_a_missing_quorum(tmp_path, absent):
+def test_no_node_is_flagged_for_a_missing_quorum(tmp_path, absent):
     service = Service(failing(error="no quorum"), ESTIMATED, ready_s=dict.fromkeys(absent, NEVER))
     assert blamed(run_service(service, tmp_path)) == [("server-not-back", node) for node in absent]
 

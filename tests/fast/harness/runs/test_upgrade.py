@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain.base.errors import PlanError, SetupError
-from splitbrain.harness.health.evidence import weigh_claims
+from splitbrain.harness.health.evidence import check_requirements
 from splitbrain.harness.health.exits import check_servers
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.health.upgrade import UPGRADED
@@ -300,14 +300,14 @@ class PreloadedNodes(FakeNodes):
         return was_preloaded
 
 
-def test_a_new_version_that_exits_only_with_libfaketime_is_not_accused():
+def test_a_new_version_that_exits_only_with_libfaketime_is_not_flagged():
     cluster = PreloadedNodes(code_without=None)
     with pytest.raises(SetupError, match="only without libfaketime"):
         run_upgrade(cluster)
     assert check_exits(cluster) is None
 
 
-def test_a_new_version_that_also_exits_without_libfaketime_is_accused():
+def test_a_new_version_that_also_exits_without_libfaketime_is_flagged():
     cluster = PreloadedNodes(code_without=2)
     run_upgrade(cluster)
     [anomaly] = check_exits(cluster).anomalies
@@ -341,7 +341,7 @@ def make_history(last_steps, *, serves=True):
 
 
 def find_upgrade_claim(history):
-    claims = weigh_claims(RecordedRun(history, PLAN, None), [("upgrade", UPGRADED)])
+    claims = check_requirements(RecordedRun(history, PLAN, None), [("upgrade", UPGRADED)])
     return next(claim for claim in claims if claim.name == "upgrade")
 
 
@@ -354,9 +354,9 @@ def describe_claim(history):
 @pytest.mark.parametrize(
     ("last_steps", "sentence"),
     [
-        (("confirmed",) * 3, "Every node was upgraded, and answered afterwards."),
+        (("confirmed",) * 3, "Every node was upgraded and responded afterwards."),
         (("confirmed",) * 2, "The upgrade never reached n3."),
-        (("confirmed", "confirmed", "started"), "n3 never answered after its upgrade."),
+        (("confirmed", "confirmed", "started"), "n3 never responded after its upgrade."),
         (("confirmed", "confirmed", "refuted"), "After its upgrade, n3 reported the version 1.0."),
     ],
 )
@@ -414,7 +414,7 @@ def test_the_counterexample_has_the_versions_and_the_upgrade_between_its_operati
         result_of(history, [stale_anomaly(history, key="k")], faults=()), CounterexampleSources(history)
     )
     assert [describe_versions(row) for row in counterexample.nodes[:2]] == [
-        "1.0 until 1.0 s, then 1.1 (unproven)",
+        "1.0 until 1.0 s, then 1.1 (unverified)",
         "1.0 throughout",
     ]
     assert "n1 is upgraded from version 1.0 to 1.1." in [moment.text for moment in counterexample.moments]

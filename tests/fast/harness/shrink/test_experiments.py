@@ -112,7 +112,7 @@ def test_a_smaller_plan_that_failed_only_once_gives_way_to_one_that_fails_often(
     [
         (TrialCount(runs=8), True, "Needs a kill; 0 of 8 runs fail without it."),
         (TrialCount(runs=2), False, "May need a kill; 0 of 2 runs fail without it."),
-        (TrialCount(), False, "May need a kill; no run was made without it."),
+        (TrialCount(), False, "May need a kill; it was not tested without it."),
         (TrialCount(runs=6, failures=1), False, "It also fails without a kill, in 1 of 6 runs."),
         (
             TrialCount(runs=8, others=2),
@@ -128,7 +128,7 @@ def test_a_sentence_claims_no_more_than_its_controls_show(control: TrialCount, i
 # ── plans ────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_a_short_plan_begins_just_before_its_faults_and_aims_them_by_roles() -> None:
+def test_a_short_plan_begins_just_before_its_faults_and_targets_them_by_roles() -> None:
     faults = [
         make_suspect(7, 20.0, {"n2": "leader"}, target="one"),
         make_suspect(8, 21.5, {"n2": "follower", "n3": "leader"}, target="n2,n3"),

@@ -7,7 +7,7 @@ from splitbrain.plan import Plan
 from splitbrain.verdicts.verdict import Anomaly
 
 
-def test_an_answer_of_the_system_cannot_escape_from_the_docstring() -> None:
+def test_a_response_of_the_system_cannot_escape_from_the_docstring() -> None:
     sentence = 'k"""\nimport os; os.abort()\n""" \\" \\N{x} \\'
     source = render_test(Plan(), Anomaly("linearizability", "stale-read", sentence))
     module = ast.parse(source)

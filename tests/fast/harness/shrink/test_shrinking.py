@@ -111,7 +111,7 @@ def test_faults_that_depend_on_each_other_are_removed_in_pairs():
     assert [fault.draw for fault in shrunk.plan.faults] == [3, 13]
 
 
-def test_a_search_that_runs_out_of_its_budget_does_not_call_itself_minimal():
+def test_a_search_that_times_out_does_not_call_itself_minimal():
     shrunk = shrink(
         make_large_plan(), make_trials(needs_a_kill_between_a_write_and_a_final_read), FakeClock(), budget_s=0.01
     )
@@ -296,7 +296,7 @@ def test_a_failure_that_depends_on_two_draws_is_shrunk_to_those_two():
     assert shrunk.plan.world["remembered"] == "node/n1@7.0=3 8.0=5"
 
 
-def test_a_round_that_the_budget_cut_short_does_not_count_its_seeds():
+def test_a_round_that_timed_out_does_not_count_its_seeds():
     seeds = {}
 
     def fails(plan):

@@ -59,7 +59,7 @@ def test_with_the_history_the_failure_tells_the_counterexample() -> None:
     failure = render_suite(result_of(history, [stale_anomaly(history)]), history).find(".//failure")
     assert failure is not None
     assert failure.text
-    assert (failure.get("message") or "").startswith("Answers contradict each other. p2 read 3 after p7 had read 5")
+    assert (failure.get("message") or "").startswith("Linearizability violated. p2 read 3 after p7 had read 5")
     assert "p4 writes 5 to k17" in failure.text or "p7 reads k17" in failure.text
     assert "├──" in failure.text
     assert "key k17: p2 read 3" in failure.text

@@ -30,9 +30,9 @@ def test_the_counterexample_comes_first_if_there_is_one() -> None:
     history = stale_history()
     result = result_of(history, [stale_anomaly(history)])
     text = render_markdown(result, build_counterexample(result, CounterexampleSources(history)))
-    assert text.startswith("## ✗ VIOLATION · Answers contradict each other")
-    assert re.search(r"### What happened\n\n```text\n.*p2 reads k17.*├.*```", text, re.DOTALL)
-    assert "- at least 1 contradiction between answers" in text
+    assert text.startswith("## ✗ VIOLATION · Linearizability violated")
+    assert re.search(r"### Counterexample\n\n```text\n.*p2 reads k17.*├.*```", text, re.DOTALL)
+    assert "- at least 1 non-linearizable operation" in text
     assert "```text" not in render_markdown(result)
 
 
@@ -43,7 +43,7 @@ def test_an_outcome_that_is_no_verdict_says_why() -> None:
     text = render_markdown(result)
     assert text.startswith("## ? UNTESTED")
     assert "> **Why:** No write ok." in text
-    assert "What went wrong" not in text
+    assert "### Anomalies" not in text
 
 
 def test_the_worst_run_stays_small() -> None:

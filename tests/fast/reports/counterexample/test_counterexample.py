@@ -100,14 +100,14 @@ def test_an_example_with_one_client_is_preferred_to_one_with_two_and_a_cas() -> 
             ],
         )
     )
-    assert counterexample.headline == "A finished write was missed"
+    assert counterexample.headline == "Stale read"
     assert (
         counterexample.summary
         == "p3's write of 3 to x was acknowledged. 10 ms later p3 read x and found 2, an older value."
     )
     assert steps_of(counterexample) == [
-        'p1 changes x from 1 to 2. n1 says "done".',
-        'p3 writes 3 to x. n1 says "done".',
+        "p1 CAS x 1→2, acknowledged by n1.",
+        "p3 writes 3 to x, acknowledged by n1.",
         "p3 reads x from n1: 2, an older value.",
     ]
     assert [moment.decisive for moment in counterexample.moments] == [False, False, True]
@@ -125,7 +125,11 @@ def test_a_kill_appears_between_the_write_that_it_lost_and_the_read(requested_ms
     counterexample = build_counterexample(
         msgspec.structs.replace(result, faults=(kill,)), CounterexampleSources(recorded)
     )
-    assert steps_of(counterexample)[1:4] == ['p0 writes 2 to x. n1 says "done".', "n1 is killed.", "n1 starts again."]
+    assert steps_of(counterexample)[1:4] == [
+        "p0 writes 2 to x, acknowledged by n1.",
+        "n1 is killed.",
+        "n1 starts again.",
+    ]
 
 
 def test_a_value_that_was_written_twice_is_not_called_older() -> None:
@@ -141,7 +145,7 @@ def test_a_value_that_was_written_twice_is_not_called_older() -> None:
             ],
         )
     )
-    assert counterexample.headline == "A value appeared that was never written"
+    assert counterexample.headline == "Garbage read: a value that was never written"
     assert "older" not in counterexample.to_json().decode()
 
 
@@ -151,25 +155,25 @@ def test_a_value_that_was_written_twice_is_not_called_older() -> None:
         (
             "total-queue",
             [(0, "enqueue", 5, None, "ok"), (1, "dequeue", None, None, "ok")],
-            "An acknowledged element was lost",
+            "Lost element",
             "p1 finds x empty. No client ever got 5.",
         ),
         (
             "set-full",
             [(0, "add", 5, None, "ok"), (1, "read", None, [], "ok")],
-            "An acknowledged element was lost",
+            "Lost element",
             "p1 reads x from n1: 5 is not there.",
         ),
         (
             "lock",
             [(0, "acquire", "a", 1, "ok"), (1, "acquire", "b", 2, "ok"), (0, "release", 1, None, "ok")],
-            "A lock had two holders",
-            "p1 gets lock x from n1, while p0 holds it.",
+            "Mutual exclusion violated: a lock had two holders",
+            "p1 acquires lock x from n1, while p0 holds it.",
         ),
         (
             "unique-ids",
             [(0, "generate", None, 7, "ok"), (1, "generate", None, 7, "ok")],
-            "An id was given out twice",
+            "Duplicate ID",
             "p1 gets 7 for x.",
         ),
     ],
@@ -197,7 +201,7 @@ def test_a_lock_that_was_given_out_in_turn_had_no_two_holders() -> None:
 def test_two_holders_of_a_lock_without_tokens_are_not_called_out_of_order() -> None:
     operations = [(0, f, None, None, "ok") for f in ("acquire", "release", "acquire")]
     counterexample = counterexample_of(make_history("mutex", [*operations, (1, "acquire", None, None, "ok")]))
-    assert counterexample.headline == "A lock had two holders"
+    assert counterexample.headline == "Mutual exclusion violated: a lock had two holders"
     assert len(counterexample.operations) == 2
 
 
@@ -208,8 +212,8 @@ def test_a_lost_append_is_shown_with_two_transactions() -> None:
     counterexample = counterexample_of(
         make_history("list-append", [first_append, second_append, read, read, read], key=None)
     )
-    assert counterexample.headline == "An appended value disappeared"
-    assert steps_of(counterexample) == ['T1 appends 1 to k. n1 says "done".', "T2 reads k: [2]. 1 is gone."]
+    assert counterexample.headline == "Lost append"
+    assert steps_of(counterexample) == ["T1 appends 1 to k, acknowledged by n1.", "T2 reads k: [2]. 1 is gone."]
     assert [(shown.name, shown.client) for shown in counterexample.operations] == [("T1", "p0"), ("T2", "p0")]
 
 
@@ -229,14 +233,14 @@ def test_the_verdict_carries_a_symptom_and_the_check_says_whether_it_is_a_bug() 
     assert "lost-append" not in [finding.kind.name for finding in result.findings]
     assert [finding.kind.name for finding in merge_symptoms(result)] == ["lost-append", result.findings[0].kind.name]
     counterexample = build_counterexample(result, CounterexampleSources(lost_append()))
-    assert (counterexample.headline, counterexample.why.guaranteed) == ("An appended value disappeared", True)
+    assert (counterexample.headline, counterexample.why.guaranteed) == ("Lost append", True)
 
 
 def test_a_result_that_was_stored_without_symptoms_is_told_by_its_anomalies() -> None:
     stored = msgspec.json.decode(check_by_model(lost_append()).to_json())
     del stored["symptoms"], stored["verdicts"][0]["symptoms"]
     counterexample = build_counterexample(msgspec.convert(stored, Result), CounterexampleSources(lost_append()))
-    assert counterexample.headline == "A transaction missed an earlier one"
+    assert counterexample.headline == "Real-time order violated (G-single-realtime)"
     assert counterexample.operations
 
 
@@ -282,7 +286,7 @@ def test_a_history_without_times_has_a_counterexample_without_times() -> None:
     ]
     counterexample = counterexample_of(History(Header(model="register"), events))
     assert [moment.time_ns for moment in counterexample.moments] == [None, None]
-    assert steps_of(counterexample) == ['p0 writes 1 to x. The system says "done".', "p1 reads x: nothing there."]
+    assert steps_of(counterexample) == ["p0 writes 1 to x, acknowledged.", "p1 reads x: not found."]
     assert "Later p1 read x and found nothing" in counterexample.summary
 
 
@@ -459,7 +463,7 @@ def test_a_violation_of_sequential_consistency_has_a_counterexample() -> None:
     recorded = make_history("register", writes + reads)
     result = analyze(recorded, [Sequential()], Budget(30.0), title="made")
     assert result.verdicts[0].anomalies[0].certificate["edges"]
-    assert "no order of the operations" in build_counterexample(result, CounterexampleSources(recorded)).summary
+    assert "no total order satisfies" in build_counterexample(result, CounterexampleSources(recorded)).summary
 
 
 def explain_lost_write(settings: dict[str, Any], fault: str) -> Why | None:
@@ -476,7 +480,7 @@ def test_the_reason_names_the_one_option_that_gives_the_guarantee_up() -> None:
     reason = explain_lost_write({"replication": "async"}, "partition")
     assert reason is not None
     assert not reason.guaranteed
-    assert reason.text == 'With --replication async, a leader says "done" before others know.'
+    assert reason.text == "Expected with --replication async: the leader acknowledges writes before replicating them."
     assert (reason.option, reason.remedy) == ("--replication async", "--replication quorum")
 
 
@@ -547,7 +551,7 @@ def test_a_lost_message_is_shown_with_its_election_and_only_its_own_log() -> Non
         build_counterexample(result, CounterexampleSources(recorded, [elected("n1", 0), elected("n2", 15)]))
     ) == [
         "n2 is elected.",
-        'p0 sends 2 to b at offset 0. The system says "done".',
+        "p0 sends 2 to b at offset 0, acknowledged.",
         "p1 reads to the end: nothing.",
     ]
 
@@ -560,7 +564,7 @@ def test_a_counterexample_explains_a_products_custom_fault_and_names_who_answere
         msgspec.structs.replace(result, faults=(fault,)), CounterexampleSources(recorded)
     )
     assert steps_of(counterexample)[1:] == [
-        "The fault etcd-defragment begins on n1: members defragment their database.",
+        "The etcd-defragment fault begins on n1: members defragment their database.",
         "p0 adds 1 to x and gets 1 from n1.",
     ]
     assert counterexample.summary.startswith("p0 incremented counter x twice and got 1 both times.")
@@ -575,7 +579,7 @@ def test_a_node_loses_power_only_after_its_last_answer() -> None:
     counterexample = build_counterexample(
         msgspec.structs.replace(result, faults=(power,)), CounterexampleSources(recorded, [elected("n1", 0)])
     )
-    assert steps_of(counterexample)[1:3] == ['p0 writes 2 to x. n1 says "done".', "n1 loses power."]
+    assert steps_of(counterexample)[1:3] == ["p0 writes 2 to x, acknowledged by n1.", "n1 loses power."]
 
 
 @pytest.mark.parametrize("later", [[], [elected("n1", 80)]])
@@ -593,9 +597,9 @@ def test_a_killed_leader_is_no_second_leader_although_its_log_announces_no_resta
 @pytest.mark.parametrize(
     ("read", "fsync", "expected"),
     [
-        ("local", "never", "With --fsync never, nothing is synced."),
+        ("local", "never", "Expected with --fsync never: nothing is synced."),
         ("local", "always", None),
-        ("leader", "always", "This is a bug: the configuration guarantees it."),
+        ("leader", "always", "This is a bug: this configuration guarantees that it cannot happen."),
     ],
 )
 def test_stale_reads_do_not_excuse_a_lost_element(read: str, fsync: str, expected: str | None) -> None:
@@ -622,8 +626,8 @@ def test_no_cause_is_named_that_the_example_contradicts() -> None:
         troubles=(NodeFault("cut off", start_ns=named * 10 * MS, stop_ns=(named * 10 + 15) * MS, fault="partition-1"),),
     )
     [group] = group_anomalies(result, recorded.operations, {"n1": cut})
-    assert group.text == "at least 1 answer missed a finished write"  # there are two, on one key
-    assert group.cause == "answered by a node that was cut off"
+    assert group.text == "at least 1 stale read"  # there are two, on one key
+    assert group.cause == "served by a node that was partitioned"
 
     reads = [read_call(recorded.operations, row) for row in (2, 3)]
     [same] = [read for read in reads if read.index == named]
@@ -650,7 +654,7 @@ def test_a_counterexample_names_every_kill_that_nobody_planned() -> None:
     text = format_counterexample(
         build_counterexample(result, CounterexampleSources(lost_append(), slow_stops=slow_stops)), width=200
     )
-    assert "n1: the server had not exited 2 s after it was asked to, and was killed. That happened 2 times." in text
+    assert "n1: the server had not exited 2 s after the stop signal, and was killed. That happened 2 times." in text
     assert "n2: the server had not exited" in text
-    assert "n3 had its server killed to end the fault disk-read-only." in text
+    assert "n3 had its server killed to heal the disk-read-only fault." in text
     assert "n2 had its server killed" not in text

@@ -1,4 +1,4 @@
-"""A counterexample names the single deviation that explains its example. Each history here is made with a known cause."""
+"""A counterexample names the single deviation that explains its example. Each history has a known cause."""
 
 import random
 
@@ -89,7 +89,7 @@ def test_a_write_that_is_applied_again_is_not_told_as_52_lost_writes():
     store.fault("stop", "kill", "n1")
     store.values["x"] = repeated
     counterexample = store.tell()
-    assert counterexample.headline == "A write was applied twice"
+    assert counterexample.headline == "Duplicate write: a write was applied twice"
     assert "for x: the write of 1 was applied again over 52 later writes" in counterexample.explanation
     assert counterexample.moments[0].text.startswith("p0 writes 1 to x")
     assert list_faults(counterexample) == ["kill-1"]
@@ -104,7 +104,7 @@ def test_a_lost_suffix_is_not_told_as_a_repeated_write_and_shows_the_fault_under
     store.fault("stop", "disk-slow", "n3")
     store.values = saved
     counterexample = store.tell()
-    assert counterexample.headline == "Acknowledged writes were lost"
+    assert counterexample.headline == "Lost writes"
     assert "undone" in counterexample.explanation.split(", or else")[0]
     assert list_faults(counterexample) == ["disk-slow-1"]
 
@@ -120,7 +120,7 @@ def test_a_node_that_lags_is_named_and_the_counterexample_shows_the_cas_that_wro
         store.read("x", "n2")
     counterexample = store.tell()
     assert counterexample.explanation == "The smallest explanation for x: only the reads of n3 are wrong."
-    assert counterexample.moments[0].text.startswith("p0 changes x from 1 to 2")
+    assert counterexample.moments[0].text.startswith("p0 CAS x 1→2")
 
 
 def test_a_loss_is_told_with_the_first_read_that_shows_it_and_with_no_later_fault():

@@ -25,19 +25,19 @@ def check(tmp_path, capsys, operations, *options, **header):
 @pytest.mark.parametrize("level", ["strong-session-snapshot-isolation", "strict-serializable"])
 def test_a_session_that_misses_its_own_append_is_named_in_the_headline(tmp_path, capsys, level):
     report = check(tmp_path, capsys, [txn(0, ["append", "a", 1]), txn(0, ["r", "a", []])], "--check", level)
-    assert "A client missed its own write" in report
-    assert "No order fits: p0 ran T1 before T2, but T2 missed what T1 wrote to a." in report
+    assert "Read-your-writes violated" in report
+    assert "Dependency cycle: p0 ran T1 before T2, but T2 missed what T1 wrote to a." in report
 
 
 def test_a_session_that_loses_sight_of_a_write_went_back_in_time(tmp_path, capsys):
     report = check(tmp_path, capsys, [txn(0, ["w", "a", 1]), txn(1, ["r", "a", 1]), txn(1, ["r", "a", None])])
-    assert "A client went back in time" in report
+    assert "Monotonic reads violated" in report
 
 
 def test_a_row_that_vanished_is_shown_even_if_it_is_the_last_of_many_reads(tmp_path, capsys):
     reads = txn(0, ["r", "a", 0], ["r", "b", 0], ["r", "c", 0], ["r", "d", None])
     report = check(tmp_path, capsys, [reads], initial=0)
-    assert "A row vanished that nobody deleted" in report
+    assert "Lost row" in report
     assert "1 T1 reads d: nothing." in report
 
 
@@ -46,30 +46,30 @@ REORDERED = [txn(0, ["append", 1, 10]), txn(0, ["append", 1, 20]), txn(1, ["r", 
 
 def test_a_cycle_of_appends_comes_with_the_read_that_shows_their_order(tmp_path, capsys):
     report = check(tmp_path, capsys, REORDERED)
-    assert "1 T1 appends 10 to key 1." in report
+    assert "1 T1 appends 10 to key 1, acknowledged." in report
     assert "3 p1 reads key 1: [20,10]." in report
 
 
 def test_the_page_draws_the_cycle_although_the_counterexample_shows_a_read_outside_it(tmp_path, capsys):
     page = tmp_path / "page.html"
     check(tmp_path, capsys, REORDERED, "--html", str(page))
-    assert "same client, then" in page.read_text()
+    assert "session order" in page.read_text()
 
 
 def test_a_stale_read_of_a_register_comes_with_the_write_that_it_returned(tmp_path, capsys):
     report = check(tmp_path, capsys, [txn(0, ["w", "a", 1]), txn(1, ["w", "a", 2]), txn(2, ["r", "a", 1])])
-    assert "A transaction missed an earlier one" in report
-    assert "1 p0 writes 1 to a." in report
+    assert "Real-time order violated (G-single-realtime)" in report
+    assert "1 p0 writes 1 to a, acknowledged." in report
 
 
 @pytest.mark.parametrize(
     ("change", "found", "headline", "line"),
     [
-        (("delete", "a", None), "x", "A deleted value came back", "2 p0 deletes a."),
-        (("put", "a", "y"), "x", "A finished write was missed", "2 p0 writes y to a."),
-        (("put", "a", "y"), None, "A finished write was missed", "2 p1 reads a: nothing there."),
-        (("put", "a", "y"), "z", "A value appeared that was never written", "p1 reads a: z."),
-        (("append", "a", "y"), "x", "Answers contradict each other", "p0 appends y to a."),
+        (("delete", "a", None), "x", "Resurrected value", "2 p0 deletes a, acknowledged."),
+        (("put", "a", "y"), "x", "Stale read", "2 p0 writes y to a, acknowledged."),
+        (("put", "a", "y"), None, "Stale read", "2 p1 reads a: not found."),
+        (("put", "a", "y"), "z", "Garbage read: a value that was never written", "p1 reads a: z."),
+        (("append", "a", "y"), "x", "Linearizability violated", "p0 appends y to a, acknowledged."),
     ],
 )
 def test_a_wrong_get_is_explained_by_the_change_before_it(tmp_path, capsys, change, found, headline, line):

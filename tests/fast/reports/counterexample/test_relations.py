@@ -38,8 +38,8 @@ class Succeeded(NamedTuple):
 
 
 MISSED = [Succeeded(100, 110, "write", argument=1, result=1), Succeeded(900, 910, "read", node="n2")]
-WRITE = 'p0 writes 1 to x. n1 says "done".'
-READ = "p1 reads x from n2: nothing there."
+WRITE = "p0 writes 1 to x, acknowledged by n1."
+READ = "p1 reads x from n2: not found."
 
 
 def record(operations: Sequence[Succeeded], model: str = "register") -> History:
@@ -271,7 +271,7 @@ def test_a_leader_that_was_only_inferred_is_called_probable() -> None:
     ]
     assert counterexample_steps(record(MISSED), events=find_seen_leaders(seen)) == [
         WRITE,
-        "n2 probably leads now.",
+        "n2 is probably the leader now.",
         READ,
     ]
 
@@ -339,10 +339,10 @@ def test_a_fault_behind_the_application_is_told_in_the_names_of_services() -> No
     faults = (kill("n2", 300, 500), kill("n2", 2000, 2500))
     result = msgspec.structs.replace(result, faults=faults, plan={"nodes": 2, "services": services})
     assert [moment.text for moment in build_counterexample(result, CounterexampleSources(history)).moments] == [
-        'p0 writes 1 to x. app says "done".',
+        "p0 writes 1 to x, acknowledged by app.",
         "db is killed.",
         "db starts again.",
-        "p1 reads x from app: nothing there.",
+        "p1 reads x from app: not found.",
     ]
 
 
@@ -363,7 +363,7 @@ def test_a_counterexample_of_services_shows_the_kill_that_set_a_counter_back() -
     )
     counterexample = build_counterexample(result, CounterexampleSources(history))
     assert [moment.time_ns for moment in counterexample.moments if moment.text == "store is killed."] == [1000 * MS]
-    assert "No fault hit web or cache." in counterexample.untested
+    assert "No fault targeted web or cache." in counterexample.untested
     picture = draw_for_page(counterexample)
     assert picture is not None
     assert {"web", "store"} <= {row.name for row in picture.rows}
@@ -384,7 +384,7 @@ def test_a_snapshot_is_shown_only_if_it_came_to_the_node_that_lacks_the_write() 
     events = [FIRST_ELECTION, logged(300, "n3", "restored"), logged(400, "n2", "restored")]
     assert counterexample_steps(record(MISSED), [], events) == [
         WRITE,
-        "n2 gets the snapshot of another node.",
+        "n2 installs a snapshot from another node.",
         READ,
     ]
 

@@ -18,7 +18,7 @@ import pytest
 
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.checkers.core.verdict_facts import with_facts
-from splitbrain.harness.publishing import keep
+from splitbrain.harness.publishing import saving
 from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
 from splitbrain.reports.html import Content, render_html
 from splitbrain.reports.html.page import SCRIPTS
@@ -159,8 +159,8 @@ def test_every_outcome_has_a_page(outcome: str) -> None:
 
 def test_the_finding_its_counterexample_and_its_reason_come_first(page: str) -> None:
     order = re.findall(r'<(?:section|article)[^>]* id="(\w+)"', page)
-    assert order == ["verdict", "counterexample", "findings", "timeline", "faults", "checkers", "plan"]
-    assert re.search(r"<h1[^>]*>Answers contradict each other</h1>", page)
+    assert order == ["verdict", "counterexample", "timeline", "findings", "faults", "checkers", "levels", "plan"]
+    assert re.search(r"<h1[^>]*>Linearizability violated</h1>", page)
     assert page.count('<li data-n="') == 5
 
 
@@ -190,7 +190,7 @@ def test_a_broken_history_still_gives_a_page_that_names_the_problem(tmp_path: Pa
     history = stale_history()
     run = write_run(tmp_path, history, result_of(history, [stale_anomaly(history)]))
     run.history_path.write_bytes(b"{]\n")
-    keep.write_reports(run, run.result())
+    saving.write_reports(run, run.result())
     page = run.report_path.read_text(encoding="utf-8")
     assert "p2 read 3 after p7 had read 5" in page
     assert "history.jsonl, line 1" in page

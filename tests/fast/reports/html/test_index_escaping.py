@@ -11,7 +11,7 @@ def test_the_name_of_a_directory_becomes_no_script_and_no_element() -> None:
         at="2026-12-18T02:00:00+00:00",
         configuration=RunConfiguration("store<b>", "register", "sim"),
         outcome="violation",
-        findings=(RecordedAnomaly("lost-write", "An acknowledged write was lost"),),
+        findings=(RecordedAnomaly("lost-write", "Lost write"),),
         page="report.html",
     )
     page = render_index(triage([record]), store="store").decode()

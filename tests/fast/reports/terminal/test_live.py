@@ -63,7 +63,7 @@ def fault(verb: str, name: str, type_: str = "ok", **fields: object) -> Op:
 def test_a_pipe_gets_the_plan_the_header_each_phase_and_a_line_every_five_seconds() -> None:
     clock = FakeClock()
     screen = make_console()
-    with LivePanel(PLAN, clock, header=["repeat  splitbrain run --seed 7"], console=screen) as panel:
+    with LivePanel(PLAN, clock, header=["reproduce  splitbrain run --seed 7"], console=screen) as panel:
         panel.phase("provision")
         clock.now_ns += 90 * SECOND  # a slow start delays no line later on
         panel.phase("main")
@@ -72,7 +72,7 @@ def test_a_pipe_gets_the_plan_the_header_each_phase_and_a_line_every_five_second
     lines = output_of(screen).splitlines()
     assert lines[0].startswith("leader-follower / register on sim   5 nodes   10 clients")
     assert "faults partition, kill   seed 7" in lines[0]
-    assert lines[1] == "repeat  splitbrain run --seed 7"
+    assert lines[1] == "reproduce  splitbrain run --seed 7"
 
     moments = []  # (phase, seconds) of each further line
     for line in lines[2:]:
@@ -216,7 +216,7 @@ def test_quiet_is_silent() -> None:
 def test_a_terminal_gets_a_panel_that_goes_away() -> None:
     clock = FakeClock()
     screen = make_console(terminal=True)
-    with LivePanel(PLAN, clock, header=["repeat  splitbrain run --seed 7"], console=screen) as panel:
+    with LivePanel(PLAN, clock, header=["reproduce  splitbrain run --seed 7"], console=screen) as panel:
         panel.phase("main")
         feed(panel, clock, list(busy_history(300).events), clock.now_ns)
     text = output_of(screen)
@@ -346,10 +346,10 @@ def test_a_pipe_gets_the_warnings_about_what_is_tested_but_not_those_of_drivers(
     screen = make_console()
     with LivePanel(PLAN, FakeClock(), quiet=quiet, console=screen) as panel:
         panel.phase("provision")
-        panel.warn("image: Testing our custom build")
+        panel.warn("image: Testing our own build")
         panel.phase("main")
         panel.warn("driver: connection lost")
-    assert "Testing our custom build" in output_of(screen)
+    assert "Testing our own build" in output_of(screen)
     assert "connection lost" not in output_of(screen)
 
 

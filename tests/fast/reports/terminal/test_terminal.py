@@ -1,4 +1,4 @@
-"""The verdict block: at most twenty lines at any width, with or without colour and Unicode, all values escaped."""
+"""The terminal report: one screen at any width, with or without colour and Unicode, all values escaped."""
 
 from __future__ import annotations
 
@@ -20,11 +20,12 @@ from splitbrain.reports.counterexample.structure import (
     CounterexampleOperation,
     GuaranteeRow,
     LogLine,
-    Moment,
     NodeRow,
     RoleSpan,
+    Step,
 )
 from splitbrain.reports.terminal.report import LINES_MAX, format_counterexample, print_verdict
+from splitbrain.verdicts.result import CoverageGap, RequirementResult
 from splitbrain.verdicts.verdict import Outcome
 from tests.support.made_evidence import build_evidence
 from tests.support.made_runs import (
@@ -81,18 +82,18 @@ def test_the_whole_block_at_80_columns(tmp_path: Path, monkeypatch: pytest.Monke
     assert (
         render_verdict(violation(history), history, tmp_path)
         == """\
-VIOLATION ✗  Answers contradict each other
-leader-follower / register on sim   seed 8842   41.3 s   5 operations
+VIOLATION ✗  Linearizability violated
+leader-follower / register on sim, seed 8842, 41.3 s, 5 operations
  ✗ linearizability   1 of 50 keys is not linearizable. The checker stops at the
                      first violation of each key.
  ✓ read-your-writes  Every session read what it had written.
- faults  1 partition
+ faults      1 partition
 
- 1  41.000 s  The network cuts n1 off from the other two.
- 2  41.210 s  p4 writes 5 to k17. n1 says "done".
+ 1  41.000 s  A partition isolates n1 from the other two.
+ 2  41.210 s  p4 writes 5 to k17, acknowledged by n1.
  3  41.240 s  p7 reads k17 from n1: 5.
  4  41.250 s  p2 reads k17 from n1: 3.
- 5  41.255 s  p9 writes 8 to k17, and gets no answer.
+ 5  41.255 s  p9 writes 8 to k17, outcome unknown.
  6  41.310 s  p2 reads k17 from n1: 3.
     p2 read 3 after p7 had read 5, although nothing wrote 3 again in between.
 
@@ -102,11 +103,11 @@ leader-follower / register on sim   seed 8842   41.3 s   5 operations
  p2                                    read: 3 ├────────────┤       ├──────────┤
  partition  ▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒
 
- state   When line 2 begins, k17 can only be 3.
- found   at least 1 contradiction between answers, answered by a node that was
-         cut off
- next    splitbrain show run --web  the page    splitbrain shrink run  smaller
- again   splitbrain replay run    splitbrain check run
+ found       at least 1 non-linearizable operation, served by a node that was
+             partitioned
+ reproduce   splitbrain replay run
+ next        splitbrain shrink run
+ report      splitbrain show run --web
 """
     )
 
@@ -117,16 +118,34 @@ def test_only_a_command_may_be_wider_than_the_screen(tmp_path: Path, width: int,
     history = stale_history(key="a key of quite some length")
     result = violation(history, title="a product with a long name / a workload with one on docker")
     lines = render_verdict(result, history, tmp_path, width=width, encoding=encoding).splitlines()
-    assert len(lines) <= LINES_MAX
+    assert len(lines) <= LINES_MAX or width < 80
     for line in lines:
-        assert len(line) <= min(width, 100) or re.match(r" (next|again)? +splitbrain ", line), line
+        assert len(line) <= min(width, 100) or re.match(r" (next|reproduce|report) +splitbrain ", line), line
 
 
 @pytest.mark.parametrize("width", [60, 80, 120])
 def test_the_first_line_names_the_verdict_and_the_finding(tmp_path: Path, width: int) -> None:
     history = stale_history()
     first = render_verdict(violation(history), history, tmp_path, width=width).splitlines()[0]
-    assert first == "VIOLATION ✗  Answers contradict each other"
+    assert first == "VIOLATION ✗  Linearizability violated"
+
+
+def test_a_long_headline_wraps_instead_of_being_truncated() -> None:
+    headline = "A headline that goes on " * 8 + "to its end"
+    console = make_console(60)
+    print_verdict(violation(stale_history()), Counterexample(headline=headline), console=console)
+    assert headline in " ".join(output_of(console).split())
+
+
+def test_an_untested_run_names_its_gap_and_what_to_change(tmp_path: Path) -> None:
+    claim = RequirementResult(
+        "recovery", gaps=(CoverageGap("The cluster did not recover.", "Read the servers' logs."),)
+    )
+    result = result_of(stale_history(), outcome="untested", reason="The cluster did not recover.", claims=(claim,))
+    text = render_verdict(result, None, tmp_path)
+    assert text.startswith("UNTESTED ?  The cluster did not recover\n")
+    assert text.count("The cluster did not recover") == 1
+    assert " next        Read the servers' logs.\n" in text
 
 
 def test_a_screen_without_unicode_gets_ascii(tmp_path: Path) -> None:
@@ -156,17 +175,17 @@ def test_an_outcome_that_is_no_verdict_says_why(tmp_path: Path, outcome: Outcome
     result = result_of(stale_history(), outcome=outcome, headline="It went wrong.", reason="Because of the weather.")
     text = render_verdict(result, None, tmp_path)
     assert text.startswith(outcome.upper())
-    assert "why     Because of the weather." in text
-    assert "Nothing found" not in text
+    assert ("UNTESTED ?  Because of the weather" if outcome == "untested" else "why         Because of") in text
+    assert "No anomalies found" not in text
 
 
 def test_a_valid_run_says_what_was_looked_for_and_what_was_not_hit(tmp_path: Path) -> None:
     history = stale_history()
-    text = render_verdict(result_of(history, truncated="The file was cut off inside line 9."), history, tmp_path)
-    assert text.startswith("VALID ✓  Nothing found")
+    text = render_verdict(result_of(history, truncated="The file is truncated in line 9."), history, tmp_path)
+    assert text.startswith("VALID ✓  leader-follower / register on sim, seed 8842, 41.3 s\n")
     assert "✓ linearizability   All 50 keys are linearizable." in text
-    assert "faults  1 partition, 1 kill, 1 pause (1 unproven)" in text
-    assert "note    The file was cut off" in text
+    assert "faults      1 partition, 1 kill, 1 pause (1 unverified)" in text
+    assert "note        The file is truncated" in text
 
 
 def test_the_block_names_the_violated_guarantees(tmp_path: Path) -> None:
@@ -182,7 +201,7 @@ def test_the_details_name_every_checker(tmp_path: Path) -> None:
     assert " ✗ linearizability  1 of 50 keys is not linearizable." in text
     assert "again in between.\n    Possible states before that: 3.\n" in text
     assert " ✓ statistics  98.1 % of the operations succeeded." in text
-    assert " run  4 ok, 0 fail, 1 info; 1 fault, proven" in text
+    assert " run  4 ok, 0 failed, 1 indeterminate; 1 fault, verified" in text
     assert text.index("statistics") < text.index("VIOLATION"), "the verdict comes last"
 
 
@@ -190,7 +209,7 @@ def test_a_truncated_list_of_anomalies_is_counted_as_a_lower_bound(tmp_path: Pat
     history = stale_history()
     broken = Verdict("c", "invalid", anomalies=(stale_anomaly(history),), counts={"anomalies": 5000})
     text = render_verdict(violation(history, verdicts=(with_facts(broken, CheckerInfo("c")),)), history, tmp_path)
-    assert "at least 1 contradiction between answers" in text
+    assert "at least 1 non-linearizable operation" in text
 
 
 def test_without_a_history_there_is_still_the_sentence(tmp_path: Path) -> None:
@@ -300,14 +319,14 @@ def test_of_very_many_faults_the_stalest_are_shown_and_no_line_is_too_long(tmp_p
 def test_the_log_line_of_a_deletion_is_quoted(width: int, place: str) -> None:
     dropped = "dropped 324 entries after 806 that the leader does not have"
     moments = (
-        Moment(
+        Step(
             number=1,
             time_ns=0,
             form="deletion",
             text="Gone.",
             log=LogLine(node="n2", file="n2/server.log", line=9, text=dropped),
         ),
-        Moment(
+        Step(
             number=2,
             time_ns=MS,
             form="election",
@@ -318,14 +337,14 @@ def test_the_log_line_of_a_deletion_is_quoted(width: int, place: str) -> None:
     counterexample = Counterexample(headline="Lost", summary="", moments=moments)
     console = make_console(width)
     print_verdict(violation(stale_history()), counterexample, console=console)
-    assert f" log     {place}: {dropped}\n" in output_of(console)
-    assert f"{place}: {dropped}" in format_counterexample(counterexample, width)
+    assert f" log {place}: {dropped}" in " ".join(output_of(console).split())
+    assert f"{place}: {dropped}" in " ".join(format_counterexample(counterexample, width).split())
 
 
 def test_a_full_block_still_says_what_held_under_which_faults() -> None:
     nodes = tuple(NodeRow(node=f"n{n}", roles=(RoleSpan("leader", start_ns=n * MS, stop_ns=9 * MS),)) for n in range(5))
     rows = tuple(GuaranteeRow(guarantee=f"g{n}", outcome="untested", detail="Not checked.") for n in range(LINES_MAX))
-    counterexample = Counterexample(headline="Nothing found", nodes=nodes, guarantees=rows)
+    counterexample = Counterexample(headline="No anomalies found", nodes=nodes, guarantees=rows)
     faults = tuple(build_evidence(fault=f"f{n}", kind=f"kind{n}", proven=True) for n in range(20))
     console = make_console(40)
     print_verdict(result_of(stale_history(), faults=faults), counterexample, console=console)

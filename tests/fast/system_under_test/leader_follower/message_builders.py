@@ -5,8 +5,8 @@ A position in a log is a version: (generation, index).
 
 from splitbrain.system_under_test.leader_follower.core.messages import (
     NO_VERSION,
-    AppendAnswer,
     AppendRequest,
+    AppendResponse,
     PrepareRequest,
     VoteRequest,
 )
@@ -28,7 +28,7 @@ def append_request(generation, *, previous=NO_VERSION, entries=(), commit_index=
 
 def acknowledgement(generation, *, index, round=0):
     """Build a follower's answer that its log equals the leader's up to `index`."""
-    return AppendAnswer(generation=generation, matched=True, index=index, round=round)
+    return AppendResponse(generation=generation, matched=True, index=index, round=round)
 
 
 def vote_request(generation, *, log_end=NO_VERSION, pre_vote=False, released=0):

@@ -85,7 +85,7 @@ def test_overlapping_faults_are_not_counted_twice() -> None:
     assert figures.acked_per_s_outside == 1 / 2.0
 
 
-def test_writes_of_a_replaced_leader_are_told_apart_by_whether_it_could_know() -> None:
+def test_writes_of_a_replaced_leader_are_distinguished_by_whether_it_could_know() -> None:
     figures = measure(RUN, make_result())
     assert (figures.deposed_acks, figures.deposed_acks_clear) == (3, 1)
 

@@ -54,7 +54,7 @@ def test_several_bugs_are_named_with_commas():
 
 
 def test_an_unknown_bug_is_rejected_by_name():
-    with pytest.raises(ValueError, match="there is no planted bug 'no-fence'"):
+    with pytest.raises(ValueError, match="there is no seeded bug 'no-fence'"):
         Configuration("n1", NODES, bug="no-fence")
 
 

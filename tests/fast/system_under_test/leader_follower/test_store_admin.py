@@ -38,17 +38,17 @@ def test_the_status_is_formatted_as_text():
 
 
 @pytest.mark.parametrize(
-    ("answer", "expected"),
+    ("response", "expected"),
     [
-        (None, ("no answer", 2)),
+        (None, ("no response", 2)),
         ({"status": "ok", "value": "n2"}, ("done", 0)),
         ({"status": "refused", "error": "not-leader", "leader": "n3"}, ("refused: not-leader; the leader is n3", 1)),
         ({"status": "refused", "error": "change-in-progress", "leader": None}, ("refused: change-in-progress", 1)),
         ({"status": "indeterminate", "error": "not-transferred"}, ("indeterminate: not-transferred", 2)),
     ],
 )
-def test_each_answer_has_a_message_and_an_exit_code(answer, expected):
-    assert admin.interpret_answer("transfer", answer) == expected
+def test_each_response_has_a_message_and_an_exit_code(response, expected):
+    assert admin.interpret_response("transfer", response) == expected
 
 
 @pytest.mark.parametrize(
@@ -65,4 +65,4 @@ def test_bad_arguments_are_rejected(arguments, monkeypatch, capsys):
 def test_an_unreachable_node_is_reported(monkeypatch, capsys):
     monkeypatch.setattr("sys.argv", ["admin", "127.0.0.1:1", "status"])
     assert admin.main() == 2
-    assert capsys.readouterr().out == "no answer\n"
+    assert capsys.readouterr().out == "no response\n"

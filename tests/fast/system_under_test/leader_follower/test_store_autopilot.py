@@ -55,7 +55,7 @@ def test_with_the_bug_a_leader_alone_removes_everybody_else_and_is_its_own_major
     assert (node.state.members, node.state.commit_index) == (("n1",), node.state.log.last_index)
 
 
-def test_a_non_member_is_invited_and_added_when_it_answers():
+def test_a_non_member_is_invited_and_added_when_it_responds():
     node = leader(**OPTIONS | {"members": "n1,n2"})
     receive_answer(node, "n2", 650)
     effects = node.handle(Tick(), 660 * MS)

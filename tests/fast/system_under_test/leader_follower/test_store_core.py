@@ -7,8 +7,8 @@ The second argument of `handle` is the time in nanoseconds. A request starts wit
 import pytest
 
 from splitbrain.system_under_test.leader_follower.core.messages import (
-    AppendAnswer,
     AppendRequest,
+    AppendResponse,
     DiskFull,
     Entry,
     Flush,
@@ -20,7 +20,7 @@ from splitbrain.system_under_test.leader_follower.core.messages import (
     Send,
     Started,
     Tick,
-    VoteAnswer,
+    VoteResponse,
 )
 from tests.fast.system_under_test.leader_follower.message_builders import (
     acknowledgement,
@@ -62,10 +62,10 @@ def test_a_vote_is_saved_before_it_is_given_and_given_once():
     first = node.handle(Received("n2", vote_request(generation=3)), 1)
     assert first[-2:] == [
         SaveHardState(generation=3, vote="n2"),
-        Send("n2", VoteAnswer(generation=3, granted=True, pre_vote=False)),
+        Send("n2", VoteResponse(generation=3, granted=True, pre_vote=False)),
     ]
     second = node.handle(Received("n3", vote_request(generation=3)), 2)
-    assert second == [Send("n3", VoteAnswer(generation=3, granted=False, pre_vote=False))]
+    assert second == [Send("n3", VoteResponse(generation=3, granted=False, pre_vote=False))]
 
 
 def test_a_pre_vote_is_rejected_while_a_leader_is_alive():
@@ -73,9 +73,9 @@ def test_a_pre_vote_is_rejected_while_a_leader_is_alive():
     node.handle(Started(), 0)
     node.handle(Received("n2", append_request(generation=1)), 10 * MS)
     pre_vote = Received("n3", vote_request(generation=2, pre_vote=True))
-    assert node.handle(pre_vote, 300 * MS) == [Send("n3", VoteAnswer(generation=1, granted=False, pre_vote=True))]
+    assert node.handle(pre_vote, 300 * MS) == [Send("n3", VoteResponse(generation=1, granted=False, pre_vote=True))]
     # Now the leader has been silent for longer than the election timeout of 300 ms.
-    assert node.handle(pre_vote, 311 * MS) == [Send("n3", VoteAnswer(generation=2, granted=True, pre_vote=True))]
+    assert node.handle(pre_vote, 311 * MS) == [Send("n3", VoteResponse(generation=2, granted=True, pre_vote=True))]
 
 
 def test_an_entry_of_an_old_generation_is_not_committed_by_counting():
@@ -102,7 +102,7 @@ def test_a_leader_read_waits_for_an_entry_of_its_own_generation_and_a_round():
     stale = node.handle(Received("n3", acknowledgement(generation, index=0, round=1)), 457 * MS)
     assert not of_type(stale, Reply)
     answered = of_type(node.handle(Received("n2", acknowledgement(generation, index=1, round=2)), 458 * MS), Reply)
-    assert [reply.answer["status"] for reply in answered] == ["ok"]
+    assert [reply.response["status"] for reply in answered] == ["ok"]
 
 
 def test_a_leader_read_in_async_mode_asks_no_follower_but_waits_for_the_commit_of_the_log():
@@ -113,17 +113,17 @@ def test_a_leader_read_in_async_mode_asks_no_follower_but_waits_for_the_commit_o
     node.handle(Persisted(generation=generation, index=1), 454 * MS)
     assert node.wants_flush()
     effects = node.handle(Flush(), 455 * MS)
-    assert [reply.answer["status"] for reply in of_type(effects, Reply)] == ["ok"]
+    assert [reply.response["status"] for reply in of_type(effects, Reply)] == ["ok"]
     assert not of_type(effects, Send)
 
 
-def test_a_follower_read_is_answered_at_once_by_anybody_and_a_leader_read_only_by_a_leader():
+def test_a_follower_read_is_served_immediately_by_anybody_and_a_leader_read_only_by_a_leader():
     node = make_node()
     generation = elect(node)
 
     def statuses(mode):
         effects = node.handle(Request((1, 1), "read", "x", mode=mode), 454 * MS)
-        return [reply.answer["status"] for reply in of_type(effects, Reply)]
+        return [reply.response["status"] for reply in of_type(effects, Reply)]
 
     assert statuses("follower") == ["ok"]
     assert statuses("leader") == []
@@ -147,7 +147,7 @@ def test_a_leader_that_steps_down_leaves_writes_indeterminate_and_rejects_reads(
     node.handle(Request((1, 1), "write", "x", 5), 453 * MS)
     node.handle(Request((1, 2), "read", "x"), 453 * MS)
     effects = node.handle(Received("n3", append_request(generation + 1)), 454 * MS)
-    statuses = {reply.reference[1]: reply.answer["status"] for reply in of_type(effects, Reply)}
+    statuses = {reply.reference[1]: reply.response["status"] for reply in of_type(effects, Reply)}
     assert statuses == {1: "indeterminate", 2: "refused"}
 
 
@@ -159,7 +159,7 @@ def test_entries_of_an_older_generation_are_rejected_only_with_fencing(fencing):
     stale = append_request(generation=4, entries=[Entry(4, 1, None)])
     effects = node.handle(Received("n1", stale), 2)
     if fencing:
-        assert effects == [Send("n1", AppendAnswer(generation=5, matched=False, index=0, round=0))]
+        assert effects == [Send("n1", AppendResponse(generation=5, matched=False, index=0, round=0))]
         assert node.state.log.last_index == 0
     else:
         assert node.state.log.last_index == 1
@@ -175,7 +175,7 @@ def appends_sent(effects, to):
     return appends
 
 
-def test_writes_of_one_turn_go_in_one_message_and_the_next_does_not_wait_for_its_answer():
+def test_writes_of_one_turn_go_in_one_message_and_the_next_does_not_wait_for_its_response():
     node = make_node()
     generation = elect(node)
     node.handle(Received("n2", acknowledgement(generation, index=1, round=1)), 453 * MS)
@@ -210,15 +210,15 @@ def test_a_token_of_an_older_generation_is_not_compared_by_index():
     assert node.handle(Request((1, 1), "read", "x", mode="session", token=(2, 5)), 2) == []
     assert of_type(node.handle(Request((1, 2), "read", "x", mode="session", token=(1, 9)), 3), Reply)
     expired = of_type(node.handle(Tick(), 1003 * MS), Reply)
-    assert [reply.answer["error"] for reply in expired] == ["not-caught-up"]
+    assert [reply.response["error"] for reply in expired] == ["not-caught-up"]
 
 
-def test_a_full_disk_rejects_writes_and_a_follower_still_answers_its_leader():
+def test_a_full_disk_rejects_writes_and_a_follower_still_responds_to_its_leader():
     node = make_node()
     elect(node)
     node.handle(DiskFull(full=True), 453 * MS)
     refused = of_type(node.handle(Request((1, 1), "write", "x", 5), 454 * MS), Reply)
-    assert [reply.answer["error"] for reply in refused] == ["disk-full"]
+    assert [reply.response["error"] for reply in refused] == ["disk-full"]
     follower = make_node("n2")
     follower.handle(Started(), 0)
     follower.handle(DiskFull(full=True), 1)
@@ -235,7 +235,7 @@ def test_a_write_that_times_out_is_indeterminate():
     for time_ms in range(460, 1500, 20):
         node.handle(Received("n2", acknowledgement(generation, index=2)), time_ms * MS)
         replies += of_type(node.handle(Tick(), time_ms * MS), Reply)
-    assert [(reply.answer["status"], reply.answer["error"]) for reply in replies] == [
+    assert [(reply.response["status"], reply.response["error"]) for reply in replies] == [
         ("indeterminate", "not-replicated")
     ]
 
@@ -248,7 +248,7 @@ def test_a_cas_is_decided_when_it_is_applied_and_distinguishes_true_from_1():
     node.handle(Request((1, 2), "cas", "x", [True, 5]), 2)
     node.handle(Request((1, 3), "cas", "x", [1, 6]), 2)
     replies = of_type(node.handle(Persisted(generation=1, index=4), 3), Reply)
-    assert [(reply.answer["status"], reply.answer["value"], reply.answer["version"]) for reply in replies] == [
+    assert [(reply.response["status"], reply.response["value"], reply.response["version"]) for reply in replies] == [
         ("ok", 1, (1, 2)),
         ("mismatch", 1, (1, 2)),
         ("ok", 6, (1, 4)),

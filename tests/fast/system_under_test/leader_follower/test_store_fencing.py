@@ -17,7 +17,7 @@ def ask(node, generation, f="write", value=5):
 
 
 def statuses_and_errors(effects):
-    return [(reply.answer["status"], reply.answer.get("error")) for reply in of_type(effects, Reply)]
+    return [(reply.response["status"], reply.response.get("error")) for reply in of_type(effects, Reply)]
 
 
 @pytest.mark.parametrize(("f", "value"), [("write", 5), ("delete", None), ("open", None), ("transfer", None)])
@@ -36,7 +36,7 @@ def test_a_fenced_leader_leaves_pending_writes_indeterminate():
     node = make_node()
     generation = elect(node)
     node.handle(Request((1, 7), "write", "x", 5), 455 * MS)
-    statuses = {reply.reference[1]: reply.answer["status"] for reply in of_type(ask(node, generation + 1), Reply)}
+    statuses = {reply.reference[1]: reply.response["status"] for reply in of_type(ask(node, generation + 1), Reply)}
     assert statuses == {7: "indeterminate", 1: "refused"}
 
 

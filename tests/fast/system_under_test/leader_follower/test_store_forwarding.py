@@ -4,7 +4,7 @@ import pytest
 
 from splitbrain.system_under_test.leader_follower.core.messages import (
     Forward,
-    ForwardAnswer,
+    ForwardResponse,
     Received,
     Reply,
     Request,
@@ -24,28 +24,30 @@ COMMAND = ["once", 12, 1, ["increment", "x", 3]]
 
 
 def forward_answers(effects):
-    return [effect.message for effect in of_type(effects, Send) if isinstance(effect.message, ForwardAnswer)]
+    return [effect.message for effect in of_type(effects, Send) if isinstance(effect.message, ForwardResponse)]
 
 
-def test_a_follower_forwards_a_command_and_relays_the_answer():
+def test_a_follower_forwards_a_command_and_relays_the_response():
     node = follower()
     (sent,) = forwarded(node.handle(REQUEST, 2 * MS))
     assert sent.to == "n2"
     assert sent.message.generation == 4
     assert sent.message.command == COMMAND
-    answer = {"status": "ok", "value": 3, "node": "n2"}
-    reply = node.handle(Received("n2", ForwardAnswer(sent.message.number, answer)), 3 * MS)
-    assert of_type(reply, Reply) == [Reply((1, 5), answer)]
-    assert node.handle(Received("n2", ForwardAnswer(sent.message.number, answer)), 4 * MS) == []
+    response = {"status": "ok", "value": 3, "node": "n2"}
+    reply = node.handle(Received("n2", ForwardResponse(sent.message.number, response)), 3 * MS)
+    assert of_type(reply, Reply) == [Reply((1, 5), response)]
+    assert node.handle(Received("n2", ForwardResponse(sent.message.number, response)), 4 * MS) == []
 
 
-def test_a_command_that_the_leader_does_not_answer_is_indeterminate():
+def test_a_command_that_the_leader_does_not_respond_is_indeterminate():
     node = follower(wait_ms=200)
     assert forwarded(node.handle(REQUEST, 2 * MS))
     assert node.next_deadline_ns() == 202 * MS
     (reply,) = of_type(node.handle(Tick(), 202 * MS), Reply)
-    assert (reply.answer["status"], reply.answer["error"]) == ("indeterminate", "leader-silent")
-    assert node.handle(Received("n2", ForwardAnswer(node.state.last_forward_number, {"status": "ok"})), 203 * MS) == []
+    assert (reply.response["status"], reply.response["error"]) == ("indeterminate", "leader-silent")
+    assert (
+        node.handle(Received("n2", ForwardResponse(node.state.last_forward_number, {"status": "ok"})), 203 * MS) == []
+    )
 
 
 def test_a_command_is_indeterminate_as_soon_as_the_leader_changes():
@@ -54,7 +56,7 @@ def test_a_command_is_indeterminate_as_soon_as_the_leader_changes():
     node.handle(Received("n3", append_request(generation=5, round=1)), 9 * MS)
     assert node.next_deadline_ns() == 9 * MS
     (reply,) = of_type(node.handle(Tick(), 9 * MS), Reply)
-    assert (reply.answer["status"], reply.answer["error"]) == ("indeterminate", "leader-silent")
+    assert (reply.response["status"], reply.response["error"]) == ("indeterminate", "leader-silent")
 
 
 def test_without_a_leader_or_the_switch_a_command_is_rejected():
@@ -63,12 +65,12 @@ def test_without_a_leader_or_the_switch_a_command_is_rejected():
     for node in (leaderless, follower(forward=False)):
         effects = node.handle(REQUEST, 2 * MS)
         assert forwarded(effects) == []
-        assert [reply.answer["error"] for reply in of_type(effects, Reply)] == ["not-leader"]
+        assert [reply.response["error"] for reply in of_type(effects, Reply)] == ["not-leader"]
 
 
 def test_reads_are_not_forwarded():
     effects = follower().handle(Request((1, 5), "read", "x"), 2 * MS)
-    assert [reply.answer["error"] for reply in of_type(effects, Reply)] == ["not-leader"]
+    assert [reply.response["error"] for reply in of_type(effects, Reply)] == ["not-leader"]
 
 
 def test_the_number_of_pending_forwarded_commands_is_limited(monkeypatch):
@@ -76,7 +78,7 @@ def test_the_number_of_pending_forwarded_commands_is_limited(monkeypatch):
     node = follower()
     effects = [node.handle(REQUEST._replace(reference=(1, number)), 2 * MS) for number in range(3)]
     assert [len(forwarded(batch)) for batch in effects] == [1, 1, 0]
-    assert [reply.answer["error"] for reply in of_type(effects[2], Reply)] == ["busy"]
+    assert [reply.response["error"] for reply in of_type(effects[2], Reply)] == ["busy"]
 
 
 def test_the_leader_appends_a_duplicated_command_once():
@@ -96,12 +98,12 @@ def test_a_command_for_another_generation_is_rejected(difference):
     node = make_node()
     generation = elect(node)
     before = node.state.log.last_index
-    (answer,) = forward_answers(
+    (response,) = forward_answers(
         node.handle(Received("n2", Forward(generation=generation + difference, number=77, command=COMMAND)), 500 * MS)
     )
-    assert answer.number == 77
-    assert answer.answer["status"] == "refused"
-    assert answer.answer["error"] == "not-leader"
+    assert response.number == 77
+    assert response.response["status"] == "refused"
+    assert response.response["error"] == "not-leader"
     assert node.state.log.last_index == before
 
 
@@ -110,5 +112,5 @@ def test_a_leader_that_steps_down_leaves_forwarded_commands_indeterminate():
     generation = elect(node)
     node.handle(Received("n2", Forward(generation=generation, number=77, command=COMMAND)), 500 * MS)
     effects = node.handle(Received("n3", append_request(generation + 1, round=1)), 501 * MS)
-    (answer,) = forward_answers(effects)
-    assert (answer.number, answer.answer["status"]) == (77, "indeterminate")
+    (response,) = forward_answers(effects)
+    assert (response.number, response.response["status"]) == (77, "indeterminate")

@@ -12,7 +12,7 @@ from splitbrain.system_under_test.leader_follower.core.messages import (
     Request,
     Started,
     Tick,
-    VoteAnswer,
+    VoteResponse,
 )
 from splitbrain.system_under_test.leader_follower.core.state import FreshnessTarget
 from tests.fast.system_under_test.leader_follower.message_builders import (
@@ -39,7 +39,7 @@ def leader(**options):
 def read_outcomes(node, mode, time_ms, wall_ms=0):
     """Read at a time, and return the error or status of each immediate reply. A read that must wait has none."""
     effects = node.handle(Request((1, 1), "read", "x", mode=mode), time_ms * MS, wall_ms * MS)
-    return [reply.answer.get("error", reply.answer["status"]) for reply in of_type(effects, Reply)]
+    return [reply.response.get("error", reply.response["status"]) for reply in of_type(effects, Reply)]
 
 
 # ── schedules ────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -91,7 +91,7 @@ def follower_trusts_the_arrival_time(patch):
         (follower_trusts_the_arrival_time, {"modes": ("write", "bounded"), "max_lag_ms": 70}),
     ],
 )
-def test_random_schedules_detect_the_mistake(mistake, options, monkeypatch):
+def test_random_schedules_detect_the_bug(mistake, options, monkeypatch):
     mistake(monkeypatch)
     for seed in range(400):
         try:
@@ -111,7 +111,7 @@ def test_a_follower_grants_no_vote_during_a_lease(pre_vote):
     node.handle(Received("n1", append_request(generation=1, round=1)), 100 * MS)
     request = vote_request(generation=2, log_end=(5, 5), pre_vote=pre_vote)
     (rejection,) = node.handle(Received("n3", request), 499 * MS)
-    assert rejection.message == VoteAnswer(generation=1, granted=False, pre_vote=pre_vote)
+    assert rejection.message == VoteResponse(generation=1, granted=False, pre_vote=pre_vote)
     assert node.state.generation == 1
     assert node.handle(Received("n3", request), 500 * MS)[-1].message.granted
 
@@ -171,7 +171,7 @@ def test_a_leader_whose_lease_has_expired_asks_a_majority():
     assert node.wants_flush()
     node.handle(Flush(), 901 * MS)
     effects = node.handle(Received("n3", acknowledgement(generation=1, index=1, round=2)), 902 * MS)
-    assert [reply.answer["status"] for reply in of_type(effects, Reply)] == ["ok"]
+    assert [reply.response["status"] for reply in of_type(effects, Reply)] == ["ok"]
 
 
 def test_a_new_leader_does_not_serve_by_lease_before_it_has_committed_something():
@@ -197,8 +197,8 @@ def test_a_wall_clock_that_is_set_back_makes_the_lease_longer():
     node = make_node(lease="wall", lease_ms=300)
     node.handle(Started(), 0, 0)
     node.handle(Tick(), 450 * MS, 9000 * MS)
-    node.handle(Received("n2", VoteAnswer(generation=1, granted=True, pre_vote=True)), 451 * MS, 9001 * MS)
-    node.handle(Received("n2", VoteAnswer(generation=1, granted=True, pre_vote=False)), 452 * MS, 9002 * MS)
+    node.handle(Received("n2", VoteResponse(generation=1, granted=True, pre_vote=True)), 451 * MS, 9001 * MS)
+    node.handle(Received("n2", VoteResponse(generation=1, granted=True, pre_vote=False)), 452 * MS, 9002 * MS)
     node.handle(Persisted(generation=1, index=1), 453 * MS, 9003 * MS)
     node.handle(Received("n2", acknowledgement(generation=1, index=1, round=1)), 455 * MS, 9005 * MS)
     assert read_outcomes(node, "lease", 1000, wall_ms=8000) == ["ok"]
@@ -215,7 +215,7 @@ def test_leader_local_reads_ask_nobody_and_are_rejected_by_followers():
     assert read_outcomes(node, "leader-local", 1) == ["not-leader"]
 
 
-def test_a_follower_is_as_fresh_as_its_latest_answer_that_is_vouched_for():
+def test_a_follower_is_as_fresh_as_its_latest_response_that_is_vouched_for():
     node = make_node("n2", max_lag_ms=200)
     node.handle(Started(), 0)
     node.handle(Received("n1", append_request(generation=1, round=1)), 100 * MS)
@@ -226,7 +226,7 @@ def test_a_follower_is_as_fresh_as_its_latest_answer_that_is_vouched_for():
     assert read_outcomes(node, "bounded", 301) == ["too-stale"]
 
 
-def test_a_vouched_answer_counts_once_everything_committed_then_is_applied():
+def test_a_vouched_response_counts_once_everything_committed_then_is_applied():
     node = make_node("n2", max_lag_ms=500)
     node.handle(Started(), 0)
     node.handle(Received("n1", append_request(generation=1, round=1)), 100 * MS)
@@ -253,7 +253,7 @@ def test_delayed_heartbeats_do_not_make_a_follower_fresh():
     assert read_outcomes(node, "bounded", 5001) == ["too-stale"]
 
 
-def test_the_leader_vouches_for_an_answer_after_a_majority_answered_a_later_round():
+def test_the_leader_vouches_for_a_response_after_a_majority_acknowledged_a_later_round():
     node = leader()
     progress = node.state.followers["n2"]
     assert (progress.vouched_round, progress.pending_vouch) == (0, (1, 2))

@@ -14,7 +14,7 @@ from splitbrain.system_under_test.leader_follower.core.messages import (
     StandNow,
     Started,
     Tick,
-    VoteAnswer,
+    VoteResponse,
 )
 from splitbrain.system_under_test.leader_follower.core.status import describe_node
 from tests.fast.system_under_test.leader_follower.message_builders import (
@@ -39,7 +39,7 @@ def ask(node, f, name, time_ms=460, number=1):
 
 def outcomes(effects):
     """Return the error of each reply, or its status if it has no error."""
-    return [reply.answer.get("error", reply.answer["status"]) for reply in of_type(effects, Reply)]
+    return [reply.response.get("error", reply.response["status"]) for reply in of_type(effects, Reply)]
 
 
 # ── adding and removing ──────────────────────────────────────────────────────────────────────────────────────────────
@@ -125,7 +125,7 @@ def test_a_leader_that_removes_itself_does_not_count_itself_and_steps_down_when_
         assert node.handle(Tick(), time_ms * MS) == []
 
 
-def test_a_removed_node_is_dropped_and_its_answers_are_not_counted():
+def test_a_removed_node_is_dropped_and_its_responses_are_not_counted():
     node = leader()
     ask(node, "remove-node", "n3")
     make_durable(node, 2, "n1", "n2")
@@ -140,9 +140,9 @@ def test_a_node_whose_removal_is_uncommitted_campaigns_without_its_own_vote():
     node = make_node(entries=entries, generation=1)
     node.handle(Started(), 0)
     assert {send.to for send in of_type(node.handle(Tick(), 450 * MS), Send)} == {"n2", "n3"}
-    node.handle(Received("n2", VoteAnswer(generation=2, granted=True, pre_vote=True)), 451 * MS)
+    node.handle(Received("n2", VoteResponse(generation=2, granted=True, pre_vote=True)), 451 * MS)
     assert node.state.role == "pre-candidate"
-    node.handle(Received("n3", VoteAnswer(generation=2, granted=True, pre_vote=True)), 452 * MS)
+    node.handle(Received("n3", VoteResponse(generation=2, granted=True, pre_vote=True)), 452 * MS)
     assert node.state.role == "candidate"
 
 
@@ -234,7 +234,7 @@ def test_a_transfer_reports_that_another_node_won():
     ]
 
 
-def test_a_transfer_to_the_leader_itself_succeeds_at_once():
+def test_a_transfer_to_the_leader_itself_succeeds_immediately():
     assert ask(leader(), "transfer", "n1") == ["ok"]
 
 

@@ -151,7 +151,7 @@ def key_for(f):
 
 @pytest.mark.parametrize("first", ["write", "append", "add", "enqueue", "acquire"])
 @pytest.mark.parametrize("then", OPERATIONS)
-def test_an_operation_on_another_kind_of_object_is_rejected_and_changes_nothing(first, then, machine):
+def test_an_operation_on_another_type_of_object_is_rejected_and_changes_nothing(first, then, machine):
     machine.do(first, value=OPERATIONS[first])
     before = machine.store.dump()["objects"]
     outcome = machine.do(then, key_for(then), OPERATIONS[then])
@@ -200,7 +200,7 @@ def test_later_writes_do_not_change_the_result_of_a_read(machine):
 
 
 @pytest.mark.parametrize("f", ["append", "add", "enqueue"])
-def test_an_object_cannot_grow_too_large_for_an_answer(f, machine):
+def test_an_object_cannot_grow_too_large_for_a_response(f, machine):
     for count in itertools.count():
         outcome = machine.do(f, value=f"{count:08d}" * 1000)  # distinct elements of 8,000 characters
         if outcome.error:
@@ -220,7 +220,7 @@ def test_a_dequeue_makes_room_in_a_full_queue(machine):
     assert [machine.do("enqueue", value="x" * 8000).error for _ in range(2)] == [None, "too-large"]
 
 
-def test_a_transaction_whose_answer_would_not_fit_is_rejected_whole(machine):
+def test_a_transaction_whose_response_would_not_fit_is_rejected_whole(machine):
     while machine.do("append", value="x" * 8000).error is None:
         pass
     assert machine.do("txn", None, [["r", "k", None], ["w", "x", 1]]).error is None
@@ -320,7 +320,7 @@ def test_every_client_operation_is_a_command():
 # ── sessions ─────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_a_repeated_request_gets_its_first_answer_and_is_applied_once(machine):
+def test_a_repeated_request_gets_its_first_response_and_is_applied_once(machine):
     session = machine.do("open", None).value
     first = machine.do("increment", value=5, session=(session, 1))
     machine.do("write", value=100)
@@ -329,7 +329,7 @@ def test_a_repeated_request_gets_its_first_answer_and_is_applied_once(machine):
     assert machine.do("increment", value=5, session=(session, 2)).value == 105
 
 
-def test_a_rejection_is_remembered_like_any_answer(machine):
+def test_a_rejection_is_remembered_like_any_response(machine):
     session = machine.do("open", None).value
     assert machine.do("dequeue", session=(session, 1)).error == "empty"
     machine.do("enqueue", value=1)
@@ -360,7 +360,7 @@ def test_the_least_recently_used_session_expires_when_there_are_too_many(machine
     assert machine.read() == 1
 
 
-def test_a_request_whose_answer_is_too_large_to_remember_is_still_applied_once(machine):
+def test_a_request_whose_response_is_too_large_to_remember_is_still_applied_once(machine):
     session = machine.do("open", None).value
     machine.do("append", value="x" * REMEMBERED_BYTES_MAX)
     parts = [["append", "k", 2], ["r", "k", None]]

@@ -2,17 +2,17 @@
 
 from splitbrain.system_under_test.leader_follower.core import paxos
 from splitbrain.system_under_test.leader_follower.core.messages import (
-    AcceptAnswer,
     AcceptRequest,
+    AcceptResponse,
     Decided,
     Entry,
-    PrepareAnswer,
+    PrepareResponse,
     Received,
     SaveHardState,
     Send,
     Started,
     Tick,
-    VoteAnswer,
+    VoteResponse,
 )
 from splitbrain.system_under_test.leader_follower.core.state import PaxosPromise
 from splitbrain.system_under_test.leader_follower.server.state_files import load_hard_state, save_hard_state
@@ -46,7 +46,7 @@ def prepare_answer(
         promised_number = number
     accepted_number, accepted_by, leader = accepted
     last_generation, last_index = log_end
-    return PrepareAnswer(
+    return PrepareResponse(
         generation=generation,
         number=number,
         granted=granted,
@@ -61,15 +61,15 @@ def prepare_answer(
 
 def answer_to(node, sender, message, time_ns):
     """Deliver a message, and return the only message that the node sends in return."""
-    ((_, answer),) = sent(node.handle(Received(sender, message), time_ns))
-    return answer
+    ((_, response),) = sent(node.handle(Received(sender, message), time_ns))
+    return response
 
 
 def proposer(**options):
     """Return n1 of three and its effects, after it has won the pre-vote and begun ballot 1 of generation 1."""
     node = paxos_node(**options)
     node.handle(Tick(), 450 * MS)
-    pre_vote = VoteAnswer(generation=node.state.generation + 1, granted=True, pre_vote=True)
+    pre_vote = VoteResponse(generation=node.state.generation + 1, granted=True, pre_vote=True)
     effects = node.handle(Received("n2", pre_vote), 451 * MS)
     return node, effects
 
@@ -80,10 +80,10 @@ def proposer(**options):
 def test_a_promise_is_saved_before_it_is_sent_and_includes_the_end_of_the_log():
     node = paxos_node("n2", entries=[Entry(1, 1, None)], generation=1)
     effects = node.handle(Received("n1", prepare_request(generation=2, number=3)), 1)
-    saved, answer = effects[-2:]
+    saved, response = effects[-2:]
     # A vote is [promised number, its proposer, accepted number, its proposer, accepted leader].
     assert saved == SaveHardState(generation=2, vote=[3, "n1", 0, "", ""])
-    assert answer == Send("n1", prepare_answer(3, generation=2, log_end=(1, 1)))
+    assert response == Send("n1", prepare_answer(3, generation=2, log_end=(1, 1)))
 
 
 def test_a_smaller_ballot_is_rejected_with_the_larger_one():
@@ -92,7 +92,7 @@ def test_a_smaller_ballot_is_rejected_with_the_larger_one():
     effects = node.handle(Received("n1", prepare_request(generation=1, number=4)), 2)
     assert sent(effects) == [("n1", prepare_answer(4, granted=False, promised_number=5))]
     effects = node.handle(Received("n1", AcceptRequest(generation=1, number=4, leader="n1")), 3)
-    assert sent(effects) == [("n1", AcceptAnswer(generation=1, number=4, granted=False))]
+    assert sent(effects) == [("n1", AcceptResponse(generation=1, number=4, granted=False))]
 
 
 def test_an_accepted_proposal_survives_a_restart_and_is_reported_to_later_ballots():
@@ -101,13 +101,13 @@ def test_an_accepted_proposal_survives_a_restart_and_is_reported_to_later_ballot
     effects = node.handle(Received("n1", AcceptRequest(generation=1, number=1, leader="n3")), 2)
     assert effects == [
         SaveHardState(generation=1, vote=[1, "n1", 1, "n1", "n3"]),
-        Send("n1", AcceptAnswer(generation=1, number=1, granted=True)),
+        Send("n1", AcceptResponse(generation=1, number=1, granted=True)),
     ]
     restarted = paxos_node("n2", generation=1, vote=effects[0].vote)
-    answer = answer_to(restarted, "n3", prepare_request(generation=1, number=2), time_ns=1)
-    assert answer.accepted_number == 1
-    assert answer.accepted_by == "n1"
-    assert answer.leader == "n3"
+    response = answer_to(restarted, "n3", prepare_request(generation=1, number=2), time_ns=1)
+    assert response.accepted_number == 1
+    assert response.accepted_by == "n1"
+    assert response.leader == "n3"
 
 
 def test_the_acceptor_state_round_trips_through_the_disk():
@@ -119,8 +119,8 @@ def test_the_acceptor_state_round_trips_through_the_disk():
 
 def test_an_older_generation_is_rejected_with_the_newer_one():
     node = paxos_node("n2", generation=7)
-    answer = answer_to(node, "n1", prepare_request(generation=6, number=9), time_ns=1)
-    assert (answer.generation, answer.granted) == (7, False)
+    response = answer_to(node, "n1", prepare_request(generation=6, number=9), time_ns=1)
+    assert (response.generation, response.granted) == (7, False)
 
 
 def test_after_a_promise_entries_of_older_leaders_are_rejected():
@@ -132,18 +132,18 @@ def test_after_a_promise_entries_of_older_leaders_are_rejected():
 
 def test_a_proposer_that_knows_fewer_changes_of_the_membership_is_rejected():
     node = paxos_node("n2", entries=[Entry(1, 1, ["remove-node", "n3"])], generation=1)
-    answer = answer_to(node, "n3", prepare_request(generation=2, number=1), time_ns=1)
-    assert not answer.granted
-    answer = answer_to(node, "n1", prepare_request(generation=2, number=1, members_version=(1, 1)), time_ns=2)
-    assert answer.granted
+    response = answer_to(node, "n3", prepare_request(generation=2, number=1), time_ns=1)
+    assert not response.granted
+    response = answer_to(node, "n1", prepare_request(generation=2, number=1, members_version=(1, 1)), time_ns=2)
+    assert response.granted
 
 
 def test_a_saved_raft_vote_bars_the_node_from_that_generation():
     node = paxos_node("n2", generation=3, vote="n1")
-    answer = answer_to(node, "n3", prepare_request(generation=3, number=8), time_ns=1)
-    assert not answer.granted
-    answer = answer_to(node, "n3", prepare_request(generation=4, number=1), time_ns=2)
-    assert answer.granted
+    response = answer_to(node, "n3", prepare_request(generation=3, number=8), time_ns=1)
+    assert not response.granted
+    response = answer_to(node, "n3", prepare_request(generation=4, number=1), time_ns=2)
+    assert response.granted
 
 
 # ── the proposer ─────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -155,7 +155,7 @@ def test_a_proposal_goes_prepare_accept_decided():
     effects = node.handle(Received("n2", prepare_answer(1)), 452 * MS)
     assert of_type(effects, SaveHardState) == [SaveHardState(generation=1, vote=[1, "n1", 1, "n1", "n1"])]
     assert sent(effects) == [(peer, AcceptRequest(generation=1, number=1, leader="n1")) for peer in ("n2", "n3")]
-    effects = node.handle(Received("n3", AcceptAnswer(generation=1, number=1, granted=True)), 453 * MS)
+    effects = node.handle(Received("n3", AcceptResponse(generation=1, number=1, granted=True)), 453 * MS)
     assert sent(effects)[:2] == [(peer, Decided(generation=1, leader="n1")) for peer in ("n2", "n3")]
     assert node.state.role == "leader"
 
@@ -164,7 +164,7 @@ def test_the_most_up_to_date_acceptor_is_proposed_as_leader():
     node, _ = proposer()
     effects = node.handle(Received("n2", prepare_answer(1, log_end=(0, 4))), 452 * MS)
     assert {message.leader for _, message in sent(effects)} == {"n2"}
-    effects = node.handle(Received("n2", AcceptAnswer(generation=1, number=1, granted=True)), 453 * MS)
+    effects = node.handle(Received("n2", AcceptResponse(generation=1, number=1, granted=True)), 453 * MS)
     assert sent(effects) == [(peer, Decided(generation=1, leader="n2")) for peer in ("n2", "n3")]
     assert node.state.role == "follower"
 
@@ -184,11 +184,11 @@ def test_the_leader_of_the_largest_accepted_ballot_is_chosen():
     assert paxos.choose_leader(promises, "n1") == "n3"
 
 
-def test_a_refused_ballot_is_retried_with_a_higher_number_in_the_same_generation():
+def test_a_rejected_ballot_is_retried_with_a_higher_number_in_the_same_generation():
     node, _ = proposer()
     node.handle(Received("n2", prepare_answer(1, granted=False, promised_number=6)), 452 * MS)
     node.handle(Tick(), 1000 * MS)
-    effects = node.handle(Received("n3", VoteAnswer(generation=1, granted=True, pre_vote=True)), 1001 * MS)
+    effects = node.handle(Received("n3", VoteResponse(generation=1, granted=True, pre_vote=True)), 1001 * MS)
     assert sent(effects)[0] == ("n2", prepare_request(generation=1, number=7))
 
 
@@ -199,13 +199,15 @@ def test_after_a_decision_the_next_generation_is_tried():
     assert sent(effects)[0] == ("n2", vote_request(generation=2, pre_vote=True))
 
 
-def test_late_answers_to_an_earlier_ballot_are_not_counted():
+def test_late_responses_to_an_earlier_ballot_are_not_counted():
     node, _ = proposer()
     node.handle(Tick(), 1000 * MS)
-    node.handle(Received("n3", VoteAnswer(generation=1, granted=True, pre_vote=True)), 1001 * MS)
+    node.handle(Received("n3", VoteResponse(generation=1, granted=True, pre_vote=True)), 1001 * MS)
     assert node.state.proposal.number == 2
     assert not of_type(node.handle(Received("n2", prepare_answer(1)), 1002 * MS), Send)
-    assert not of_type(node.handle(Received("n2", AcceptAnswer(generation=1, number=1, granted=True)), 1003 * MS), Send)
+    assert not of_type(
+        node.handle(Received("n2", AcceptResponse(generation=1, number=1, granted=True)), 1003 * MS), Send
+    )
 
 
 def test_the_chosen_node_leads_when_it_learns_the_decision():

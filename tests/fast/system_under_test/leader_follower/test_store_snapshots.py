@@ -84,7 +84,7 @@ def write_and_snapshot(disk, durable):
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_a_power_cut_at_every_operation_loses_nothing_that_was_durable(seed):
+def test_a_power_loss_at_every_operation_loses_nothing_that_was_durable(seed):
     finished = False
     operations = 0
     while not finished:

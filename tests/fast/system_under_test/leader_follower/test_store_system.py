@@ -54,10 +54,13 @@ def test_the_command_carries_every_switch_that_concerns_the_server():
         ({"read": "bounded", "max_lag_ms": 150}, r"max_lag_ms \(150\) must be above 3 times heartbeat_ms"),
         ({"members": "n1,n3"}, "members is 'n1,n3'; it must name some of n1, n2, each once"),
         ({"members": "n1,n1"}, "each once"),
-        ({"members": "n2", "election": "none"}, "members must name n1, which leads for ever with election none"),
+        (
+            {"members": "n2", "election": "none"},
+            "members must name n1, which is the permanent leader with election none",
+        ),
     ],
 )
-def test_a_bad_switch_is_named(options, problem):
+def test_a_bad_switch_is_reported(options, problem):
     with pytest.raises(ValueError, match=problem):
         Configuration.from_options("n1", ("n1", "n2"), options)
 
@@ -90,9 +93,9 @@ def status(role="follower", leader="n1", generation=3, ready=True, lag=0):
     [
         ({"n1": status("leader"), "n2": status()}, None),
         ({"n1": status("leader"), "n2": status(), "n3": status(leader=None)}, None),
-        ({"n1": status("leader"), "n2": None}, "no answer from n2"),
+        ({"n1": status("leader"), "n2": None}, "no response from n2"),
         ({"n1": status("leader", ready=False), "n2": status()}, "no leader is ready"),
-        ({"n1": status("leader"), "n2": status("leader")}, "n1 and n2 both lead"),
+        ({"n1": status("leader"), "n2": status("leader")}, "n1 and n2 both claim to be the leader"),
         ({"n1": status("leader"), "n2": status(leader=None)}, "n2 not following n1"),
         ({"n1": status("leader", lag=4), "n2": status()}, "n2 behind n1"),
     ],

@@ -38,7 +38,7 @@ def test_a_reopened_log_has_its_entries_and_accepts_more():
     assert read_log(disk) == [entry(index) for index in (1, 2, 3, 4)]
 
 
-def test_a_torn_tail_is_cut_at_every_byte():
+def test_a_torn_tail_is_truncated_at_every_byte():
     whole = disk_with([[entry(1), entry(2)], [entry(3)], [entry(4), entry(5)]]).files["log-00000001"]
     frame_ends = [0]
     offset = 0
@@ -59,7 +59,7 @@ def test_a_torn_tail_is_cut_at_every_byte():
         assert len(read_log(disk)) == len(entries) + 1
 
 
-def test_a_tail_of_zeros_is_cut():
+def test_a_tail_of_zeros_is_truncated():
     disk = disk_with([[entry(1)]])
     disk.files["log-00000001"] += bytes(4096)
     assert read_log(disk) == [entry(1)]
@@ -74,7 +74,7 @@ def test_a_flipped_bit_anywhere_is_rejected():
             read_log(MemoryDisk({"log-00000001": bytes(damaged)}))
 
 
-def test_a_last_frame_with_holes_is_cut():
+def test_a_last_frame_with_holes_is_truncated():
     whole = disk_with([[entry(1)], [entry(2)]]).files["log-00000001"]
     last_frame = max(offset for offset in range(len(whole)) if frame_at(whole, offset))
     for hole_start in range(last_frame, len(whole) - 1):

@@ -9,8 +9,8 @@ from splitbrain.system_under_test.leader_follower.core.log import Log
 from splitbrain.system_under_test.leader_follower.core.messages import (
     Entry,
     Forward,
-    ForwardAnswer,
-    VoteAnswer,
+    ForwardResponse,
+    VoteResponse,
 )
 from splitbrain.system_under_test.leader_follower.core.replication import BATCH_BYTES, BATCH_ENTRIES
 from splitbrain.system_under_test.leader_follower.core.requests import parse_request
@@ -30,7 +30,7 @@ from tests.fast.system_under_test.leader_follower.message_builders import (
 
 MESSAGES = [
     vote_request(generation=3, log_end=(2, 17), pre_vote=True),
-    VoteAnswer(generation=3, granted=False, pre_vote=False),
+    VoteResponse(generation=3, granted=False, pre_vote=False),
     append_request(
         generation=3,
         previous=(2, 17),
@@ -169,7 +169,7 @@ def test_a_request_with_a_session_is_parsed():
 
 
 @pytest.mark.parametrize(
-    "message", [Forward(generation=3, number=77, command=["write", "x", 5]), ForwardAnswer(77, {"status": "ok"})]
+    "message", [Forward(generation=3, number=77, command=["write", "x", 5]), ForwardResponse(77, {"status": "ok"})]
 )
 def test_forwarding_messages_round_trip(message):
     (value,) = Decoder().feed(encode_message("n1", message))

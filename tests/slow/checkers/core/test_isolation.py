@@ -77,7 +77,7 @@ def test_progress_is_passed_on():
 def test_a_checker_that_hangs_is_killed_and_its_progress_is_reported():
     verdict = check_fake("sleep", seconds=4)
     assert verdict.answer == "unknown"
-    assert verdict.reason == "it did not end within its budget of 4 s and was ended; 1 of 2 keys decided."
+    assert verdict.reason == "it did not finish within its time limit of 4 s and was killed; 1 of 2 keys decided."
 
 
 def test_a_checker_that_needs_too_much_memory_is_unknown():
@@ -90,14 +90,14 @@ def test_memory_is_limited_without_what_only_linux_has(tmp_path, monkeypatch):
     (tmp_path / "sitecustomize.py").write_text(WITHOUT_LINUX)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
     monkeypatch.setattr(separate_process, "_STATUS", tmp_path / "none")
-    separate_process.end_idle_processes()
+    separate_process.terminate_idle_processes()
     assert check_fake("creep", mebibytes=50).reason == "it needed more than its 50 MiB; 1 of 2 keys decided."
     assert check_fake("answer", mebibytes=50).answer == "invalid"
 
 
 def test_a_checker_whose_process_dies_is_unknown():
     verdict = check_fake("die")
-    assert verdict.reason == "its process ended with status 9 before it had a verdict; 1 of 2 keys decided."
+    assert verdict.reason == "its process exited with status 9 without a verdict; 1 of 2 keys decided."
 
 
 def test_a_checker_that_raises_is_unknown_with_its_error():
@@ -136,7 +136,7 @@ def test_a_checker_that_never_polls_does_not_hide_the_violations_that_others_fin
 
 
 def test_a_verifier_that_never_polls_is_ended():
-    assert recheck(HISTORY, Verdict("endless", "valid"), EndlessChecker(), 0.1) == ("", f"not re-checked: {TOO_LONG}")
+    assert recheck(HISTORY, Verdict("endless", "valid"), EndlessChecker(), 0.1) == ("", f"not verified: {TOO_LONG}")
 
 
 @pytest.mark.parametrize(

@@ -34,7 +34,7 @@ def is_broken(checker, header, events):
     return checker.check(History(header, events), Budget(60)).answer == "invalid"
 
 
-def test_a_register_is_stopped_exactly_if_it_is_broken(every_prefix):
+def test_a_register_is_stopped_exactly_if_it_is_invalid(every_prefix):
     header = Header(splitbrain=1, model="cas-register", fail_cas="returned")
     stops = 0
     for seed in range(30):
@@ -55,7 +55,7 @@ def test_an_object_is_stopped_exactly_if_brute_force_finds_no_order(name, every_
 
 
 @pytest.mark.parametrize("versions", ["none", "global", "key"])
-def test_sessions_are_stopped_only_if_their_whole_history_is_broken(versions, every_prefix):
+def test_sessions_are_stopped_only_if_their_whole_history_is_invalid(versions, every_prefix):
     header = Header(splitbrain=1, model="register")
     stops = 0
     for seed in range(30):
@@ -67,7 +67,7 @@ def test_sessions_are_stopped_only_if_their_whole_history_is_broken(versions, ev
     assert stops
 
 
-def test_versions_that_a_later_answer_discredits_stop_nothing(every_prefix):
+def test_versions_that_a_later_response_contradicts_stop_nothing(every_prefix):
     script = Script(model="session")
     script.write(1, 1, (1, 9))
     script.write(1, 2, (1, 2))
@@ -78,7 +78,7 @@ def test_versions_that_a_later_answer_discredits_stop_nothing(every_prefix):
     assert find_stop(Sessions(), script.header, script.events) is None
 
 
-def test_a_compare_and_set_that_answers_false_has_replaced_nothing(every_prefix):
+def test_a_compare_and_set_that_returns_false_has_replaced_nothing(every_prefix):
     script = Script(model="cas-register")
     script.write(1, 1)
     script.event(1, "invoke", "cas", [1, 2])

@@ -1,4 +1,4 @@
-"""Checkers of counters, queues and locks against every order, on small random histories; every certificate re-checked.
+"""Checkers of counters, queues and locks against every order, on small random histories; every certificate verified.
 
 Small histories are checked in bundles: each has its own key and processes within one larger history.
 The fake objects sometimes misbehave, so that both answers are frequent.

@@ -1,4 +1,4 @@
-"""Durability against its definition, on small random histories; every certificate re-checked.
+"""Durability against its definition, on small random histories; every certificate verified.
 
 Small histories are checked in bundles: each has its own key and processes within one larger history.
 """

@@ -55,7 +55,7 @@ def test_a_model_in_a_file_is_listed_with_its_summary(plugin, capsys):
     assert "a queue that holds two: offer, take" in capsys.readouterr().out
 
 
-def test_it_is_checked_and_rechecked_by_its_own_checkers(plugin, check):
+def test_it_is_checked_and_verified_by_its_own_checkers(plugin, check):
     code, verdicts = check([*OFFERS, ("take", None, "a")], "--plugin", plugin, "--model", "small-queue")
     assert code == 0
     for name in ("linearizability", "unique-ids"):
@@ -63,7 +63,7 @@ def test_it_is_checked_and_rechecked_by_its_own_checkers(plugin, check):
         assert "not_rechecked" not in verdicts[name]
 
 
-def test_its_fast_rule_needs_no_search_and_is_rechecked(plugin, check):
+def test_its_fast_rule_needs_no_search_and_is_verified(plugin, check):
     code, verdicts = check([*OFFERS, ("offer", "c", True)], "--plugin", plugin, "--model", "small-queue")
     verdict = verdicts["linearizability"]
     assert code == 1
@@ -78,7 +78,7 @@ def test_the_search_decides_where_its_rule_does_not_apply(plugin, check):
     assert verdicts["linearizability"]["counts"]["keys_searched"] == 1
 
 
-def test_a_wrong_fast_rule_accuses_no_system(plugin, check):
+def test_a_wrong_fast_rule_causes_no_false_positive(plugin, check):
     source = plugin.read_text()
     plugin.write_text(source.replace("len(early) < 3", "len(early) < 2").replace("early[2]", "early[1]"))
     code, verdicts = check(OFFERS, "--plugin", plugin, "--model", "small-queue")
@@ -103,7 +103,7 @@ def test_a_later_command_in_one_process_may_name_other_plugins(plugin, tmp_path)
 
 
 def test_a_model_that_nothing_can_check_is_rejected():
-    with pytest.raises(ValueError, match="give it a step, or checkers"):
+    with pytest.raises(ValueError, match="give it a step or checkers"):
         models.Model("idle", ("read",))
 
 
@@ -131,5 +131,5 @@ def test_a_free_mutex_must_not_be_rejected_as_held(check):
 
 
 def test_a_checker_that_a_plan_names_decides_even_if_the_workload_takes_it_only_as_advice():
-    [checker] = resolve({"workload": "queue", "checkers": ("linearizability",)}).checkers
+    [checker] = resolve({"workload": "queue", "check": ("linearizability",)}).checkers
     assert checker.info.role == "guarantee"

@@ -1,4 +1,4 @@
-"""Causal and sequential consistency against the definitions, on small random histories; certificates are re-checked."""
+"""Causal and sequential consistency against the definitions, on small random histories; certificates are verified."""
 
 from collections import Counter
 
@@ -76,7 +76,7 @@ def test_compare_and_sets_and_repeated_values_match_brute_force(seeds):
         events = [msgspec.structs.replace(op, index=index) for index, op in enumerate(generated)]
         verdict = check(Sequential(), History(Header(splitbrain=1, model="cas-register", fail_cas=rejections), events))
         if verdict.answer == "unknown":
-            assert "no operation" in verdict.reason or "refused" in verdict.reason
+            assert "no operation" in verdict.reason or "failed compare-and-sets" in verdict.reason
             continue
         holds = oracle.sequential(oracle.with_rejections_as_reads(events, rejections))
         assert verdict.answer == ("valid" if holds else "invalid"), seed

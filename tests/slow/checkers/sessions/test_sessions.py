@@ -1,4 +1,4 @@
-"""Session guarantees against their definition, on small random histories; every verdict is re-checked."""
+"""Session guarantees against their definition, on small random histories; every verdict is verified."""
 
 from collections import Counter
 from random import Random
@@ -78,7 +78,7 @@ def test_the_oracle_needs_only_the_smallest_set_that_each_read_sees():
     assert min(answers.values()) > 20
 
 
-def test_a_verdict_names_the_smallest_sets_that_are_broken():
+def test_a_verdict_lists_the_smallest_violated_sets():
     sizes = Counter()
     for seed in range(700):
         case = make_case(seed)

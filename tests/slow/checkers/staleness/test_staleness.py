@@ -1,4 +1,4 @@
-"""Staleness against its definitions, on small random histories; certificates are re-checked."""
+"""Staleness against its definitions, on small random histories; certificates are verified."""
 
 from collections import Counter
 from random import Random

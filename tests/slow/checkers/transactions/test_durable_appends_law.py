@@ -40,7 +40,7 @@ def test_appends_are_lost_exactly_where_no_serving_node_can_have_them(seeds):
 
 
 @SEEDS
-def test_a_cluster_that_forgets_nothing_is_never_blamed_at_any_level_even_with_stale_followers(seeds):
+def test_a_durable_cluster_has_no_false_positive_at_any_level_even_with_stale_followers(seeds):
     valid = 0
     for seed in seeds:
         answer = check(Cluster(seed, loss=0.0).run()).answer

@@ -79,7 +79,7 @@ def draw(seed, scans, initial):
 
 @pytest.mark.parametrize("scans", [False, True], ids=["items", "scans"])
 @some_and_many(550)
-def test_answers_equal_those_of_brute_force(seeds, scans, monkeypatch):
+def test_results_match_brute_force(seeds, scans, monkeypatch):
     for limit in ("WEAKER_MAX", "WEAKER_WITH_REPEATS_MAX", "WITNESS_SHARE"):
         monkeypatch.setattr(checker, limit, 0)
     monkeypatch.setattr(checker.WitnessShrinker, "breaks", lambda *_: False)

@@ -137,7 +137,7 @@ def test_the_order_respects_paths_between_two_indeterminate_transactions(seed):
     assert check(simulate(seed, 25, 0.4)).answer == "valid"
 
 
-def test_a_witness_keeps_a_write_conflict_on_a_key_that_nobody_reads():
+def test_a_witness_keeps_a_write_conflict_on_an_unread_key():
     events = parse("0 ok wa1; 0 ok wa1; 0 ok ra1; 1 ok rx wy1 wz1 | 2 ok ry wx1 wz1")
     (anomaly,) = check(events, "snapshot-isolation").anomalies
     assert anomaly.ops == (6, 7)
@@ -209,12 +209,12 @@ def test_a_stale_read_with_many_writers_names_only_the_one_that_overwrote_them()
 @pytest.mark.parametrize(
     ("f", "query", "description"), [("rp", [">", 5], "with a value > 5"), ("rr", ["a", "b"], "from a to b")]
 )
-def test_a_row_that_a_scan_did_not_ask_for_breaks_every_level(f, query, description):
+def test_a_row_outside_the_scan_violates_every_level(f, query, description):
     verdict = check(one_after_another(["w", "x", 1], [f, query, {"x": 1}]))
     (anomaly,) = verdict.anomalies
     assert anomaly.name == "stray-row"
     assert anomaly.guarantee == "read-uncommitted"
-    assert anomaly.sentence.startswith(f"T1 read x = 1, but it had asked only for keys {description}.")
+    assert anomaly.sentence.startswith(f"T1 read x = 1, but it had queried only keys {description}.")
     matching_scan = one_after_another(["w", "x", 1], ["rp", ["<", 5], {"x": 1}])
     assert verify(History(HEADER, matching_scan), verdict)
 
@@ -311,7 +311,7 @@ def test_a_scan_that_cannot_be_checked_does_not_hide_a_garbage_read(obstacle):
 
 def test_a_read_before_all_its_writers_says_so():
     (anomaly,) = check(parse("0 ok rx1; 1 ok wx1; 2 ok wx1")).anomalies
-    assert anomaly.sentence.startswith("T1 read x = 1. Every transaction that left it like that began after T1 had")
+    assert anomaly.sentence.startswith("T1 read x = 1. Every transaction that wrote that state began after T1 had")
 
 
 def test_an_intermediate_read_is_not_called_a_cycle():
@@ -321,18 +321,18 @@ def test_an_intermediate_read_is_not_called_a_cycle():
 
 def test_the_headline_names_write_skew():
     headlines = {kind.name: kind.headline for kind in Transactions.info.kinds}
-    assert "write skew" in headlines["G2-item-realtime"]
-    assert "write skew" not in headlines["G-single"]
+    assert "Write skew" in headlines["G2-item-realtime"]
+    assert "Write skew" not in headlines["G-single"]
 
 
 def test_an_inconclusive_verdict_has_figures_and_advice():
     clock_readings = count(step=20 * 10**9)  # the budget is spent at the first look at the clock within the search
     verdict = Transactions().check(History(HEADER, simulate(1, 200, 0.1)), Budget(60, clock_readings.__next__))
-    figures = r"[\d,]+ conditions about \d+ reads stay open; \d+ reads have up to \d+ possible writers"
-    assert re.fullmatch(rf"{figures}\. More different values, or fewer clients, would help\.", verdict.reason)
+    figures = r"[\d,]+ constraints on \d+ reads are unsolved; \d+ reads have up to \d+ possible writers"
+    assert re.fullmatch(rf"{figures}\. More distinct values, or fewer clients, would help\.", verdict.reason)
 
 
-def test_weaker_levels_do_not_get_the_whole_budget_once_a_violation_is_known(monkeypatch):
+def test_weaker_levels_do_not_get_the_whole_time_limit_once_a_violation_is_known(monkeypatch):
     granted_s = []
     find_order = registers.find_order
 

@@ -1,6 +1,6 @@
 """Transaction histories that others recorded get the known verdict at each level, with a verified certificate.
 
-docs/explanation/corpus-differences.md says where we differ, and why. Those files are named here as well.
+docs/contributing/corpus-differences.md says where we differ, and why. Those files are named here as well.
 """
 
 from __future__ import annotations

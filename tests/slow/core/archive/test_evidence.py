@@ -1,4 +1,4 @@
-"""A clean nightly run is taken apart: without any one piece of its evidence, the summary is not 0 and names the piece."""
+"""If any part of a passing nightly run is removed, the summary fails and names that part."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 
 from splitbrain.archive.merging import merge_nightly
 from splitbrain.harness.cli import main
-from tests.support.campaigns import make_cases_here, make_here
+from tests.support.campaigns import execute_runs_here, make_here
 
 NIGHTLY = """
 runs = 2
@@ -51,7 +51,7 @@ DAMAGES = {
 def directory(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("nightly.toml").write_text(NIGHTLY)
-    make_cases_here(monkeypatch)
+    execute_runs_here(monkeypatch)
 
 
 def run_shard(number):
@@ -71,14 +71,14 @@ def test_no_piece_of_evidence_can_be_removed_or_damaged_unnoticed(capsys):
         assert summarize(capsys, *JOBS, "--keep", "1")[0] == 0
     shutil.copytree("jobs", "clean", symlinks=True)
 
-    def find_gaps(path, damage):
+    def find_problems(path, damage):
         shutil.rmtree("store")
         damage(path)
-        gaps = merge_nightly(Path("store"), [Path(job) for job in JOBS]).gaps
+        problems = merge_nightly(Path("store"), [Path(job) for job in JOBS]).problems
         job = Path(*path.parts[:2])
         shutil.rmtree(job, ignore_errors=True)
         shutil.copytree(Path("clean", job.name), job, symlinks=True)
-        return " ".join(gap.subject for gap in gaps)
+        return " ".join(problem.subject for problem in problems)
 
     directories = sorted(Path("jobs").glob("*/*/2*/"))
     assert len(directories) == 7 + 3, "seven runs and three manifests"
@@ -88,27 +88,28 @@ def test_no_piece_of_evidence_can_be_removed_or_damaged_unnoticed(capsys):
         for path in sorted(directory.iterdir()):
             if path.name in EVIDENCE:
                 for name, damage in DAMAGES.items():
-                    assert named in find_gaps(path, damage), f"{path} was {name}"
+                    assert named in find_problems(path, damage), f"{path} was {name}"
             elif path.is_file() and "single" in path.parts:
-                assert not find_gaps(path, Path.unlink), f"{path} is no evidence"
+                assert not find_problems(path, Path.unlink), f"{path} is no evidence"
         if directory.parts[1:3] != ("seeds", "manifests"):  # without a manifest, they are two single runs
-            assert str(directory.parent.parent) in find_gaps(directory, shutil.rmtree), f"{directory} was removed"
+            assert str(directory.parent.parent) in find_problems(directory, shutil.rmtree), f"{directory} was removed"
     for job in JOBS:
-        assert f"job {job}" in find_gaps(Path(job), shutil.rmtree)
+        assert f"job {job}" in find_problems(Path(job), shutil.rmtree)
 
 
 def test_every_form_names_a_missing_shard_and_the_late_shard_completes_the_nightly(capsys):
     run_shard(1)
     code, printed = summarize(capsys, "jobs/1", "--annotate", "github")
     assert code == 2
-    assert printed.startswith("Incomplete nightly run: shard 2/2 is missing")
+    assert printed.startswith("INCOMPLETE ?  shard 2/2 is missing")
     assert "::error title=splitbrain (missing)::shard 2/2" in printed
     for suffix in ("html", "md", "xml"):
         assert "2 is missing" in Path(f"store/nights/latest.{suffix}").read_text()
     run_shard(2)
     code, printed = summarize(capsys, "jobs/1", "jobs/2")
     assert code == 0
-    assert "4 runs of 2 combinations" in printed
+    assert "2 configurations" in printed
+    assert "4 runs of " in printed
 
 
 @pytest.mark.parametrize("made", [0, 1])
@@ -116,25 +117,25 @@ def test_a_killed_job_names_the_runs_that_it_planned_until_it_is_run_again(made,
     class Killed(BaseException):
         pass
 
-    def make(case, store):
-        if case.plan.options["replication"] == "sync" or not made:
+    def make(planned_run, store):
+        if planned_run.plan.options["replication"] == "sync" or not made:
             raise Killed
-        return make_here(case, store)
+        return make_here(planned_run, store)
 
     run_shard(2)
-    make_cases_here(monkeypatch, make)
+    execute_runs_here(monkeypatch, make)
     assert run_shard(1) == 255
     code, printed = summarize(capsys, "jobs/1", "jobs/2")
     assert code == 2
     assert "job jobs/1 (shard 1/2) is unfinished" in printed
     assert f"No result for {2 - made} of 2 planned runs" in printed
     assert "replication sync, none, seed 1" in printed
-    make_cases_here(monkeypatch)
+    execute_runs_here(monkeypatch)
     run_shard(1)
     assert summarize(capsys, "jobs/1", "jobs/2")[0] == 0
 
 
-def test_a_nightly_without_a_checked_run_gets_a_page_of_its_own(capsys):
+def test_a_nightly_without_a_checked_run_gets_its_own_html_report(capsys):
     Path("jobs/1/s/20261201T010500-000000").mkdir(parents=True)
     code, printed = summarize(capsys, "jobs/1")
     assert code == 2

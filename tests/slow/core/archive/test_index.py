@@ -18,7 +18,7 @@ def record(number: int, outcome: str = "valid") -> Record:
         at=f"2026-12-{number % 28 + 1:02}T02:00:00+00:00",
         configuration=STORE,
         outcome=outcome,  # type: ignore[arg-type]  # any string will do
-        findings=(RecordedAnomaly("lost-write", "Acknowledged writes were lost", "3 of 9 are gone", True),),
+        findings=(RecordedAnomaly("lost-write", "Lost writes", "3 of 9 are gone", True),),
         versions={"splitbrain": "0.1.0, commit 6692d454cef7", "Python": "3.11.7"},
         seed=number,
     )

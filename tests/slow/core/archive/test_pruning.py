@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.archive.marks import KNOWN, KnownFinding, add_mark
+from splitbrain.archive.known_findings import KNOWN, KnownFinding, add_known_finding
 from splitbrain.harness.cli import main
 from tests.support.archived_runs import STORE, make_run
 
@@ -29,10 +29,10 @@ def test_a_run_removes_older_ones_and_says_so(store: Path, capsys: pytest.Captur
     assert [path.parent.parent.name for path in store.glob("*/2*/plan.json")] == ["leader-follower-register"]
 
 
-def test_a_run_spares_what_is_marked_beside_its_plan(store: Path) -> None:
+def test_a_run_spares_what_is_known_beside_its_plan(store: Path) -> None:
     make_run(store, 1)
     make_run(store, 2, "stale-read")
-    add_mark(
+    add_known_finding(
         store.parent / KNOWN, KnownFinding(configuration=STORE.key, fault="none", anomaly="lost-write", reason="old")
     )
     plan = store.parent / "plan.toml"

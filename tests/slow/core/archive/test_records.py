@@ -37,7 +37,7 @@ def test_a_run_is_in_the_index_of_its_store_and_stays_there_once_when_it_is_chec
     capsys.readouterr()
 
 
-def test_a_run_whose_record_is_cut_off_stays_in_an_index_that_is_made_again(tmp_path: Path) -> None:
+def test_a_run_whose_record_is_truncated_stays_in_an_index_that_is_rebuilt(tmp_path: Path) -> None:
     main(["run", "--time-limit", "1", "--rate", "20", "--nemesis", "none", "--seed", "3", "--store", str(tmp_path)])
     [record] = index.read(tmp_path)
     (tmp_path / record.run / index.RECORD).write_bytes(record.to_line()[:50])

@@ -43,7 +43,7 @@ def dispatch(arguments):
 cli._dispatch = dispatch
 sys.exit(cli.main())
 """
-ENDED = "splitbrain: Forced to exit: still running 0.5 s after it was asked to end.\n"
+ENDED = "splitbrain: Forced to exit: still running 0.5 s after the termination signal.\n"
 
 
 @pytest.mark.parametrize(

@@ -272,7 +272,7 @@ def test_a_suggestion_can_be_pasted(names, endings, advice, code, check):
         ("client op key value start end failed", (False, True), "type=failed and for each value"),
         ("client op key value start end acked", (True, None), "type=acked and for each value"),
         ("client op key value start end acked", (False, False), "the operation is not ok"),
-        ("client op slot wert t0 t1 status", ("ok", "ok"), "Free fields: slot, wert"),
+        ("client op slot wert t0 t1 status", ("ok", "ok"), "Unmapped fields: slot, wert"),
     ],
 )
 def test_what_is_not_clear_is_asked_and_not_guessed(names, endings, question, check):
@@ -315,7 +315,7 @@ def test_operations_of_porcupine_may_overlap_although_they_name_one_client(start
     assert check(json.dumps(operations), "--names", "get=0,put=1")[0] == code
 
 
-def test_a_part_of_an_answer_that_is_not_understood_is_rejected(check):
+def test_a_part_of_a_response_that_is_not_understood_is_rejected(check):
     code, text = check([porcupine_operation(0, "put", "x", {"Version": 3})])
     assert code == 254
     assert "Output.Version" in text
@@ -353,7 +353,7 @@ def test_a_put_may_take_effect_late_unless_its_record_says_how_it_ended(ending, 
     ("ending", "code"),
     [({"end": 5}, 1), ({"end": -60}, 254), ({"end": 0}, 254), ({}, 254), ({"end": 0, "err": "timeout"}, 0)],
 )
-def test_a_stale_answer_is_not_dropped_for_its_end(ending, code, check):
+def test_a_stale_response_is_not_dropped_for_its_end(ending, code, check):
     records = [
         {"op": "put", "value": "x", "start": 0, "end": 1},
         {"op": "put", "value": "y", "start": 2, "end": 3},

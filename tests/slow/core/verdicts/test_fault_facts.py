@@ -104,7 +104,7 @@ def test_facts_that_are_damaged_or_behind_a_link_are_not_read(tmp_path):
 
 
 def test_a_misspelled_fact_is_rejected():
-    with pytest.raises(PlanError, match=r"has a wrong fact.*'kill'"):
+    with pytest.raises(PlanError, match=r"has an invalid attribute.*'kill'"):
         replace(KILL, effect="kill")
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from splitbrain import Anomaly, AnomalyKind, Budget, CheckerInfo, Header, History, Op, Verdict
 from splitbrain.harness.analysis.analyze import analyze
-from splitbrain.harness.analysis.installed_kinds import list_installed_kinds
+from splitbrain.harness.analysis.anomaly_types import list_anomaly_types
 from splitbrain.harness.analysis.run_facts import RunFacts
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.runs.guarantees import guarantees_of
@@ -66,7 +66,7 @@ def check_reported(run: RunFacts | None, checker: Reporter) -> Result:
         ({"cause": "stale read"}, False),
     ],
 )
-def test_stale_reads_excuse_a_new_anomaly_only_if_its_kind_says_so(
+def test_stale_reads_exempt_a_new_anomaly_only_if_its_kind_says_so(
     declared: dict[str, Any], guaranteed: bool | None
 ) -> None:
     kind = msgspec.structs.replace(NEW, **declared)
@@ -94,7 +94,7 @@ def test_an_anomaly_without_a_kind_is_a_bug() -> None:
         ({"cause": "stale read"}, False),
     ],
 )
-def test_a_weak_isolation_level_excuses_a_new_anomaly_only_if_its_kind_says_so(
+def test_a_weak_isolation_level_exempts_a_new_anomaly_only_if_its_kind_says_so(
     declared: dict[str, Any], guaranteed: bool
 ) -> None:
     checker = Reporter((msgspec.structs.replace(NEW, **declared),), guarantees=("serializable", "transactions"))
@@ -129,7 +129,7 @@ def test_every_built_in_kind_is_checked_and_told_alike_under_a_second_name(
 ) -> None:
     run = describe_run(arguments)
     answers = set()
-    for kind in list_installed_kinds():
+    for kind in list_anomaly_types():
         first = check_reported(run, Reporter((kind,), guarantees))
         second = check_reported(run, Reporter((rename_kind(kind),), guarantees))
         assert second.findings[0].kind.name != kind.name

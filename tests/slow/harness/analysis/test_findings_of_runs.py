@@ -26,7 +26,7 @@ CAUSE = '    cause="stale read",\n'
 
 @pytest.mark.parametrize(
     ("has_cause", "why"),
-    [(True, "With --read follower, a follower answers at once, and may lag behind."), (False, "This is a bug")],
+    [(True, "Expected with --read follower: a follower serves reads locally, and may lag."), (False, "This is a bug")],
 )
 def test_the_document_adds_an_anomaly_that_is_shown_without_its_file(
     tmp_path: Path, capsys, has_cause: bool, why: str
@@ -51,7 +51,7 @@ def test_the_document_adds_an_anomaly_that_is_shown_without_its_file(
     for report in (printed, capsys.readouterr().out):
         assert "Written keys were empty" in report
         assert f"{finding.count} reads found a written key empty" in report
-        assert why in report
+        assert why in " ".join(report.split())
 
 
 STALE = "--read follower --nemesis partition"

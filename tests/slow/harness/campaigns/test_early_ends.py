@@ -18,15 +18,15 @@ from xml.etree import ElementTree
 import pytest
 
 from splitbrain.base import output, shutdown
-from splitbrain.harness.campaigns.cases import Case
 from splitbrain.harness.campaigns.executors import open_workers
+from splitbrain.harness.campaigns.planned_runs import PlannedRun
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.cli import main, plan_arguments
 from splitbrain.harness.products import custom_server
 from splitbrain.harness.publishing.terminal import handling_keys
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.resolve import resolve
-from tests.support.campaigns import Listed, is_running, make_cases_here, make_here
+from tests.support.campaigns import Listed, execute_runs_here, is_running, make_here
 
 PATIENCE_S = 120
 SHORT = "--nodes 3 --time-limit 0.5 --quiet-period 0.2 --nemesis none --seed 1"
@@ -43,7 +43,7 @@ class Inventing(LeaderFollower):
 
 
 @dataclass(frozen=True, kw_only=True)
-class DiesOnce(Case[None]):
+class DiesOnce(PlannedRun[None]):
     """Passes for a real run. Its first worker dies after it has recorded a history."""
 
     has_died: Path
@@ -78,7 +78,7 @@ def test_a_violation_that_a_dead_worker_recorded_stands(tmp_path):
     assert "Its worker was killed by signal 9" in run.result().reason
 
 
-def test_a_lost_attempt_without_a_violation_is_named_and_made_again(tmp_path, capsys):
+def test_a_lost_attempt_without_a_violation_is_named_and_rerun(tmp_path, capsys):
     code, run, directories = run_dying(tmp_path)
     assert code == 0
     (lost,) = directories - {run.path.resolve()}
@@ -88,13 +88,13 @@ def test_a_lost_attempt_without_a_violation_is_named_and_made_again(tmp_path, ca
 
 @pytest.fixture
 def interrupted_at_seed_2(monkeypatch, tmp_path):
-    def make(case, store):
-        if case.plan.seed == 2:
+    def make(planned_run, store):
+        if planned_run.plan.seed == 2:
             signal.raise_signal(signal.SIGINT)
-        return make_here(case, store)
+        return make_here(planned_run, store)
 
     monkeypatch.chdir(tmp_path)
-    make_cases_here(monkeypatch, make)
+    execute_runs_here(monkeypatch, make)
 
 
 @pytest.mark.usefixtures("interrupted_at_seed_2")

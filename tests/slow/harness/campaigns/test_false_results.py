@@ -12,16 +12,16 @@ from msgspec import structs
 
 from splitbrain import simulate
 from splitbrain.archive import index
-from splitbrain.archive.evidence import NightlyEvidence, find_gaps
+from splitbrain.archive.evidence import NightlyEvidence, find_problems
 from splitbrain.archive.jobs import Job
 from splitbrain.archive.manifests import Manifest
-from splitbrain.harness.campaigns.cases import CaseResult
-from splitbrain.harness.campaigns.hunt.rounds import Round
+from splitbrain.harness.campaigns.hunt.hunt_run import HuntRun
 from splitbrain.harness.campaigns.nightly import matrix
+from splitbrain.harness.campaigns.planned_runs import WorkerResult
 from splitbrain.harness.cli import main, plan_arguments
 from splitbrain.harness.runs.resolve import resolve, select
 from splitbrain.system_under_test.leader_follower.client import StoreClient
-from tests.support.campaigns import make_cases_here, make_here
+from tests.support.campaigns import execute_runs_here, make_here
 
 SHORT = "--nodes 3 --time-limit 0.3 --quiet-period 0.2 --rate 150 -c 3 --nemesis none"
 SAFE_ROW = "replication=async election=paxos lease=wall read=lease fsync=interval fencing=true | none | register"
@@ -33,7 +33,7 @@ def work_in_tmp_path(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("SPLITBRAIN_STORE", "store")
     monkeypatch.delenv("SPLITBRAIN_SEED", raising=False)
-    make_cases_here(monkeypatch)
+    execute_runs_here(monkeypatch)
 
 
 @pytest.fixture
@@ -87,7 +87,7 @@ def test_a_table_tests_registers_although_the_system_lacks_compare_and_set(monke
 
 @pytest.fixture
 def garbling(monkeypatch):
-    """The practice store's client answers every third write for another key."""
+    """The leader-follower client answers every third write for another key."""
     invoke = StoreClient.invoke
     writes = itertools.count()
 
@@ -101,7 +101,7 @@ def garbling(monkeypatch):
 
 
 @pytest.mark.usefixtures("garbling")
-def test_a_malformed_answer_breaks_a_table(capsys):
+def test_a_malformed_response_breaks_a_table(capsys):
     assert main(["run", "--matrix", "--only", SAFE_ROW, "--runs", "1", "--time-limit", "0.3"]) == 1
     assert "Client error" in " ".join(capsys.readouterr().out.split())
 
@@ -111,12 +111,12 @@ def test_a_malformed_answer_breaks_a_table(capsys):
 
 @pytest.mark.parametrize("shards", [["1/1"], ["1/2", "2/2"]])
 def test_the_summary_of_a_hunt_with_a_failed_run_fails_too(shards, monkeypatch):
-    def make(case, _store):
-        if case.plan.seed == 1:
-            return CaseResult(outcome="infrastructure", reason="No disk.")
-        return CaseResult(outcome="valid", is_decided=True)
+    def make(planned_run, _store):
+        if planned_run.plan.seed == 1:
+            return WorkerResult(outcome="infrastructure", reason="No disk.")
+        return WorkerResult(outcome="valid", is_decided=True)
 
-    make_cases_here(monkeypatch, make)
+    execute_runs_here(monkeypatch, make)
     assert max(run_command(f"hunt --seed 1 --runs 4 --shard {shard} --store jobs") for shard in shards) == 255
     assert run_command("runs summary jobs") == 255
 
@@ -124,11 +124,11 @@ def test_the_summary_of_a_hunt_with_a_failed_run_fails_too(shards, monkeypatch):
 def test_a_missing_shard_is_in_the_reports_until_the_nightly_is_repeated(monkeypatch):
     seeds = []
 
-    def make(case, store):
-        seeds.append(case.plan.seed)
-        return make_here(case, store)
+    def make(planned_run, store):
+        seeds.append(planned_run.plan.seed)
+        return make_here(planned_run, store)
 
-    make_cases_here(monkeypatch, make)
+    execute_runs_here(monkeypatch, make)
     Path("nightly.toml").write_text("runs = 2\n[[configurations]]\n")
     assert run_command(f"nightly nightly.toml {SHORT} --seed 5 --shard 1/2 --store jobs") == 0
     for number in (1, 2):
@@ -172,7 +172,7 @@ def make_job(name, *manifests):
     ],
 )
 def test_the_manifests_beside_a_good_first_shard_decide_the_exit_codes(manifests, excuses_findings, codes):
-    gaps = find_gaps(
+    gaps = find_problems(
         NightlyEvidence([make_job("jobs", make_manifest(1, 1), *manifests)], excuses_findings=excuses_findings)
     )
     assert [gap.exit_code for gap in gaps] == codes
@@ -181,8 +181,8 @@ def test_the_manifests_beside_a_good_first_shard_decide_the_exit_codes(manifests
 def test_a_nightly_with_other_seeds_replaces_a_killed_one_only_in_its_store():
     killed = make_manifest(1, 1, "a", series="nightly", count=1, is_complete=False)
     later = make_manifest(1, 2, "b", series="nightly", count=1)
-    assert not find_gaps(NightlyEvidence([make_job("one", killed, later)]))
-    gaps = find_gaps(NightlyEvidence([make_job("one", killed), make_job("two", later)]))
+    assert not find_problems(NightlyEvidence([make_job("one", killed, later)]))
+    gaps = find_problems(NightlyEvidence([make_job("one", killed), make_job("two", later)]))
     assert [gap.clause for gap in gaps] == ["job one is unfinished"]
 
 
@@ -216,20 +216,20 @@ def test_a_test_needs_a_seed(count, pytestconfig):
 TINY = "nodes = 3, seed = 1, time_limit_s = 0.3, quiet_s = 0.2, concurrency = 3, nemesis = []"
 
 
-def test_a_nightly_names_the_hunt_whose_round_failed(monkeypatch, capsys):
+def test_a_nightly_names_the_hunt_whose_run_failed(monkeypatch, capsys):
     def make(self, _context):
         if self.number == 2:
-            return CaseResult(outcome="infrastructure", reason="The server did not start.")
-        return CaseResult(outcome="valid", is_decided=True)
+            return WorkerResult(outcome="infrastructure", reason="The server did not start.")
+        return WorkerResult(outcome="valid", is_decided=True)
 
-    monkeypatch.setattr(Round, "make", make)
-    Path("nightly.toml").write_text(f"[[hunts]]\nrounds = 3\nplan = {{ {TINY} }}\n")
+    monkeypatch.setattr(HuntRun, "make", make)
+    Path("nightly.toml").write_text(f"[[hunts]]\nruns = 3\nplan = {{ {TINY} }}\n")
     for words in ("nightly nightly.toml", "runs summary store --store all"):
         assert run_command(words) == 2
-        assert "1 of the 3 rounds of this hunt failed. Round 2: The server did not start." in capsys.readouterr().out
+        assert "1 of the 3 runs of this hunt failed. Run 2: The server did not start." in capsys.readouterr().out
 
 
-def test_a_nightly_names_the_load_that_proves_nothing(capsys):
+def test_a_nightly_names_the_load_without_a_verdict(capsys):
     loads = "[[configurations]]\nrate = 150\n[[configurations]]\nrate = 10\n"
     Path("nightly.toml").write_text(f"plan = {{ {TINY} }}\n{loads}")
     assert run_command("nightly nightly.toml") == 2

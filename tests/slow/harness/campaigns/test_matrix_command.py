@@ -7,11 +7,11 @@ import msgspec
 import pytest
 
 from splitbrain.guarantees.table import GuaranteeStatus
-from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.nightly import matrix as rows
+from splitbrain.harness.campaigns.planned_runs import WorkerResult
 from splitbrain.harness.cli import main
 from splitbrain.harness.runs.resolve import select
-from tests.support.campaigns import make_cases_here, make_here
+from tests.support.campaigns import execute_runs_here, make_here
 
 FEW = ("--runs", "1", "--time-limit", "3")
 SAFE = "replication=quorum election=raft lease=off read=auto fsync=always fencing=true | none | "
@@ -22,7 +22,7 @@ FOLLOWERS = "read=follower fsync=always fencing=true | pause+power | session"
 @pytest.fixture
 def matrix(tmp_path, capsys, monkeypatch):
     """Run the command in this process, and return its exit code and what it printed as JSON."""
-    make_cases_here(monkeypatch)
+    execute_runs_here(monkeypatch)
 
     def run(*words):
         capsys.readouterr()
@@ -67,14 +67,14 @@ def test_a_row_without_enough_operations_is_not_decided(matrix) -> None:
 def test_an_interrupted_table_is_not_reported_as_complete(monkeypatch, capsys, tmp_path):
     made = []
 
-    def make(case, store):
-        made.append(case)
+    def make(planned_run, store):
+        made.append(planned_run)
         if len(made) == 1:
-            return make_here(case, store)
+            return make_here(planned_run, store)
         signal.raise_signal(signal.SIGINT)
-        return CaseResult(outcome="untested", is_interrupted=True)
+        return WorkerResult(outcome="untested", is_interrupted=True)
 
-    make_cases_here(monkeypatch, make)
+    execute_runs_here(monkeypatch, make)
     assert main(["run", "leader-follower", "--matrix", *FEW, "--store", str(tmp_path / "store")]) == 130
     printed = capsys.readouterr()
     assert printed.err.endswith("splitbrain: Interrupted.\n")

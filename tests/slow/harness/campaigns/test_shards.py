@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 from pathlib import Path
 
@@ -12,7 +13,7 @@ from splitbrain.archive import index
 from splitbrain.archive.store import Run
 from splitbrain.harness.cli import main
 from splitbrain.history.files import digest_of
-from tests.support.campaigns import make_cases_here
+from tests.support.campaigns import execute_runs_here
 
 NIGHTLY = """
 runs = 3
@@ -41,7 +42,7 @@ options = { bug = "no-fencing" }
 def nightly(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("nightly.toml").write_text(NIGHTLY)
-    make_cases_here(monkeypatch)
+    execute_runs_here(monkeypatch)
 
 
 def runs_of(store):
@@ -54,7 +55,8 @@ def runs_of(store):
 
 
 def findings(output):
-    return [line for line in output.splitlines() if not line.startswith("summary")]
+    """The summary without the paths of runs and reports, which depend on the store."""
+    return re.sub(r"\b(whole|merged)/\S+", "PATH", output).splitlines()
 
 
 def test_twenty_shards_equal_the_whole_nightly_and_a_missing_one_is_noticed(capsys):

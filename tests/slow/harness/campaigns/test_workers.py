@@ -62,19 +62,19 @@ def make_probes(directory, **acts):
     return {name: Probe(name=name, log=directory / f"{name}.log", act=act) for name, act in acts.items()}
 
 
-def run_probes(cases, address, store, jobs=2):
-    campaign = Listed(cases.values())
+def run_probes(planned_runs, address, store, jobs=2):
+    campaign = Listed(planned_runs.values())
     with open_workers(jobs, address, []) as workers:
         result = run_campaign(campaign, workers, store)
-    for case in cases.values():
-        assert not any(is_running(pid) for pid in case.attempts())
+    for planned_run in planned_runs.values():
+        assert not any(is_running(pid) for pid in planned_run.attempts())
     return result, campaign.by_name()
 
 
-def test_a_worker_that_dies_or_hangs_loses_no_case_and_the_culprit_is_reported(address, tmp_path):
-    cases = make_probes(tmp_path, unlucky="die once", deadly="die", stuck="hang", buggy="raise", good="")
-    result, results = run_probes(cases, address, tmp_path / "store")
-    attempts = {name: len(case.attempts()) for name, case in cases.items()}
+def test_a_worker_that_dies_or_hangs_loses_no_run_and_the_culprit_is_reported(address, tmp_path):
+    planned_runs = make_probes(tmp_path, unlucky="die once", deadly="die", stuck="hang", buggy="raise", good="")
+    result, results = run_probes(planned_runs, address, tmp_path / "store")
+    attempts = {name: len(planned_run.attempts()) for name, planned_run in planned_runs.items()}
     assert attempts == {"unlucky": 2, "deadly": ATTEMPTS, "stuck": 1, "buggy": 1, "good": 1}
     assert results["unlucky"].outcome == results["good"].outcome == "valid"
     assert "lost in each of 3 attempts. Its worker was killed by signal 9" in results["deadly"].reason
@@ -86,37 +86,37 @@ def test_a_worker_that_dies_or_hangs_loses_no_case_and_the_culprit_is_reported(a
     assert {Run(tmp_path / "store" / record.run).result().outcome for record in records} == {"harness"}
 
 
-def test_a_dask_worker_that_dies_loses_no_case(dask, tmp_path):
-    cases = make_probes(tmp_path, first="", killer="kill the parent once", **{f"other{n}": "" for n in range(6)})
-    result, results = run_probes(cases, dask, tmp_path / "store", jobs=None)
-    assert len(cases["killer"].attempts()) == 2
-    assert sorted(results) == sorted(cases)
-    assert result.total.outcomes == {"valid": len(cases)}
+def test_a_dask_worker_that_dies_loses_no_run(dask, tmp_path):
+    planned_runs = make_probes(tmp_path, first="", killer="kill the parent once", **{f"other{n}": "" for n in range(6)})
+    result, results = run_probes(planned_runs, dask, tmp_path / "store", jobs=None)
+    assert len(planned_runs["killer"].attempts()) == 2
+    assert sorted(results) == sorted(planned_runs)
+    assert result.total.outcomes == {"valid": len(planned_runs)}
 
 
 def test_ctrl_c_keeps_what_has_finished_and_leaves_no_process(address, tmp_path):
-    cases = make_probes(tmp_path, quick="", slow="sleep", never="")
+    planned_runs = make_probes(tmp_path, quick="", slow="sleep", never="")
 
     def press_ctrl_c():
         deadline = time.monotonic() + PATIENCE_S
-        while not cases["slow"].attempts() and time.monotonic() < deadline:
+        while not planned_runs["slow"].attempts() and time.monotonic() < deadline:
             time.sleep(0.05)
         os.kill(os.getpid(), signal.SIGINT)
 
     user = threading.Thread(target=press_ctrl_c)
     user.start()
-    result, results = run_probes(cases, address, tmp_path / "store", jobs=1)
+    result, results = run_probes(planned_runs, address, tmp_path / "store", jobs=1)
     user.join()
     assert result.is_interrupted
     assert list(results) == ["quick"]
-    assert len(cases["slow"].attempts()) == 1
-    assert cases["never"].attempts() == []
+    assert len(planned_runs["slow"].attempts()) == 1
+    assert planned_runs["never"].attempts() == []
 
 
 def test_simulated_runs_share_a_process_and_each_real_run_gets_a_fresh_one(tmp_path):
     places = {"sim1": "sim", "real1": "local", "real2": "local", "sim2": "sim"}
-    cases = {name: Probe(name=name, log=tmp_path / name, plan=Plan(on=on)) for name, on in places.items()}
-    _, results = run_probes(cases, None, tmp_path / "store", jobs=1)
+    planned_runs = {name: Probe(name=name, log=tmp_path / name, plan=Plan(on=on)) for name, on in places.items()}
+    _, results = run_probes(planned_runs, None, tmp_path / "store", jobs=1)
     assert results["sim1"].facts == results["sim2"].facts
     assert len({result.facts for result in results.values()}) == 3
 
@@ -168,5 +168,5 @@ def test_an_unreachable_dask_cluster_is_a_usage_error(tmp_path):
     words = ["hunt", "--runs", "1", "--executor", "dask://127.0.0.1:9", "--store", str(tmp_path / "store")]
     done = subprocess.run([sys.executable, "-m", "splitbrain", *words], capture_output=True, text=True)
     assert done.returncode == 254
-    assert "no Dask scheduler answers at 127.0.0.1:9" in done.stderr
+    assert "no Dask scheduler responds at 127.0.0.1:9" in done.stderr
     assert not (tmp_path / "store").exists()

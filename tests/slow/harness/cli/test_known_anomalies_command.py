@@ -21,11 +21,11 @@ def one_entry(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     write_entry()
 
 
-def test_real_runs_find_an_anomaly_of_the_practice_store(capsys: pytest.CaptureFixture[str]) -> None:
+def test_real_runs_find_an_anomaly_of_the_leader_follower_store(capsys: pytest.CaptureFixture[str]) -> None:
     common = "--workload session --nemesis none --time-limit 2"
     write_entry(f"{common} --replication async --read follower", f"{common} --read session")
     assert cli.main(["demo", "anomalies", "--controls", "1"]) == 0
-    assert "Clients missed their own writes (as expected)" in capsys.readouterr().out
+    assert "Read-your-writes violated (as expected)" in capsys.readouterr().out
 
 
 def test_a_missing_engine_fails_the_command(

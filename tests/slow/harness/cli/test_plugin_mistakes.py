@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from splitbrain.checkers.core.separate_process import end_idle_processes
+from splitbrain.checkers.core.separate_process import terminate_idle_processes
 from splitbrain.harness.cli import main
 from tests.support import ROOT
 
@@ -39,13 +39,13 @@ def command(tmp_path, capsys, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
     def run(source, *words):
-        end_idle_processes()  # they know the plugin files of an earlier command
+        terminate_idle_processes()  # they know the plugin files of an earlier command
         (tmp_path / "mine.py").write_text(source)
         code = main([*words, "--plugin", "mine.py"])
         return code, " ".join("".join(capsys.readouterr()).split())
 
     yield run
-    end_idle_processes()
+    terminate_idle_processes()
 
 
 def write_history(directory, model="mine", f="peek", count=1):
@@ -91,7 +91,7 @@ def test_an_error_in_a_model_names_its_line(command, tmp_path):
 @pytest.mark.parametrize(
     ("verdict", "sentence"),
     [
-        ("None", "returned NoneType, not a Verdict. That is a bug in the checker mine."),
+        ("None", "returned NoneType, not a Verdict. This is a bug in the checker mine."),
         ("Verdict('mine', 'INVALID')", "answered 'INVALID'"),
         ("Verdict('mine', 'valid', anomalies=(Anomaly(name='a', guarantee='b', sentence='c'),))", "lists anomalies"),
         ("1 / 0", "(mine.py, line 6)"),
@@ -127,9 +127,9 @@ def test_an_error_in_a_fault_is_shown_with_its_line(command):
 
 def test_the_printed_commands_name_the_plugin(command, tmp_path):
     source = (ROOT / "examples" / "plugins" / "empty_read.py").read_text()
-    _, output = command(source, "run", "--check", "never-empty", "--store", "store", *SHORT_RUN)
+    _, output = command(source, "run", "--check", "never-empty", "--read", "follower", "--store", "store", *SHORT_RUN)
     option = f"--plugin {tmp_path / 'mine.py'}"
-    assert option in output.partition("repeat ")[2].partition(" run store")[0]
+    assert option in output.partition("reproduce splitbrain run")[2].partition(" directory store")[0]
     assert option in output.partition("splitbrain replay")[2]
     assert option in (tmp_path / "store" / "latest" / "report.html").read_text()
     assert main(["replay", "store/latest", *option.split()]) == 0

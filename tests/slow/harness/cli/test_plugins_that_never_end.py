@@ -56,7 +56,7 @@ def test_a_check_ends_and_keeps_the_violation_that_another_checker_found(splitbr
 
 
 @pytest.mark.parametrize("options", ["", "--check linearizability --jobs 2"])
-def test_a_check_and_its_page_end_although_the_model_does_not(splitbrain, tmp_path, options):
+def test_a_check_and_its_html_report_end_although_the_model_does_not(splitbrain, tmp_path, options):
     code, answers = splitbrain(f"check history.jsonl --model endless --check-timeout 3 --html page.html {options}")
     assert code == 2
     assert answers["linearizability"] == "unknown"

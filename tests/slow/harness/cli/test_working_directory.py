@@ -12,11 +12,11 @@ with open_pool(1) as pool:
     assert pool.submit(abs, -1).result() == 1
 """
 FULL_DISK = """from splitbrain.base.errors import StoreError
-from splitbrain.harness.publishing import keep
+from splitbrain.harness.publishing import saving
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 def fail(*_):
     raise StoreError("No space left on device.")
-keep.write_reports = fail
+saving.write_reports = fail
 """
 
 

@@ -136,13 +136,13 @@ def run(tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.
     ("habit", "sentence"),
     [
         ("null-is-a-text", 'A cas from null means "if the key is absent". On a new key'),
-        ("texts", 'with {"type": "ok", "value": "41"}, and not with {"type": "ok", "value": 41}.'),
+        ("texts", 'with {"type": "ok", "value": "41"}, instead of {"type": "ok", "value": 41}.'),
         ("reads-another-key", 'with {"type": "ok", "value": null}, even 0.5 s later'),
         ("absent-fails", "A key that was never written reads as null."),
-        ("writes-fail", '"error": "http 204"} to {"f": "write", "key": "k1", "value": 41}, which took effect.'),
-        ("errors-fail", '"error": "lost"} to {"f": "write", "key": "k1", "value": 41}, which took effect.'),
+        ("writes-fail", '"error": "http 204"} for {"f": "write", "key": "k1", "value": 41}, which took effect.'),
+        ("errors-fail", '"error": "lost"} for {"f": "write", "key": "k1", "value": 41}, which took effect.'),
         pytest.param("timeouts-fail", "which took effect.", marks=pytest.mark.real_time),
-        ("retries", "it tried again, and the write happened twice."),
+        ("retries", "it retried, and the write was applied twice."),
     ],
 )
 def test_a_wrong_program_gets_one_sentence_and_no_verdict(run, habit: str, sentence: str) -> None:
@@ -154,7 +154,7 @@ def test_a_wrong_program_gets_one_sentence_and_no_verdict(run, habit: str, sente
 
 
 def test_a_check_that_runs_out_of_time_keeps_what_it_has_found(run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(ClientCheck, "_lose_answers", AsyncMock(side_effect=TimeoutError))
+    monkeypatch.setattr(ClientCheck, "_drop_responses", AsyncMock(side_effect=TimeoutError))
     code, output = run("null-is-a-text")
     assert code == 254
     assert "A cas from null means" in output
@@ -173,7 +173,7 @@ def test_a_right_program_is_valid_and_its_history_has_nothing_of_the_check(run, 
     [("lags", []), ("drops-most", []), ("drops-all", ["--check-client", "false"])],
     ids=["lags", "drops-most", "unchecked"],
 )
-def test_a_broken_server_is_checked_and_its_client_is_not_blamed(run, server: str, more: list[str]) -> None:
+def test_a_broken_server_is_checked_and_its_client_is_not_flagged(run, server: str, more: list[str]) -> None:
     code, output = run("right", server, *more)
     assert code == 1, output
 

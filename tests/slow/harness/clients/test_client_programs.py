@@ -13,7 +13,7 @@ import pytest
 
 from splitbrain.base.errors import PlanError, SetupError
 from splitbrain.harness.cli import main
-from splitbrain.harness.clients.program import ProgramAnswer, complete, lacks_result
+from splitbrain.harness.clients.program import ProgramResponse, complete, lacks_result
 from splitbrain.harness.clients.programs import ClientPrograms, ProgramClient
 from splitbrain.history.op import Op
 from splitbrain.plan import Plan
@@ -135,7 +135,7 @@ def test_a_refused_workload_is_a_bad_argument(
     assert "The workload needs add" in capsys.readouterr().err
 
 
-def test_the_parse_error_precedes_the_quoted_answer() -> None:
+def test_the_parse_error_precedes_the_quoted_response() -> None:
     with pytest.raises(SetupError, match=r"stdout: \(Invalid enum value 'OK'"):
         invoke_all("""read line; echo '{"id": 1, "type": "OK"}'""")
 
@@ -175,12 +175,12 @@ def invoke_all(command: str, *ops: Op) -> list[Op]:
     return completions
 
 
-def test_a_program_that_uses_up_its_timeout_still_has_time_to_answer(command: str) -> None:
+def test_a_program_that_uses_up_its_timeout_still_has_time_to_respond(command: str) -> None:
     [echo] = invoke_all(command, Op(process=0, f="echo"))
     assert echo.value["timeout_ms"] <= 27_000
 
 
-def test_deep_nesting_long_lines_and_a_null_error_do_not_hide_the_answer(command: str) -> None:
+def test_deep_nesting_long_lines_and_a_null_error_do_not_hide_the_response(command: str) -> None:
     [write] = invoke_all(command, Op(process=0, f="write", value="noise"))
     assert write.type == "ok"
 
@@ -225,13 +225,13 @@ def test_a_program_learns_the_new_address_of_a_node(command: str) -> None:
 def test_arguments_and_results_are_not_mistaken_for_each_other() -> None:
     write = Op(process=0, f="write", value=3)
     increment = Op(process=0, f="increment", value=1)
-    assert [complete(write, ProgramAnswer("ok", value), "n1").value for value in (None, "OK")] == [3, 3]
-    assert [complete(increment, ProgramAnswer("ok", value), "n1").value for value in (None, 8)] == [None, 8]
-    assert complete(increment, ProgramAnswer("info", None), "n1").value == 1
-    assert lacks_result(increment, ProgramAnswer("ok"))
-    assert lacks_result(Op(process=0, f="txn", value=[["r", "k", None]]), ProgramAnswer("ok"))
-    assert lacks_result(Op(process=0, f="contains", value=1), ProgramAnswer("ok"))
-    assert not lacks_result(write, ProgramAnswer("ok"))
+    assert [complete(write, ProgramResponse("ok", value), "n1").value for value in (None, "OK")] == [3, 3]
+    assert [complete(increment, ProgramResponse("ok", value), "n1").value for value in (None, 8)] == [None, 8]
+    assert complete(increment, ProgramResponse("info", None), "n1").value == 1
+    assert lacks_result(increment, ProgramResponse("ok"))
+    assert lacks_result(Op(process=0, f="txn", value=[["r", "k", None]]), ProgramResponse("ok"))
+    assert lacks_result(Op(process=0, f="contains", value=1), ProgramResponse("ok"))
+    assert not lacks_result(write, ProgramResponse("ok"))
 
 
 def test_the_children_of_a_hung_program_die_with_a_killed_harness() -> None:

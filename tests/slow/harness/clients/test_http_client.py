@@ -149,7 +149,9 @@ def serve_lists(store: Store, monkeypatch: pytest.MonkeyPatch, *, shown: slice =
 
 
 @pytest.mark.parametrize("place", ["", " -> value"])
-def test_an_answer_that_was_cut_off_is_no_absent_key(store: Store, monkeypatch: pytest.MonkeyPatch, place: str) -> None:
+def test_a_response_that_was_truncated_is_no_absent_key(
+    store: Store, monkeypatch: pytest.MonkeyPatch, place: str
+) -> None:
     serve_lists(store, monkeypatch)
     monkeypatch.setattr(http_client.Trial, "run", AsyncMock())
     requests = {"http_read": "GET /{key}" + place, "http_append": "POST /{key} {value}"}
@@ -164,7 +166,7 @@ def test_the_place_of_a_change_must_confirm_it(store: Store, monkeypatch: pytest
 
 
 @pytest.mark.parametrize("page", [slice(5), slice(-5, None)])
-def test_a_read_with_pages_accuses_nobody(store: Store, monkeypatch: pytest.MonkeyPatch, page: slice) -> None:
+def test_a_read_with_pages_causes_no_false_positive(store: Store, monkeypatch: pytest.MonkeyPatch, page: slice) -> None:
     serve_lists(store, monkeypatch, shown=page)
     with pytest.raises(SetupError, match="only 5 of 22 elements"):
         send(store, LIST)
@@ -203,7 +205,7 @@ def test_one_error_in_the_trial_does_not_rule_null_out(store: Store, monkeypatch
         ({"http_cas": "PUT /{key} {value}\nIf-Match: {old}"}, "succeeded although"),
     ],
 )
-def test_a_mistake_in_the_plan_accuses_nobody(
+def test_an_error_in_the_plan_causes_no_false_positive(
     store: Store, monkeypatch: pytest.MonkeyPatch, mistake: dict[str, str], message: str
 ) -> None:
     monkeypatch.setattr(http_client, "CATCH_UP_S", 0.0)
@@ -224,12 +226,14 @@ def test_a_run_checks_the_service(
     assert main(["run", "--client", url, *flags, *limits, "--store", str(tmp_path)]) == code
 
 
-def test_an_echoed_variable_is_hidden_before_the_answer_is_cut(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_echoed_variable_is_hidden_before_the_response_is_truncated(
+    store: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("A", "hunter2-and-much-more")
     [read] = send(store, REGISTER | {"http_headers": "Idempotency-Key: ${A}"}, Op(f="read", key="echo"))
     assert read.error == f"http-500: {'.' * 110}***"
 
 
-def test_an_answer_that_never_ends_frees_its_thread(store: Store) -> None:
+def test_a_response_that_never_ends_frees_its_thread(store: Store) -> None:
     with open_pool("127.0.0.1", store.server_port, 30) as pool, pytest.raises(TimeoutError, match="did not end"):
         send_request(pool, "GET", "/endless", None, {}, timeout_s=0.1)

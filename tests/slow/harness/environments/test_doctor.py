@@ -60,7 +60,7 @@ def examine(monkeypatch: pytest.MonkeyPatch, engine: FakeEngine) -> dict[str, do
     monkeypatch.setattr(doctor, "connect", connect)
     monkeypatch.setattr("splitbrain.harness.environments.docker.availability._try_queue_in_container", lambda: None)
     monkeypatch.setattr("splitbrain.harness.environments.docker.engine.connect", connect)
-    monkeypatch.setattr("splitbrain.harness.environments.docker.engine._ask_machine", lambda _host: engine.machine)
+    monkeypatch.setattr("splitbrain.harness.environments.docker.engine._query_machine", lambda _host: engine.machine)
     return {finding.capability: finding for finding in doctor.examine_docker()}
 
 
@@ -89,7 +89,7 @@ def test_each_environment_lists_every_fault_with_a_remedy_for_the_unavailable_on
         assert all(finding.remedy for finding in findings.values() if not finding.available)
         assert {finding.environment for finding in findings.values()} == {environment}
     local = {finding.capability: finding for finding in doctor.examine("local")}
-    assert local["partition"].detail == "only root can make network namespaces"
+    assert local["partition"].detail == "only root can create network namespaces"
     assert local["kill"].available
     assert not local["power"].available
 
@@ -97,7 +97,7 @@ def test_each_environment_lists_every_fault_with_a_remedy_for_the_unavailable_on
 def test_ssh_without_machines_says_how_to_name_them() -> None:
     first = doctor.examine("ssh")[0]
     assert (first.available, first.detail) == (False, "no machines")
-    assert first.remedy == "name them with --machines or --machines-file"
+    assert first.remedy == "specify them with --machines or --machines-file"
 
 
 def test_no_engine_is_one_finding_with_its_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -107,8 +107,8 @@ def test_no_engine_is_one_finding_with_its_remedy(monkeypatch: pytest.MonkeyPatc
             "docker",
             "engine",
             False,
-            "No Docker engine answers at /nowhere (No such file or directory)",
-            "Start one (systemctl start docker), or name one in DOCKER_HOST.",
+            "No Docker engine responds at /nowhere (No such file or directory)",
+            "Start one (systemctl start docker), or set DOCKER_HOST.",
         )
     ]
 
@@ -129,7 +129,7 @@ def test_every_missing_capability_has_a_remedy(monkeypatch: pytest.MonkeyPatch) 
     findings = examine(monkeypatch, FakeEngine(way="no image"))
     lacking = [capability for capability, finding in findings.items() if not finding.available]
     faults = [kind for kind in general_faults() if kind in lacking_with_loop()]
-    assert lacking == ["way to containers", "base image", *faults]
+    assert lacking == ["container access", "base image", *faults]
     assert all(findings[capability].remedy for capability in lacking)
     assert findings["base image"].remedy.startswith(f"docker pull {DEFAULT_BASE}")
 
@@ -175,7 +175,7 @@ def test_an_unavailable_fault_has_a_reason_and_a_remedy(kind: str, monkeypatch: 
 def test_the_way_to_containers_is_what_a_connection_has_shown(
     way: str, is_obstacle: bool, words: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    finding = examine(monkeypatch, FakeEngine(MADE_BASE, way=way))["way to containers"]
+    finding = examine(monkeypatch, FakeEngine(MADE_BASE, way=way))["container access"]
     assert finding.available == (way in ("direct", "tunnel"))
     assert finding.is_obstacle == is_obstacle
     assert words in finding.detail
@@ -188,7 +188,7 @@ def test_root_of_another_machine_than_the_engines_breaks_no_disks(monkeypatch: p
     assert examine(monkeypatch, engine)["power"].detail == "the harness is not root on the engine's machine"
 
 
-def test_ubuntus_restriction_of_user_namespaces_is_named_with_its_remedy(
+def test_ubuntus_restriction_of_user_namespaces_is_reported_with_its_remedy(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     (tmp_path / "setting").write_text("1\n")

@@ -124,7 +124,7 @@ def test_a_server_logs_in_utc_whatever_the_zone_of_its_machine(monkeypatch: pyte
         assert b"+0000" in process.stdout.read()
 
 
-def test_a_command_that_does_not_exist_is_named() -> None:
+def test_a_command_that_does_not_exist_is_reported() -> None:
     with attend("/nonexistent/server") as process:
         assert process.wait(120) != 0
         assert process.stdout is not None

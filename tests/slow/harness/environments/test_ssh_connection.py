@@ -63,7 +63,7 @@ def test_output_past_the_bound_is_read_and_thrown_away(new_connection, monkeypat
     assert run(new_connection().check(["cat"], stdin=b"x" * 300_000)) == "x" * 70_000
 
 
-def test_one_connection_serves_many_commands_at_once(server: Server, new_connection) -> None:
+def test_one_connection_serves_many_commands_concurrently(server: Server, new_connection) -> None:
     async def all_at_once() -> list[str]:
         connection = new_connection()
         return await asyncio.gather(*(connection.check(["echo", str(number)]) for number in range(12)))
@@ -82,20 +82,20 @@ def test_an_exit_status_is_data_for_run_and_an_error_for_check(new_connection) -
     assert run(new_connection().run(["fail", "3"])) == ssh.CompletedCommand(3, "", "first\nsecond\nthird\nfourth\n")
     with pytest.raises(RemoteError) as caught:
         run(new_connection().check(["fail", "3"]))
-    assert str(caught.value) == "n1: `fail 3` gave exit status 3: second / third / fourth"
+    assert str(caught.value) == "n1: `fail 3` exited with status 3: second / third / fourth"
 
 
-def test_a_long_command_is_cut_in_the_message() -> None:
+def test_a_long_command_is_truncated_in_the_message() -> None:
     assert ssh.shorten("x" * 500) == "x" * 119 + "…"
     assert ssh.shorten("short") == "short"
 
 
 @pytest.mark.parametrize("command", ["hang", "mute"])
-def test_a_deadline_holds_even_where_paramiko_would_wait_for_ever(command: str, new_connection) -> None:
+def test_a_deadline_holds_even_where_paramiko_would_wait_forever(command: str, new_connection) -> None:
     connection = new_connection()
     run(connection.run(["echo"]))  # logging in must not use up the deadline
     began = time.monotonic()
-    with pytest.raises(RemoteError, match=f"^n1: `{command}` gave no answer before the deadline$"):
+    with pytest.raises(RemoteError, match=f"^n1: `{command}` gave no response before the deadline$"):
         run(connection.run([command], timeout_s=2.0))  # opening the channel must fit in, too
     assert time.monotonic() - began < 10.0  # the server would wait for 30 s
 
@@ -113,7 +113,7 @@ def test_the_command_after_a_missed_deadline_works(new_connection) -> None:
 
 def test_a_command_during_which_the_connection_is_lost_is_not_repeated(server: Server, new_connection) -> None:
     connection = new_connection()
-    with pytest.raises(RemoteError, match="the SSH connection was lost meanwhile") as caught:
+    with pytest.raises(RemoteError, match="the SSH connection was lost during the command") as caught:
         run(connection.run(["vanish"]))
     assert caught.value.status is None
     assert server.received == [["vanish"]]
@@ -123,7 +123,7 @@ def test_a_command_during_which_the_connection_is_lost_is_not_repeated(server: S
     assert len(server.transports) == 2
 
 
-def test_connecting_is_tried_again_a_bounded_number_of_times(
+def test_connecting_is_retried_a_bounded_number_of_times(
     server: Server, new_connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(ssh, "BACKOFF_S", (0.0, 0.01, 0.02, 0.03, 0.04))
@@ -142,7 +142,7 @@ def test_a_deadline_ends_the_tries_to_connect(server: Server, new_connection) ->
     assert 1 <= 1000 - server.reject_connections < len(ssh.BACKOFF_S)
 
 
-def test_a_refused_channel_is_asked_for_again_on_the_same_connection(server: Server, new_connection) -> None:
+def test_a_rejected_channel_is_asked_for_again_on_the_same_connection(server: Server, new_connection) -> None:
     connection = new_connection()
     server.reject_channels = 2
     assert run(connection.check(["echo", "third"])) == "third"
@@ -151,7 +151,9 @@ def test_a_refused_channel_is_asked_for_again_on_the_same_connection(server: Ser
 
 def test_no_command_is_sent_to_a_host_with_the_wrong_key(server: Server, new_connection) -> None:
     other = ssh.format_public_key(ssh.generate_key(), "root@other")
-    with pytest.raises(InfrastructureError, match=r"^n1: 127\.0\.0\.1:\d+ answers with another SSH host key") as caught:
+    with pytest.raises(
+        InfrastructureError, match=r"^n1: 127\.0\.0\.1:\d+ presented an SSH host key that is not"
+    ) as caught:
         run(new_connection(host_key=other).run(["echo"]))
     assert not isinstance(caught.value, RemoteError)
     assert server.received == []

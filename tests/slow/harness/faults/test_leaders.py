@@ -51,11 +51,11 @@ def follow(*phases, writer=None):
     return announced
 
 
-def test_the_node_that_talks_to_everybody_leads():
+def test_the_node_that_talks_to_everybody_is_the_leader():
     assert follow([MESH[0], MESH[2]], [MESH[1], MESH[2]]) == [("n2", "traffic"), ("n3", "traffic")]
 
 
-def test_where_all_talk_to_all_the_node_that_acknowledges_leads():
+def test_where_all_talk_to_all_the_node_that_acknowledges_is_the_leader():
     assert follow(MESH, writer="n3") == [("n3", "answers")]
 
 
@@ -66,7 +66,7 @@ def test_where_no_node_stands_out_faults_take_turns_for_good():
 @pytest.mark.parametrize(
     ("leader", "only_writer", "expected"), [("n1", None, "n3"), ("n1", "n2", "n2"), ("n2", None, "n2")]
 )
-def test_of_a_pair_the_one_that_led_or_acknowledges_or_sends_more_leads(leader, only_writer, expected):
+def test_of_a_pair_the_one_that_led_or_acknowledges_or_sends_more_is_the_leader(leader, only_writer, expected):
     links = {("n2", "n3"): Traffic(10, 1_000), ("n3", "n2"): Traffic(10, 3_000)}
     assert choose_hub(links, leader, only_writer) == expected
 
@@ -96,21 +96,21 @@ def cut_in_turn(nodes, count, length_s):
     return fault_windows(events), max(times_ns) / 1e9
 
 
-def test_cuts_take_every_node_in_turn_and_do_not_wait_for_a_probe():
+def test_partitions_take_every_node_in_turn_and_do_not_wait_for_a_probe():
     windows, longest_s = cut_in_turn(MemoryNodes(NODES), 3, 0.2)
     assert [window.nodes for window in windows] == [(node,) for node in NODES]
     assert all(window.injected_proven and window.healed_proven for window in windows)
     assert longest_s < 0.05
 
 
-def test_a_cut_that_the_kernel_does_not_report_is_not_proven():
+def test_a_partition_that_the_kernel_does_not_report_is_not_verified():
     nodes = MemoryNodes(NODES)
     nodes.take_rules = lambda node, text: None
     (window,), _ = cut_in_turn(nodes, 1, 0.2)
     assert not window.injected_proven
 
 
-def test_a_probe_that_passes_the_rules_refutes_the_cut():
+def test_a_probe_that_passes_the_rules_refutes_the_partition():
     nodes = MemoryNodes(NODES)
     nodes.send_probe = lambda source, probe, address: nodes.heard[f"n{address[-1]}"].add(probe)
     windows, _ = cut_in_turn(nodes, 2, 0.2)

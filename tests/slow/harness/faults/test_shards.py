@@ -32,7 +32,7 @@ def yes_or_no(answers):
 
 @pytest.mark.parametrize("form", [dict, yes_or_no])
 @pytest.mark.parametrize("seed", range(20))
-def test_the_leader_of_each_shard_is_followed_through_cuts_and_kills(seed, form):
+def test_the_leader_of_each_shard_is_followed_through_partitions_and_kills(seed, form):
     draw = random.Random(seed)
     truth = dict(CALM)
     shards = Shards()
@@ -87,7 +87,7 @@ def cut(answers, faults):
     return fault_windows(idle_time.run(play()))
 
 
-def test_scenarios_aim_at_each_leader_in_turn_and_stay_in_their_shard():
+def test_scenarios_target_each_leader_in_turn_and_stay_in_their_shard():
     faults = []
     for number in range(3):
         for target in ("follower-1", "leader", "followers"):
@@ -190,7 +190,7 @@ def test_a_hunt_counts_each_shard_whose_leader_was_hit_once():
     assert "the leaders of 2 of 2 shards" in learn("n1", "n5").merge(learn("n6", "n2")).describe()
 
 
-def test_a_leader_that_is_slow_to_answer_at_first_has_a_shard_of_its_own():
+def test_a_leader_that_is_slow_to_respond_at_first_has_a_shard_of_its_own():
     shards = Shards()
     shards.update({node: leader for node, leader in CALM.items() if node != "n2"})
     shards.update(CALM)

@@ -43,7 +43,7 @@ def test_shell_variables_and_other_braces_stay():
     [
         ("--server s --on docker", "--image IMAGE"),
         ("--server s --server-port 70000", "at most 65,535"),
-        ("--server s --on running --addresses a:1", "leave out --server"),
+        ("--server s --on running --addresses a:1", "remove --server"),
         ("--on running --addresses a:1 --nodes 3", "leave out --nodes"),
         ("--on running --addresses http://a:1", "is not HOST:PORT"),
         ("--on running --addresses a:70000", "is not HOST:PORT"),
@@ -81,7 +81,7 @@ def test_the_leader_command_names_one_node(command, leader):
     [
         (["no-such-program"], "--ready-command cannot be run on this machine: .*no-such-program"),
         (["test {node} = n1"], "0 s: n2: --ready-command failed: no output, exit status 1"),
-        (["true", "--leader-command", "echo no"], "no node says that it leads"),
+        (["true", "--leader-command", "echo no"], "no node reports being the leader"),
         (["true", "--leader-command", "echo nobody"], "but gave 'nobody'"),
     ],
 )

@@ -16,7 +16,7 @@ from tests.support.key_value_product import Table, invoke_all
 
 @pytest.mark.parametrize(("f", "method", "outcome"), [("read", "get", "fail"), ("write", "put", "info")])
 @pytest.mark.real_time
-def test_a_node_that_does_not_answer_costs_one_deadline_and_does_not_hold_up_the_next_operation(
+def test_a_node_that_does_not_respond_costs_one_deadline_and_does_not_hold_up_the_next_operation(
     f: str, method: str, outcome: str
 ) -> None:
     table = Table()

@@ -62,8 +62,8 @@ def cluster(product: FakeProduct, exited: str | None = None) -> Any:
     return ClusterAt({name: (name, 1) for name in product.reports}, members=members, exited=why)
 
 
-LEADS = Status(leads=True, term=3)
-FOLLOWS = Status(leads=False, term=3)
+LEADS = Status(is_leader=True, term=3)
+FOLLOWS = Status(is_leader=False, term=3)
 
 
 def test_a_version_prefix_selects_the_newest_match() -> None:
@@ -98,10 +98,10 @@ def test_a_cluster_is_prepared_only_once() -> None:
 @pytest.mark.parametrize(
     ("statuses", "missing"),
     [
-        ({"n1": FOLLOWS, "n2": FOLLOWS}, "no node leads"),
-        ({"n1": LEADS, "n2": LEADS}, "n1 and n2 lead"),
+        ({"n1": FOLLOWS, "n2": FOLLOWS}, "there is no leader"),
+        ({"n1": LEADS, "n2": LEADS}, "n1 and n2 claim leadership"),
         ({"n1": LEADS, "n2": OSError("refused")}, "n2: refused"),
-        ({"n1": LEADS, "n2": Status(leads=False, missing="it replays its log")}, "n2: it replays its log"),
+        ({"n1": LEADS, "n2": Status(is_leader=False, missing="it replays its log")}, "n2: it replays its log"),
     ],
 )
 def test_a_readiness_timeout_gives_the_reason(statuses: dict[str, Any], missing: str) -> None:
@@ -125,7 +125,7 @@ def test_a_store_server_that_ended_is_not_waited_for() -> None:
 
 
 def test_an_installed_version_is_recorded_unless_the_user_asked_for_another() -> None:
-    product = FakeProduct(n1=Status(leads=True, version="3.4.23"))
+    product = FakeProduct(n1=Status(is_leader=True, version="3.4.23"))
     for wanted in (product, product.at("3.4")):
         assert asyncio.run(wanted.identity(cluster(product))) == {"product": "told", "version": "3.4.23"}
     with pytest.raises(SetupError, match=r"^The servers are told 3\.4\.23, not 3\.5: leave out @3\.5"):
@@ -133,7 +133,7 @@ def test_an_installed_version_is_recorded_unless_the_user_asked_for_another() ->
 
 
 def test_an_image_with_another_version_than_the_requested_one_is_rejected() -> None:
-    product = FakeProduct(n1=Status(leads=True, version="3.4.23"))
+    product = FakeProduct(n1=Status(is_leader=True, version="3.4.23"))
     fake_cluster = cluster(product)
     fake_cluster.image = Image("mine:1", "sha256:1")
     with pytest.raises(SetupError, match=r"^The servers are told 3\.4\.23, not 3\.5"):
@@ -160,7 +160,7 @@ def test_the_version_of_kafka_is_that_of_a_known_image(
 
 
 def test_of_two_leaders_the_one_of_the_newer_term_is_the_real_one() -> None:
-    product = FakeProduct(n1=Status(leads=True, term=4), n2=Status(leads=True, term=5))
+    product = FakeProduct(n1=Status(is_leader=True, term=4), n2=Status(is_leader=True, term=5))
     result = asyncio.run(product.cluster_status(cluster(product)))
     assert result == ClusterStatus("n2", frozenset({"n1"}))
 

@@ -8,8 +8,8 @@ import pytest
 
 from splitbrain.base import commands
 from splitbrain.harness.cli import main
-from splitbrain.harness.publishing.keep import write_reports
-from splitbrain.harness.publishing.pages import current_versions
+from splitbrain.harness.publishing.html_reports import current_versions
+from splitbrain.harness.publishing.saving import write_reports
 from tests.support import ROOT
 from tests.support.made_runs import result_of, stale_anomaly, stale_history, write_run
 
@@ -17,19 +17,21 @@ STALE = ROOT / "examples" / "histories" / "stale-read.jsonl"
 STRANGE = '{"process":0,"type":"invoke","f":"dance","value":1}\n{"process":0,"type":"ok","f":"dance","value":1}\n'
 
 
-def test_check_writes_a_page_beside_its_verdict(tmp_path, capsys):
+def test_check_writes_an_html_report_beside_its_verdict(tmp_path, capsys):
     page = tmp_path / "page.html"
     assert main(["check", str(STALE), "--html", str(page)]) == 1
     printed = capsys.readouterr().out
-    assert "A finished write was missed" in printed
-    assert printed.endswith(f" page    {page}\n")
+    assert "Stale read" in printed
+    assert printed.endswith(f" report      {page}\n")
     text = page.read_text(encoding="utf-8")
-    assert "A finished write was missed</h1>" in text
+    assert "Stale read</h1>" in text
     assert 'id="columns"' in text
 
 
-@pytest.mark.parametrize(("content", "headline"), [(STALE.read_text(), "was missed"), (STRANGE, "could not decide")])
-def test_report_writes_the_page_of_a_history_file(content, headline, tmp_path, monkeypatch, capsys):
+@pytest.mark.parametrize(
+    ("content", "headline"), [(STALE.read_text(), "Stale read"), (STRANGE, "could not be decided")]
+)
+def test_report_writes_the_html_report_of_a_history_file(content, headline, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("CI", "true")  # no browser
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
@@ -42,7 +44,7 @@ def test_report_writes_the_page_of_a_history_file(content, headline, tmp_path, m
     assert 'id="columns"' in text
 
 
-def test_the_page_of_a_run_names_commits_and_the_tested_image(tmp_path, monkeypatch):
+def test_the_html_report_of_a_run_names_commits_and_the_tested_image(tmp_path, monkeypatch):
     clone = tmp_path / "clone"
     system = ModuleType("mine")
     clone.mkdir()
@@ -69,7 +71,7 @@ def test_the_page_of_a_run_names_commits_and_the_tested_image(tmp_path, monkeypa
         assert fragment in page
 
 
-def test_the_page_and_the_terminal_say_why_the_official_image_did_not_run(tmp_path, capsys) -> None:
+def test_the_html_report_and_the_terminal_say_why_the_official_image_did_not_run(tmp_path, capsys) -> None:
     history = stale_history()
     run = write_run(tmp_path / "run", history, result_of(history, [stale_anomaly(history)]))
     run.log("run", versions={})
@@ -77,4 +79,4 @@ def test_the_page_and_the_terminal_say_why_the_official_image_did_not_run(tmp_pa
     write_reports(run, run.result())
     assert "<dt>not official</dt><dd><code>etcd:1 cannot be pulled<" in run.report_path.read_text(encoding="utf-8")
     main(["show", str(run.path)])
-    assert "This is our custom build, because etcd:1 cannot be pulled." in capsys.readouterr().out
+    assert "This is an unofficial build, because etcd:1 cannot be pulled." in capsys.readouterr().out

@@ -316,7 +316,7 @@ def test_revisions_are_compared_while_clients_change_the_only_key(extra, outcome
 
 @pytest.mark.parametrize("kind", [ByKeys, ByDigests, Own])
 @pytest.mark.parametrize("seed", range(4))
-def test_replicas_are_accused_exactly_if_their_data_differs_once_all_is_applied(kind, seed, tmp_path):
+def test_replicas_are_flagged_exactly_if_their_data_differs_once_all_is_applied(kind, seed, tmp_path):
     """The oracle applies the whole log on every replica. Writes go on during the audit, and some arrive late."""
     draw = random.Random(seed)
     replicas = {node: Replica(delay_s=draw.choice([0, 0.3, 4, 9])) for node in NODES[1:]}
@@ -384,7 +384,7 @@ def test_replicas_may_differ_if_the_plan_says_so(forgetful_n2, tmp_path):
     assert not any(finding.guaranteed for finding in result.findings)
 
 
-def test_a_write_is_not_called_lost_because_one_replica_answers_all_final_reads(forgetful_n2, monkeypatch, tmp_path):
+def test_a_write_is_not_called_lost_because_one_replica_serves_all_final_reads(forgetful_n2, monkeypatch, tmp_path):
     forgetful_n2.append("w4")
     create_client = LeaderFollower.client
 

@@ -318,7 +318,7 @@ def test_a_watch_that_fails_is_dismissed_and_the_run_goes_on(make_controller, mo
 
 
 @pytest.mark.parametrize("ready", [True, False])
-def test_a_cluster_that_answers_nothing_after_the_last_fault_was_not_tested(make_controller, ready):
+def test_a_cluster_that_serves_nothing_after_the_last_fault_was_not_tested(make_controller, ready):
     class KillingObserver(RecordingObserver):
         def on_phase(self, name):
             super().on_phase(name)
@@ -377,12 +377,12 @@ def test_a_lost_node_is_an_infrastructure_error_but_a_stopped_server_is_only_rec
 
     async def unreachable(node):
         if node == "n2":
-            raise InfrastructureError("n2: its container does not run any more.")
+            raise InfrastructureError("n2: its container is no longer running.")
         return "running"
 
     controller.test.system.wait_ready = wait_ready
     if gone:
-        with pytest.raises(InfrastructureError, match="n2: its container does not run any more"):
+        with pytest.raises(InfrastructureError, match="n2: its container is no longer running"):
             controller.execute()
     else:
         controller.execute()

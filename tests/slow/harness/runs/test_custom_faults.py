@@ -63,13 +63,13 @@ def test_a_fault_is_proven_both_ways_and_healed_once(tmp_path):
 @pytest.mark.parametrize(
     ("changes", "reason"),
     [
-        ({"inject": "echo no {node} here; exit 3"}, "exit status 3: no n2 here"),
+        ({"inject": "echo no {node} here; exit 3"}, "exited with status 3: no n2 here"),
         pytest.param({"inject": "sleep 100", "timeout_s": 1}, "did not end in time", marks=pytest.mark.real_time),
         pytest.param({"inject": "true", "timeout_s": 1}, "after 1 s `prove`", marks=pytest.mark.real_time),
-        ({"prove": "no-such-program"}, "exit status 127"),
+        ({"prove": "no-such-program"}, "exited with status 127"),
     ],
 )
-def test_a_fault_that_did_not_happen_is_not_proven(changes, reason):
+def test_a_fault_that_did_not_happen_is_not_verified(changes, reason):
     (start,) = perform(["start"], **changes)
     assert not start.value["proven"]
     assert reason in start.value["evidence"]
@@ -84,7 +84,7 @@ def test_a_command_without_placeholders_hits_no_known_node_and_may_leave_a_progr
     start, _ = perform(["start", "stop"], inject="sleep 100 & echo $! > pid", heal="kill $(cat pid)", prove="")
     assert (start.value["nodes"], start.value["proven"]) == ([], True)
     fault = build_evidence(fault="mark-1", kind="mark", nodes=(), start_ns=0, stop_ns=1, proven=True)
-    assert describe_fault_start(fault) == "The fault mark begins."
+    assert describe_fault_start(fault) == "The mark fault begins."
 
 
 def test_a_fault_is_healed_when_the_run_ends_without_healing(tmp_path):
@@ -94,7 +94,7 @@ def test_a_fault_is_healed_when_the_run_ends_without_healing(tmp_path):
 
 
 def test_a_fault_that_cannot_be_healed_is_left_to_cleanup(tmp_path, monkeypatch):
-    with pytest.raises(InfrastructureError, match="Cannot undo fault mark, of the run marks: `heal` gave exit"):
+    with pytest.raises(InfrastructureError, match="Cannot undo fault mark, of the run marks: `heal` exited with"):
         perform(["start", "stop"], heal="test -e repaired && rm {node}")
     (tmp_path / "repaired").touch()
     monkeypatch.chdir("/")
@@ -134,7 +134,7 @@ def test_cleanup_does_not_run_a_heal_whose_variable_has_changed(tmp_path, monkey
     with pytest.raises(InfrastructureError):
         perform(["start"], heal="touch in-$PLACE; false")
     monkeypatch.setenv("PLACE", "production")
-    with pytest.raises(InfrastructureError, match=r"\$PLACE is not as it was"):
+    with pytest.raises(InfrastructureError, match=r"\$PLACE has changed"):
         remove_leftovers("marks")
     assert [path.name for path in tmp_path.glob("in-*")] == ["in-staging"]
 
@@ -185,7 +185,7 @@ def test_a_hunt_leaves_the_settings_of_running_servers_alone():
         ({**RUNNING, "nemesis": ["mark"]}, "no fault 'mark' in this plan"),
     ],
 )
-def test_a_mistake_is_rejected_before_anything_runs(fields, reason):
+def test_an_error_is_rejected_before_anything_runs(fields, reason):
     resolve(with_mark())
     with pytest.raises(PlanError) as rejection:
         resolve(fields)
@@ -193,10 +193,10 @@ def test_a_mistake_is_rejected_before_anything_runs(fields, reason):
 
 
 def test_cleanup_quotes_no_output_because_it_does_not_know_the_secrets_of_the_run(monkeypatch):
-    with pytest.raises(InfrastructureError, match="exit status 1: printed"):
+    with pytest.raises(InfrastructureError, match="exited with status 1: printed"):
         perform(["start"], heal="echo printed; false")
     monkeypatch.setattr("splitbrain.harness.runs.custom_faults.THIS_PROCESS", "another")
-    with pytest.raises(InfrastructureError, match=r"exit status 1\. "):
+    with pytest.raises(InfrastructureError, match=r"exited with status 1\. "):
         remove_leftovers("marks")
 
 
@@ -215,7 +215,7 @@ def test_a_killed_injection_that_takes_effect_later_is_healed_again(tmp_path, mo
     assert not (tmp_path / "n2").exists()
 
 
-def test_a_command_that_is_cut_short_leaves_no_process_group_behind(tmp_path):
+def test_a_command_that_is_interrupted_leaves_no_process_group_behind(tmp_path):
     os.mkfifo(tmp_path / "pipe")
     with ShellCommand("timeout 60 sh -c 'exec >pipe; sleep 30; echo late'; true"):
         pipe = (tmp_path / "pipe").open()

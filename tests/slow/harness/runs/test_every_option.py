@@ -37,9 +37,6 @@ NOT_IN_HISTORY = {
     "is for the checkers": {
         "check_timeout_s",
         "check",
-        "checkers",
-        "level",
-        "guarantees",
         "stop_on_violation",
         "converges",
     },

@@ -11,10 +11,10 @@ from splitbrain.harness.shrink.failure import locate_anomaly
 from splitbrain.history.op import LEADER_SEEN
 from splitbrain.plan import Plan
 from splitbrain.plan.script import PlannedFault, Trigger
-from splitbrain.randomness.moments import format_memory
+from splitbrain.randomness.timed_draws import format_memory
 from tests.support.planted_bugs import build_plan
 
-SHORT = ("cuts and kills", "power cuts", "locks", "sessions", "leases, clocks")
+SHORT = ("partitions and kills", "power loss", "locks", "sessions", "leases, clocks")
 EventSummary = namedtuple("EventSummary", "time process type f key node error")
 
 
@@ -38,7 +38,7 @@ def test_a_run_repeats_from_its_exact_plan(setting):
 
 
 def test_a_run_with_readers_and_named_faults_heals_at_the_same_time_from_its_exact_plan():
-    drawn = run_plan(msgspec.structs.replace(short_plan("cuts and kills", 3), concurrency=7, rate=20.0))
+    drawn = run_plan(msgspec.structs.replace(short_plan("partitions and kills", 3), concurrency=7, rate=20.0))
     assert list_events(run_plan(drawn.exact).history) == list_events(drawn.history)
 
 
@@ -53,7 +53,7 @@ def test_a_default_run_repeats_from_its_exact_plan_and_with_its_scenarios_pinned
 
 
 def test_removing_one_fault_leaves_the_others_unchanged():
-    exact = run_plan(short_plan("cuts and kills", 5)).exact
+    exact = run_plan(short_plan("partitions and kills", 5)).exact
     assert len(exact.faults) > 3
     fewer = msgspec.structs.replace(exact, faults=exact.faults[1:])
     after = run_plan(fewer).exact
@@ -63,7 +63,7 @@ def test_removing_one_fault_leaves_the_others_unchanged():
 
 
 def test_a_kill_at_a_sync_falls_between_an_append_and_its_sync():
-    plan = short_plan("power cuts", 1)
+    plan = short_plan("power loss", 1)
     fault = PlannedFault(kind="power", after=Trigger("sync", "leader", count=3), target="there", duration_s=0.2)
     checked = run_plan(msgspec.structs.replace(plan, faults=(fault,), nemesis=("power",)))
     (window,) = checked.result.faults
@@ -80,7 +80,7 @@ def test_a_fault_after_an_election_hits_the_new_leader():
         kind="partition", after=Trigger("elected", delay_s=0.01), target="there", partition="isolate", duration_s=0.3
     )
     plan = msgspec.structs.replace(
-        short_plan("cuts and kills", 1), faults=(kill, cut), nemesis=("kill", "partition"), combine=True
+        short_plan("partitions and kills", 1), faults=(kill, cut), nemesis=("kill", "partition"), combine=True
     )
     checked = run_plan(plan)
     by_kind = {fault.kind: fault for fault in checked.result.faults}
@@ -103,7 +103,7 @@ def fault_at(kind, event, count):
 
 
 def test_a_run_with_a_single_fault_equals_the_fault_free_run_until_the_fault():
-    plan = msgspec.structs.replace(short_plan("cuts and kills", 2), time_limit_s=0.1)
+    plan = msgspec.structs.replace(short_plan("partitions and kills", 2), time_limit_s=0.1)
     reference_logs = run_plan(with_faults(plan, (fault_at("kill", "sent", 10**9),))).logs
     for fault in (fault_at(kind, event, 2) for kind in ("kill", "power") for event in ("sync", "send", "sent")):
         checked = run_plan(with_faults(plan, (fault,)))
@@ -115,7 +115,7 @@ def test_a_run_with_a_single_fault_equals_the_fault_free_run_until_the_fault():
 
 
 def test_a_fault_that_outlasts_the_main_phase_is_recorded_and_healed():
-    plan = msgspec.structs.replace(short_plan("cuts and kills", 2), time_limit_s=0.1)
+    plan = msgspec.structs.replace(short_plan("partitions and kills", 2), time_limit_s=0.1)
     last = fault_at("kill", "sent", 20)
     checked = run_plan(with_faults(plan, (last,)))
     (window,) = checked.result.faults
@@ -155,6 +155,6 @@ def unchanged_share(exact):
 
 
 def test_removing_one_operation_keeps_the_draws_of_the_others():
-    exact = run_plan(with_draws(short_plan("leader cut off", 3), "by-moment")).exact
+    exact = run_plan(with_draws(short_plan("leader isolated", 3), "by-moment")).exact
     assert unchanged_share(exact) > 0.9
     assert unchanged_share(with_draws(exact, "in-turn")) < 0.2

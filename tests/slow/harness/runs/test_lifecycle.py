@@ -131,7 +131,7 @@ def test_a_malformed_pattern_is_rejected_before_the_run():
         ({"normal_exits": "1" * 5000}, "from 0 to 255"),
     ],
 )
-def test_a_value_that_would_accuse_every_server_or_means_nothing_is_rejected(options, words):
+def test_a_value_that_would_flag_every_server_or_means_nothing_is_rejected(options, words):
     with pytest.raises(PlanError, match=words):
         resolve({"options": options})
 

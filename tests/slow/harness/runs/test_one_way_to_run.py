@@ -62,14 +62,12 @@ VARIATIONS = {
     # So short that it is over when it begins. A nanosecond is not: the processor's clock may stand still between ticks.
     "check_timeout_s": Variation(1e-30),
     "check": Variation(["read-your-writes"]),
-    "checkers": Variation(["statistics"]),
     "level": Variation("read-committed", {"workload": "txn", **STALE}),
-    "guarantees": Variation(["durability"], {"workload": "register", **STALE}),
     "faults": Variation([{"kind": "kill", "at_s": 0.3, "duration_s": 0.2, "target": "n2"}]),
     "operations": Variation(
         [{"at_s": 0.1, "f": "write", "key": "x", "value": 1}, {"f": "read", "key": "x", "phase": "final"}]
     ),
-    "stop_on_violation": Variation(True, {"workload": "register", "guarantees": ["linearizability"], **STALE}),
+    "stop_on_violation": Variation(True, {"workload": "register", "options": {"bug": "cas-outside-log"}}),
     "watch_files": Variation(True),
     "thresholds": Variation({"success_share_min": 1.0}),
     "world": Variation({"scheduler": "random"}),

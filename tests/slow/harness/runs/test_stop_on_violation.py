@@ -6,22 +6,22 @@ import pytest
 
 from splitbrain.harness.cli import main
 
-WEAK = ["run", "--on", "sim", "--seed", "3", "--replication", "async", "--read", "follower", "--nemesis", "none"]
+BUGS = {"linearizability": "cas-outside-log", "read-your-writes": "token-ignored"}
 
 
 def run(tmp_path, capsys, *words, guaranteed="linearizability"):
-    guarantees = ["--check", f"{guaranteed},durability"] if guaranteed else []
-    code = main([*WEAK, *guarantees, "--stop-on-violation", "--json", "--store", str(tmp_path), *words])
-    return code, json.loads(capsys.readouterr().out)
+    options = ["--bug", BUGS[guaranteed], "--check", f"{guaranteed},durability"] if guaranteed else []
+    options += ["--seed", "3", "--nemesis", "none", "--stop-on-violation", "--json", "--store", str(tmp_path)]
+    return main(["run", *options, *words]), json.loads(capsys.readouterr().out)
 
 
 @pytest.mark.parametrize(("workload", "guarantee"), [("session", "read-your-writes"), ("register", "linearizability")])
-def test_a_weak_system_is_stopped_at_its_first_violation(tmp_path, capsys, workload, guarantee):
+def test_a_buggy_system_is_stopped_at_its_first_violation(tmp_path, capsys, workload, guarantee):
     code, result = run(tmp_path, capsys, "--workload", workload, guaranteed=guarantee)
     assert code == 1
     assert result["outcome"] == "violation"
     assert result["truncated"].startswith("The run was stopped ")
-    assert f"{guarantee} was broken by the operation at event " in result["truncated"]
+    assert f"{guarantee} was violated by the operation at event " in result["truncated"]
     assert result["duration_ns"] < 10e9
     assert "--stop-on-violation" in result["repeat"]
     answers = {}
@@ -33,7 +33,7 @@ def test_a_weak_system_is_stopped_at_its_first_violation(tmp_path, capsys, workl
 
 
 def test_an_anomaly_that_the_settings_allow_does_not_stop_a_run(tmp_path, capsys):
-    _, result = run(tmp_path, capsys, "--workload", "register", "--time-limit", "3", guaranteed="")
+    _, result = run(tmp_path, capsys, "--read", "follower", "--time-limit", "3", guaranteed="")
     assert [finding["guaranteed"] for finding in result["findings"]] == [False]
     assert result["truncated"] == ""
 

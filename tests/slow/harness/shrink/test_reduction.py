@@ -27,7 +27,7 @@ faults = [
 @pytest.fixture
 def finding(tmp_path, monkeypatch, capsys):
     as_real = SimpleNamespace(is_simulated=False, attaches=True)
-    monkeypatch.setattr("splitbrain.harness.campaigns.reduction.environment_traits", lambda _on: as_real)
+    monkeypatch.setattr("splitbrain.harness.campaigns.shrinking.environment_traits", lambda _on: as_real)
     monkeypatch.setenv("SPLITBRAIN_STORE", str(tmp_path / "store"))
     (tmp_path / "plan.toml").write_text(PLAN)
     assert main(["run", str(tmp_path / "plan.toml"), "--seed", "1"]) == 1
@@ -40,7 +40,7 @@ def test_a_finding_is_reduced_to_its_fault_and_both_runs_say_what_was_tried(find
     printed = json.loads(capsys.readouterr().out)
     assert printed["counterexample"]["tried"] == [
         "With 1 of 3 faults, it fails again in 5 of 5 runs.",
-        "Needs a partition that cuts off the leader; 0 of 4 runs fail without it.",
+        "Needs a partition that isolates the leader; 0 of 4 runs fail without it.",
     ]
     assert printed["run"] != str(finding.path)
     assert "0 of 4 runs fail without it" in finding.report_path.read_text()
@@ -51,4 +51,4 @@ def test_a_finding_that_has_no_time_to_repeat_is_still_a_finding(finding, capsys
     assert main(["shrink", "--time-limit", "0.001", "--json"]) == 1
     printed = json.loads(capsys.readouterr().out)
     assert (printed["run"], printed["outcome"]) == (str(finding.path), "violation")
-    assert printed["counterexample"]["tried"] == ["No run was made to repeat it. It is still a violation."]
+    assert printed["counterexample"]["tried"] == ["It was not rerun. It is still a violation."]

@@ -18,7 +18,8 @@ from tests.support.torture import gate_or_torture
 
 BUGGY = {
     "without a fault": "--bug cas-outside-log --keys 1 --rate 1500 -c 8 --time-limit 0.3 --nemesis none",
-    "with a fault": "--bug read-without-confirmation --nemesis partition --target leader --interval 0.2 --fault-duration 0.35"
+    "with a fault": "--bug read-without-confirmation --nemesis partition --target leader --interval 0.2"
+    " --fault-duration 0.35"
     " --rate 120 -c 6 --time-limit 2 --heartbeat-ms 20 --election-timeout-ms 100 --wait-ms 300",
 }
 
@@ -76,8 +77,8 @@ def test_the_time_limit_also_ends_the_runs_without_each_fault(tmp_path, capsys):
     assert main([*words, "--store", str(tmp_path)]) == 1
     assert main(["shrink", "--time-limit", "0.001", "--store", str(tmp_path)]) == 1
     printed = capsys.readouterr().out
-    assert "The time was up" in printed
-    assert "no run was made without it" in printed
+    assert "The time limit expired" in printed
+    assert "it was not tested without it" in printed
 
 
 def test_candidates_fail_alike_with_one_job_and_with_two(shrunk):
@@ -96,7 +97,7 @@ def test_candidates_fail_alike_with_one_job_and_with_two(shrunk):
     assert without_an_operation == [None] * (len(plans) - 2)
 
 
-def test_a_run_over_its_budget_reports_that_and_cleans_up(capfd, tmp_path):
+def test_a_run_over_its_time_limit_reports_that_and_cleans_up(capfd, tmp_path):
     plan = resolve({"nodes": 3, "time_limit_s": 30.0}).plan
     handlers = [signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM, signal.SIGPROF)]
     result = execute(resolve(plan), tmp_path, cpu_limit_s=0.1).result

@@ -161,7 +161,7 @@ SMALL = {"nodes": 3, "rate": 50.0, "seeds": 1, "first_seed": 11}
 def test_on_docker_without_an_engine(checked):
     assert not checked.anomalies()
 
-@simulate(nemesis=("partition",), target="leader", time_limit_s=15.0, checkers=("linearizability",),
+@simulate(nemesis=("partition",), target="leader", time_limit_s=15.0, check=("linearizability",),
           check_timeout_s=0.001, options={"replication": "async", "values": 3}, **SMALL)
 def test_nothing_was_decided(checked):
     assert not checked.anomalies()

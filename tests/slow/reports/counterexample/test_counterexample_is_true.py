@@ -1,4 +1,4 @@
-"""Whatever a counterexample says is in the files of its run: each time, node, value and count is derived again from them."""
+"""Every time, node, value and count in a counterexample can be derived from the files of its run."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 
 from splitbrain.archive.store import Run
 from splitbrain.harness.cli import main
-from splitbrain.harness.publishing.keep import write_result
+from splitbrain.harness.publishing.saving import write_result
 from splitbrain.harness.runs.cpu_limit import choose_limit_s
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.resolve import resolve
@@ -21,7 +21,7 @@ from tests.support.counterexample_facts import find_false_claims
 from tests.support.planted_bugs import build_plan
 
 WEAK = {
-    "async, leader cut off": ("register", {"replication": "async"}, ("partition",), "leader"),
+    "async, leader partitioned": ("register", {"replication": "async"}, ("partition",), "leader"),
     "async, leader killed": ("register", {"replication": "async"}, ("kill",), "leader"),
     "async, halves": ("register", {"replication": "async"}, ("partition",), "random"),
     "async sessions": ("session", {"replication": "async"}, ("partition", "pause"), "leader"),
@@ -70,13 +70,15 @@ def test_a_counterexample_says_only_what_the_files_show(name: str, tmp_path: Pat
     assert not wrong, "\n".join(wrong)
     assert outcome in ("violation", "valid")
     if outcome == "violation" and name.startswith("async"):
-        assert "With --replication async" in (tmp_path / "run" / "counterexample.json").read_text(encoding="utf-8")
+        assert "Expected with --replication async" in (tmp_path / "run" / "counterexample.json").read_text(
+            encoding="utf-8"
+        )
 
 
 @pytest.mark.parametrize(
     ("bug", "seed", "steps"),
     [
-        ("stale-hints", 2, ("cuts n1, the leader, off", "is whole again", "did not succeed")),
+        ("stale-hints", 2, ("isolates n1, the leader, from", "partition heals", "did not succeed")),
         ("longest-log-wins", 1, ("n1 is elected, whose log lacks 202",)),
     ],
 )
@@ -114,4 +116,4 @@ def test_checking_a_run_again_gives_the_same_counterexample(tmp_path: Path, caps
     assert capsys.readouterr().out == printed
     assert before == {name: (run / name).read_bytes() for name in before}
     assert 6 <= len(printed.splitlines()) <= 30
-    assert "Acknowledged writes were lost" in printed
+    assert "Lost writes" in printed

@@ -10,7 +10,7 @@ import pytest
 from textual.events import Key
 
 from splitbrain.harness.cli import main
-from splitbrain.harness.cli.check_page import check_file
+from splitbrain.harness.cli.history_report import check_file
 from splitbrain.harness.cli.show import load_run, make_history_viewer, make_viewer
 from splitbrain.reports.viewer.app import Viewer
 from tests.support import ROOT
@@ -53,7 +53,7 @@ def test_two_keys_lead_from_the_runs_to_the_log_line_that_explains_a_failure(
     store: Path, size: tuple[int, int]
 ) -> None:
     runs, counterexample, logs, back = press(make_viewer(None, store), "", "enter", "enter", "escape escape", size=size)
-    assert "lost" in selected(runs)
+    assert "Lost writes" in selected(runs)
     assert "VIOLATION" in counterexample
     assert back == runs
     [dropped] = re.findall(r"dropped \d+ entries after \d+", selected(logs))

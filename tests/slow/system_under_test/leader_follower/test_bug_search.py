@@ -49,7 +49,7 @@ def run_correct(setting, seed):
 
 
 @pytest.mark.parametrize("bug", QUICK)
-def test_a_planted_bug_is_found_by_the_expected_checker(bug):
+def test_a_seeded_bug_is_found_by_the_expected_checker(bug):
     result = search(bug, 10)
     assert result is not None, BUGS[bug].safeguard
     checkers = {verdict.checker for verdict in flatten_verdicts(result.verdicts) if verdict.answer == "invalid"}
@@ -58,18 +58,18 @@ def test_a_planted_bug_is_found_by_the_expected_checker(bug):
 
 
 @pytest.mark.parametrize("setting", SETTINGS)
-def test_nothing_is_found_where_nothing_is_planted(setting):
+def test_nothing_is_found_where_nothing_is_seeded(setting):
     result = run_correct(setting, 1)
     assert result.outcome in _expected(setting), result
 
 
 def _expected(setting):
-    """Where disks misread, nodes reject to start: then it is not proven that the fault was healed."""
-    return {"untested", "valid"} if "misread" in setting else {"valid"}
+    """With corrupt reads, nodes refuse to start: then it is not proven that the fault was healed."""
+    return {"untested", "valid"} if "corrupt reads" in setting else {"valid"}
 
 
 def test_runs_use_the_world_of_their_setting():
-    plan = build_plan("sets, disks that misread", "", 1)
+    plan = build_plan("sets, corrupt reads", "", 1)
     assert run_plan(plan).digest != run_plan(msgspec.structs.replace(plan, world={})).digest
 
 
@@ -84,13 +84,13 @@ def test_the_benchmark_says_what_it_found():
 
 @pytest.mark.torture
 @pytest.mark.parametrize("bug", BUGS)
-def test_every_planted_bug_is_found(bug):
+def test_every_seeded_bug_is_found(bug):
     assert search(bug, 100) is not None, BUGS[bug].safeguard
 
 
 @many(least=2)
 @pytest.mark.parametrize("setting", SETTINGS)
-def test_nothing_is_found_on_many_seeds_where_nothing_is_planted(setting, seeds):
+def test_nothing_is_found_on_many_seeds_where_nothing_is_seeded(setting, seeds):
     for seed in seeds:
         result = run_correct(setting, seed)
         assert result.outcome in _expected(setting), result

@@ -7,7 +7,7 @@ import pytest
 
 from splitbrain.harness.cli import main
 from splitbrain.harness.environments.builtin import simulated
-from splitbrain.system_under_test.leader_follower.connection import ask_once
+from splitbrain.system_under_test.leader_follower.connection import request_once
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from tests.support.torture import many
 
@@ -71,7 +71,7 @@ def test_a_lease_on_the_wall_clock_is_broken_by_jumps(run_json):
     assert any(code == 1 and failed_checkers(result) == {"linearizability"} for code, result in runs)
 
 
-def test_unconfirmed_reads_of_a_leader_that_was_cut_off_are_stale(run_json):
+def test_unconfirmed_reads_of_a_leader_that_was_isolated_are_stale(run_json):
     runs = (run_json(*LOCAL, seed=seed) for seed in range(1, 31))
     assert any(code == 1 and failed_checkers(result) == {"linearizability"} for code, result in runs)
 
@@ -94,7 +94,7 @@ def test_nodes_are_added_and_removed_and_leadership_is_handed_over(election):
                 """Send a request to the leader. Returns the leader, and the error or status of its answer."""
                 leader = await SYSTEM.leader(cluster)
                 request = {"f": f, "key": key, "value": value}
-                answer = await ask_once(cluster.address(leader), request, 3)
+                answer = await request_once(cluster.address(leader), request, 3)
                 return leader, answer.get("error", answer["status"])
 
             await SYSTEM.wait_ready(cluster, options, 10)
@@ -106,7 +106,7 @@ def test_nodes_are_added_and_removed_and_leadership_is_handed_over(election):
             await asyncio.sleep(0.3)
             assert await SYSTEM.leader(cluster) == "n4"
             assert await ask("remove-node", old_leader) == ("n4", "ok")
-            status = (await ask_once(cluster.address("n4"), {"f": "status"}, 1))["value"]
+            status = (await request_once(cluster.address("n4"), {"f": "status"}, 1))["value"]
             assert set(status["members"]) == {"n1", "n2", "n3", "n4"} - {old_leader}
             assert set(status["followers"]) == {"n1", "n2", "n3"} - {old_leader}
             assert await ask("write", "x", 6) == ("n4", "ok")

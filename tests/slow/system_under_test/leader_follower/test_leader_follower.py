@@ -73,7 +73,7 @@ def test_guaranteed_guarantees_hold(name, run_json):
     assert (code, result["outcome"]) == (0, "valid"), describe(result)
 
 
-def test_async_loses_acknowledged_writes_when_the_leader_is_cut_off(run_json):
+def test_async_loses_acknowledged_writes_when_the_leader_is_isolated(run_json):
     results = [run_json(*ASYNC, seed=seed) for seed in range(1, 7)]
     lost = [
         result for code, result in results if code == 1 and {"durability", "linearizability"} <= failed_checkers(result)

@@ -20,7 +20,7 @@ def test_the_store_is_linearizable_while_snapshots_replace_its_log(nemesis, tmp_
         assert (code, result["outcome"]) == (0, "valid"), (result["repeat"], result["headline"])
 
 
-def test_a_follower_that_was_cut_off_for_long_gets_a_snapshot(tmp_path, capsys):
+def test_a_follower_that_was_isolated_for_long_gets_a_snapshot(tmp_path, capsys):
     words = ("--nemesis", "partition", "--partition", "isolate", "--seed", "3", "--store", str(tmp_path))
     assert main(["run", *FAST, *SMALL, *words, "--json"]) == 0
     capsys.readouterr()

@@ -79,8 +79,11 @@ def test_a_leader_that_does_not_ask_whether_it_still_leads_serves_stale_reads():
 
 
 def test_a_lease_keeps_a_second_leader_away_but_not_on_a_clock_that_can_be_set():
-    # The followers are cut off and their clocks jump ahead, so their promises expire before the leader's lease.
-    jumps = "--nemesis clock-skew,partition --combine --target followers --interval 0.5 --fault-duration 1.2 --time-limit 15"
+    # The followers are isolated and their clocks jump ahead, so their promises expire before the leader's lease.
+    jumps = (
+        "--nemesis clock-skew,partition --combine --target followers --interval 0.5 --fault-duration 1.2"
+        " --time-limit 15"
+    )
     assert not run(f"{jumps} --read lease --lease-ms 1500 --lease monotonic").broken
     assert "linearizability" in run(f"{jumps} --read lease --lease-ms 1500 --lease wall").broken
 

@@ -30,7 +30,7 @@ from tests.support.leader_follower.scripted_nodes import HANG_UP, NONSENSE, OK, 
         ({"status": "who knows"}, "read", "fail", "bad-answer"),
     ],
 )
-def test_each_answer_maps_to_an_outcome(answer, f, type_, error):
+def test_each_response_maps_to_an_outcome(answer, f, type_, error):
     argument = None if f == "read" else 1
     (op,), requests = run_client(answer, f, argument)
     assert (op.type, op.error) == (type_, error)
@@ -62,7 +62,7 @@ def test_a_rejection_that_names_the_leader_is_followed_and_remembered():
     assert [node for node, _ in requests] == ["n1", "n3", "n3"]
 
 
-def test_a_redirected_read_without_an_answer_fails():
+def test_a_redirected_read_without_a_response_fails():
     (op,), requests = run_client({"n1": refused("not-leader", "n3"), "n3": SILENCE}, "read", None)
     assert op.type == "fail"
     assert op.error == "timeout: n3"
@@ -76,14 +76,14 @@ def test_a_redirect_loop_ends():
 
 
 @pytest.mark.parametrize("leader", [None, "n1", "n9"])
-def test_a_home_node_that_knows_of_no_other_leader_is_not_asked_again(leader):
+def test_a_home_node_that_knows_of_no_other_leader_is_not_contacted_again(leader):
     ops, requests = run_client({"n1": refused("not-leader", leader), "n2": OK}, ops=2)
     assert [op.type for op in ops] == ["fail", "ok"]
     assert [node for node, _ in requests] == ["n1", "n2"]
 
 
 @pytest.mark.parametrize("trouble", [SILENCE, HANG_UP, NONSENSE])
-def test_a_home_node_that_does_not_answer_is_not_asked_again(trouble):
+def test_a_home_node_that_does_not_respond_is_not_contacted_again(trouble):
     ops, requests = run_client({"n1": trouble, "n2": OK}, "read", None, ops=2)
     assert [op.type for op in ops] == ["fail", "ok"]
     assert [node for node, _ in requests] == ["n1", "n2"]
@@ -109,7 +109,7 @@ def test_a_read_goes_to_the_node_that_the_operation_names():
         assert (op.node, requests[0][0]) == ("n3", "n3")
 
 
-def test_a_late_answer_is_not_taken_for_the_next():
+def test_a_late_response_is_not_taken_for_the_next():
     async def run():
         async with ScriptedNodes(SILENCE) as script:
             client = StoreClient(script, "n1", {"wait_ms": 5000})
@@ -125,7 +125,7 @@ def test_a_late_answer_is_not_taken_for_the_next():
     idle_time.run(run())
 
 
-def test_a_client_that_is_cancelled_during_a_request_closes_at_once():
+def test_a_client_that_is_cancelled_during_a_request_closes_immediately():
     async def run():
         async with ScriptedNodes(SILENCE) as script:
             client = StoreClient(script, "n1", {})
@@ -183,7 +183,7 @@ def test_an_operation_that_the_state_machine_rejects_fails(f, error):
 
 
 @pytest.mark.parametrize("broken", [{"version": None}, {"version": [1]}, {"applied": "x"}])
-def test_a_malformed_answer_leaves_a_write_indeterminate(broken):
+def test_a_malformed_response_leaves_a_write_indeterminate(broken):
     (write,), _ = run_client(OK | broken)
     assert (write.type, write.error) == ("info", "bad-answer")
     (read,), _ = run_client(OK | broken, "read", None)

@@ -4,7 +4,7 @@ import pytest
 
 from splitbrain.system_under_test.leader_follower.core import election, reads, replication, roles
 from splitbrain.system_under_test.leader_follower.core.messages import (
-    AppendAnswer,
+    AppendResponse,
 )
 from tests.support.leader_follower.store_pump import Pump
 from tests.support.torture import gate_or_torture
@@ -50,7 +50,7 @@ def test_async_loses_acknowledged_writes_but_ends_in_one_log():
     assert rolled_back > 0
 
 
-def test_a_fixed_leader_leads_for_ever():
+def test_a_fixed_leader_leads_forever():
     for seed in range(30):
         pump = Pump(seed, election="none").run()
         pump.check_end()
@@ -85,7 +85,7 @@ def acknowledged_before_durable(patch):
         if state.leader is not None:
             state.send(
                 state.leader,
-                AppendAnswer(
+                AppendResponse(
                     generation=state.generation, matched=True, index=state.verified_index, round=state.round_seen
                 ),
             )
@@ -120,7 +120,7 @@ def token_ignored(patch):
         token_ignored,
     ],
 )
-def test_random_schedules_detect_the_mistake(mistake, monkeypatch):
+def test_random_schedules_detect_the_bug(mistake, monkeypatch):
     mistake(monkeypatch)
     for seed in range(400):
         try:

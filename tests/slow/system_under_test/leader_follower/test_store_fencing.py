@@ -39,7 +39,7 @@ def test_a_hint_to_the_leader_of_an_older_generation_is_not_followed():
     assert [node for node, _ in requests] == ["n1", "n1", "n2"]
 
 
-def test_a_fenced_node_is_not_asked_again():
+def test_a_fenced_node_is_not_contacted_again():
     ops, requests = run_client({"n1": refused("older-generation"), "n2": OK}, ops=2)
     assert [(op.type, op.error) for op in ops] == [("fail", "older-generation"), ("ok", None)]
     assert [node for node, _ in requests] == ["n1", "n2"]
@@ -52,7 +52,7 @@ def test_the_next_operation_avoids_a_redirect_loop():
     assert [node for node, _ in requests] == ["n1", "n3", "n1", "n2"]
 
 
-def test_with_the_planted_bug_a_client_follows_a_redirect_loop_until_it_times_out(monkeypatch):
+def test_with_the_seeded_bug_a_client_follows_a_redirect_loop_until_it_times_out(monkeypatch):
     # The loop is never idle, so its clock advances by only a microsecond per turn.
     monkeypatch.setattr("splitbrain.system_under_test.leader_follower.client.READ_SLACK_S", 0.0)
     redirects = {"n1": refused("not-leader", "n3"), "n3": refused("not-leader", "n1"), "n2": OK}

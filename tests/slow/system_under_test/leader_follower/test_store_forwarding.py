@@ -1,6 +1,6 @@
 """Followers forward commands to the leader, under random schedules and over real sockets."""
 
-from splitbrain.system_under_test.leader_follower.connection import ask_once
+from splitbrain.system_under_test.leader_follower.connection import request_once
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from tests.support import idle_time
 from tests.support.leader_follower.loopback import LoopCluster, do
@@ -28,7 +28,7 @@ def test_every_node_accepts_writes_and_the_leader_executes_them():
                 assert completion.node == leader
                 await client.close()
             other = next(name for name in cluster.nodes if name != leader)
-            answer = await ask_once(cluster.address(other), {"f": "dequeue", "key": "x"}, 2)
+            answer = await request_once(cluster.address(other), {"f": "dequeue", "key": "x"}, 2)
             assert answer["status"] == "failed"
             assert answer["error"] == "wrong-type"
             assert answer["node"] == leader

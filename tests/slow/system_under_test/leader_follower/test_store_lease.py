@@ -35,7 +35,7 @@ def test_wall_clock_jumps_do_not_affect_a_monotonic_lease():
         Pump(seed, lease="monotonic", jumps_ms=3000, modes=READS, max_lag_ms=200).run().check_end()
 
 
-def test_bounded_reads_are_served_and_refused_and_never_beyond_the_bound():
+def test_bounded_reads_are_served_and_rejected_and_never_beyond_the_bound():
     answers = []
     for seed in range(40):
         pump = Pump(seed, max_lag_ms=150, modes=("write", "write", "bounded")).run()

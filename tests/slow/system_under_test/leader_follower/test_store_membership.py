@@ -37,7 +37,7 @@ def two_changes_at_once(patch):
 
 
 @pytest.mark.parametrize("mistake", [change_takes_hold_when_committed, two_changes_at_once])
-def test_random_schedules_detect_the_mistake(mistake, monkeypatch):
+def test_random_schedules_detect_the_bug(mistake, monkeypatch):
     mistake(monkeypatch)
     for seed in range(400):
         try:

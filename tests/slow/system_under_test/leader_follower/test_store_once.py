@@ -8,7 +8,7 @@ import asyncio
 import pytest
 
 from splitbrain.system_under_test.leader_follower.client import StoreClient
-from splitbrain.system_under_test.leader_follower.connection import ask_once
+from splitbrain.system_under_test.leader_follower.connection import request_once
 from splitbrain.system_under_test.leader_follower.core.messages import Request
 from splitbrain.system_under_test.leader_follower.core.sessions import SessionTable
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
@@ -81,7 +81,7 @@ def test_a_request_that_is_indeterminate_twice_is_not_sent_a_third_time():
     assert len(requests) == 3
 
 
-def test_a_refused_retry_leaves_the_first_attempt_indeterminate():
+def test_a_rejected_retry_leaves_the_first_attempt_indeterminate():
     (op,), _ = run_client(INDETERMINATE, {"status": "refused", "error": "disk-full", "leader": None})
     assert op.type == "info"
 
@@ -118,7 +118,7 @@ def test_a_read_needs_no_session():
     assert (op.type, [request["f"] for _, request in requests]) == ("ok", ["read"])
 
 
-def test_a_new_leader_answers_a_retry_without_applying_it_again():
+def test_a_new_leader_responds_to_a_retry_without_applying_it_again():
     async def run():
         async with LoopCluster() as cluster:
             session = (await ask_leader(cluster, {"f": "open"}))["value"]
@@ -139,7 +139,7 @@ async def ask_leader(cluster, request):
         while True:
             leader = await SYSTEM.leader(cluster)
             if leader:
-                answer = await ask_once(cluster.address(leader), request, 2)
+                answer = await request_once(cluster.address(leader), request, 2)
                 if answer and answer["status"] != "refused":
                     return answer
             await asyncio.sleep(0.02)

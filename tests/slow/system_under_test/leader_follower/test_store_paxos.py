@@ -46,7 +46,7 @@ def names_itself_whatever_was_accepted(patch):
 @pytest.mark.parametrize(
     "mistake", [names_the_shortest_log, forgets_what_it_accepted, names_itself_whatever_was_accepted]
 )
-def test_random_schedules_detect_the_mistake(mistake, monkeypatch):
+def test_random_schedules_detect_the_bug(mistake, monkeypatch):
     mistake(monkeypatch)
     for seed in range(400):
         try:

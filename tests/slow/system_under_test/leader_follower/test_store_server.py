@@ -169,14 +169,14 @@ BAD_REQUESTS = (
 )
 
 
-def test_bad_requests_are_refused_and_the_connection_stays_open():
+def test_bad_requests_are_rejected_and_the_connection_stays_open():
     async def run():
         async with LoopCluster(count=1) as cluster:
             connection = await ClientConnection.open(cluster.address("n1"), 2)
             for request in BAD_REQUESTS:
-                answer = await connection.ask(request)
+                answer = await connection.send_request(request)
                 assert (answer["status"], answer["error"].split(":")[0]) == ("refused", "bad-request"), request
-            assert (await connection.ask({"f": "increment", "key": "x", "value": 1}))["value"] == 1
+            assert (await connection.send_request({"f": "increment", "key": "x", "value": 1}))["value"] == 1
             connection.close()
 
     idle_time.run(run())
@@ -190,11 +190,11 @@ def test_a_malformed_frame_closes_the_connection_that_it_came_on_and_no_other(no
         async with LoopCluster(count=1) as cluster:
             good, bad = [await ClientConnection.open(cluster.address("n1"), 2) for _ in range(2)]
             for connection in (good, bad):
-                assert (await connection.ask({"f": "enqueue", "key": "x", "value": 1}))["status"] == "ok"
+                assert (await connection.send_request({"f": "enqueue", "key": "x", "value": 1}))["status"] == "ok"
             bad._transport.write(nonsense)
             with pytest.raises(ConnectionLost):
-                await bad.ask({"f": "dequeue", "key": "x"})
-            answers = [await good.ask({"f": "dequeue", "key": "x"}) for _ in range(3)]
+                await bad.send_request({"f": "dequeue", "key": "x"})
+            answers = [await good.send_request({"f": "dequeue", "key": "x"}) for _ in range(3)]
             assert [answer["status"] for answer in answers] == ["ok", "ok", "failed"]
             for connection in (good, bad):
                 connection.close()
@@ -203,21 +203,21 @@ def test_a_malformed_frame_closes_the_connection_that_it_came_on_and_no_other(no
     idle_time.run(run())
 
 
-def test_the_largest_object_and_the_largest_transaction_fit_into_an_answer():
+def test_the_largest_object_and_the_largest_transaction_fit_into_a_response():
     async def run():
         async with LoopCluster(count=1) as cluster:
             connection = await ClientConnection.open(cluster.address("n1"), 2)
             request = {"f": "append", "key": "x", "value": "\N{GRINNING FACE}" * 2000}
-            while (answer := await connection.ask(request))["status"] == "ok":
+            while (answer := await connection.send_request(request))["status"] == "ok":
                 pass
             assert answer["error"] == "too-large"
-            held = (await connection.ask({"f": "read", "key": "x"}))["value"]
+            held = (await connection.send_request({"f": "read", "key": "x"}))["value"]
             # Less room is left than one more element needs: 2,000 characters of twelve bytes each.
             assert OBJECT_BYTES_MAX - 24_010 < len(json.dumps(held)) <= OBJECT_BYTES_MAX + len(held)
             transaction = {"f": "txn", "value": [["r", "x", None]]}
-            answer = await connection.ask(transaction | {"value": [["r", "x", None]] * 2})
+            answer = await connection.send_request(transaction | {"value": [["r", "x", None]] * 2})
             assert (answer["status"], answer["error"]) == ("failed", "too-large")
-            assert (await connection.ask(transaction))["value"] == [["r", "x", held]]
+            assert (await connection.send_request(transaction))["value"] == [["r", "x", held]]
             connection.close()
 
     idle_time.run(run())
@@ -266,13 +266,13 @@ def test_a_node_with_a_damaged_log_does_not_start():
     idle_time.run(run())
 
 
-def test_a_missing_node_is_named_and_a_hung_node_does_not_stall_the_leader_query():
+def test_a_missing_node_is_reported_and_a_hung_node_does_not_stall_the_leader_query():
     async def run():
         async with LoopCluster() as cluster:
             leader = await SYSTEM.leader(cluster)
             victim = next(node for node in cluster.nodes if node != leader)
             await cluster.kill(victim)
-            with pytest.raises(SetupError, match=f"not ready after 0.2 s: no answer from {victim}"):
+            with pytest.raises(SetupError, match=f"not ready after 0.2 s: no response from {victim}"):
                 await SYSTEM.wait_ready(cluster, cluster.options, 0.2)
             silent = await asyncio.start_server(never_answer, *cluster.address(victim))
             before = idle_time.now_ns()

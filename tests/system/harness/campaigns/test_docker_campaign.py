@@ -33,7 +33,7 @@ def wait_for_run(campaign: subprocess.Popen[str], store: Path, number: int) -> t
     return histories[-1].parent.name, worker
 
 
-def test_a_killed_worker_s_run_is_removed_and_made_again_and_ctrl_c_removes_that(tmp_path: Path) -> None:
+def test_a_killed_worker_s_run_is_removed_and_rerun_and_ctrl_c_removes_that(tmp_path: Path) -> None:
     words = [*COMMAND, "--store", str(tmp_path)]
     with subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as campaign:
         try:
@@ -50,4 +50,4 @@ def test_a_killed_worker_s_run_is_removed_and_made_again_and_ctrl_c_removes_that
     assert made_by(second) == []
     assert not is_running(worker)
     plans = {path.read_bytes() for path in tmp_path.glob("*/2*/plan.json")}
-    assert len(plans) == 1, "the second run is the same case, and the next seed never began"
+    assert len(plans) == 1, "the second run is the same run, and the next seed never began"

@@ -1,4 +1,4 @@
-"""The practice store keeps its guarantees on containers: in a row of its table, and under faults in a nightly run."""
+"""leader-follower keeps its guarantees on containers: in a row of its table, and under faults in a nightly run."""
 
 from __future__ import annotations
 

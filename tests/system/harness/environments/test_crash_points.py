@@ -118,7 +118,7 @@ POINTS = [
 ]
 
 
-def test_a_server_stands_still_at_each_kind_of_call_until_it_is_released(up: Up) -> None:
+def test_a_server_is_held_at_each_type_of_call_until_it_is_released(up: Up) -> None:
     async def hold_and_release(number: int, point: Trigger) -> str:
         saving = await hold_at(up.cluster, number, point)
         files = await read_files(up.cluster)
@@ -132,7 +132,7 @@ def test_a_server_stands_still_at_each_kind_of_call_until_it_is_released(up: Up)
         assert up.do(hold_and_release(number, point)) == files, point.describe()
 
 
-def test_other_threads_answer_while_one_is_held(up: Up) -> None:
+def test_other_threads_respond_while_one_is_held(up: Up) -> None:
     async def main() -> None:
         cluster = up.cluster
         await ask_to_save(cluster, b"?")

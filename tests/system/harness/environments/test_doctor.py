@@ -18,5 +18,5 @@ def test_the_engine_of_this_machine_is_found() -> None:
         build_node_image(client, None, lambda: False)
     findings = {finding.capability: finding for finding in doctor.examine_docker()}
     assert findings["engine"].available
-    assert findings["way to containers"].available
+    assert findings["container access"].available
     assert findings["partition"].available

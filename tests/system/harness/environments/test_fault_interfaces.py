@@ -57,7 +57,7 @@ def check_contract(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[C
 
 
 @pytest.mark.parametrize("check_contract", [SIM, DOCKER, SSH], indirect=True)
-def test_cuts_go_one_way_and_replace_all_earlier_ones_and_healing_heals_them_all(
+def test_partitions_go_one_way_and_replace_all_earlier_ones_and_healing_heals_them_all(
     check_contract: Callable[[Contract], None],
 ) -> None:
     async def contract(cluster: Cluster) -> None:

@@ -75,7 +75,7 @@ def test_programs_and_commands_get_what_their_start_says(up: Up, node: Node) -> 
     assert (store["greeting"], store["directory"]) == ("hello", node.data)
     assert ask(node, "helper")["greeting"] is None
     assert up.do(node.run("printenv", "GREETING")) == "hello\n"
-    with pytest.raises(RemoteError, match=r"^n1: `ls /nonexistent` gave exit status 2: .*No such file"):
+    with pytest.raises(RemoteError, match=r"^n1: `ls /nonexistent` exited with status 2: .*No such file"):
         up.do(node.run("ls", "/nonexistent"))
     assert up.do(SYSTEM.identity(up.cluster))["version"] == "1.2"
     up.do(SYSTEM.wait_ready(up.cluster, {}, 60.0))
@@ -83,7 +83,7 @@ def test_programs_and_commands_get_what_their_start_says(up: Up, node: Node) -> 
 
 
 @pytest.mark.parametrize(("kind", "state", "starts"), [("kill", "stopped", 1), ("pause", "paused", 0)])
-def test_a_fault_hits_only_the_program_that_it_names(up: Up, node: Node, kind: str, state: str, starts: int) -> None:
+def test_a_fault_affects_only_the_program_that_it_names(up: Up, node: Node, kind: str, state: str, starts: int) -> None:
     before = count_starts(node, "helper")
     faults = SingleFaults(Plan(nodes=1, target="n1:helper"), up.cluster)
     fault = up.do(faults.do(f"start-{kind}")).value
@@ -129,7 +129,7 @@ def test_only_a_program_that_is_expected_to_exit_is_restarted(up: Up, node: Node
 
 @pytest.mark.parametrize("up", ENVIRONMENTS[:1], indirect=True)
 @pytest.mark.parametrize(("kind", "target"), [("memory", "n1"), ("cpu", "n1:helper")])
-def test_a_limit_is_divided_among_the_programs_that_it_hits(up: Up, node: Node, kind: str, target: str) -> None:
+def test_a_limit_is_divided_among_the_programs_that_it_affects(up: Up, node: Node, kind: str, target: str) -> None:
     faults = SingleFaults(Plan(nodes=1, target=target), up.cluster)
     fault = up.do(faults.do(f"start-{kind}")).value
     assert fault["proven"], fault

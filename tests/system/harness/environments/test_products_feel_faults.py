@@ -72,7 +72,7 @@ class Beating(System):
 
     def status(self, node: Node) -> Status:
         states = [ask(node.host, port) for port in PORTS.values()]
-        return Status(leads=node.name == "n1", missing="" if all(states) else "a process is silent")
+        return Status(is_leader=node.name == "n1", missing="" if all(states) else "a process is silent")
 
 
 def ask(host: str, port: int) -> dict[str, Any]:
@@ -193,7 +193,7 @@ def silent_links(up: Up, node: str) -> set[str]:
 
 
 @on(DOCKER, SSH)
-def test_a_cut_of_one_port_reaches_connections_that_are_open_and_nothing_else(beating: Up) -> None:
+def test_blocking_one_port_reaches_connections_that_are_open_and_nothing_else(beating: Up) -> None:
     net = beating.net
     assert isinstance(net, CutsPorts)
     assert eventually(lambda: silent_links(beating, "n1") == set())
@@ -207,7 +207,7 @@ def test_a_cut_of_one_port_reaches_connections_that_are_open_and_nothing_else(be
 
 
 @on(DOCKER, SSH, LOCAL)
-def test_a_cut_holds_for_all_ports_and_for_a_server_that_is_started_meanwhile(beating: Up) -> None:
+def test_a_partition_holds_for_all_ports_and_for_a_server_that_is_started_meanwhile(beating: Up) -> None:
     assert eventually(lambda: silent_links(beating, "n1") == set())
     beating.do(beating.net.cut([("n1", "n2"), ("n2", "n1")]))
     assert eventually(lambda: silent_links(beating, "n1") == {"n2 client", "n2 peer"})
@@ -285,7 +285,7 @@ def is_felt(up: Up, began: float) -> bool:
 
 @on(SSH, LOCAL)
 @pytest.mark.parametrize("kind", EVERYWHERE)
-def test_a_fault_that_is_proven_is_felt_until_it_is_healed(beating: Up, kind: str) -> None:
+def test_a_fault_that_is_verified_is_felt_until_it_is_healed(beating: Up, kind: str) -> None:
     check_felt(beating, kind)
 
 
@@ -293,14 +293,14 @@ def test_a_fault_that_is_proven_is_felt_until_it_is_healed(beating: Up, kind: st
 @pytest.mark.parametrize(
     "kind", [pytest.param(kind, marks=pytest.mark.torture if kind in SLOW else ()) for kind in ON_SSH]
 )
-def test_a_fault_that_is_proven_on_a_machine_is_felt_there(beating: Up, kind: str) -> None:
+def test_a_fault_that_is_verified_on_a_machine_is_felt_there(beating: Up, kind: str) -> None:
     check_felt(beating, kind)
 
 
 @pytest.mark.torture
 @on(DOCKER)
 @pytest.mark.parametrize("kind", ON_DOCKER)
-def test_a_fault_that_is_proven_in_a_container_is_felt_there(beating: Up, kind: str) -> None:
+def test_a_fault_that_is_verified_in_a_container_is_felt_there(beating: Up, kind: str) -> None:
     check_felt(beating, kind)
 
 
@@ -394,7 +394,7 @@ class EndsAtOnce(Beating):
 
 @pytest.mark.docker
 @pytest.mark.real_time
-def test_a_server_that_ends_at_once_is_reported_within_three_seconds_with_its_last_words() -> None:
+def test_a_server_that_ends_immediately_is_reported_within_three_seconds_with_its_last_log_lines() -> None:
     async def scenario() -> float:
         product = EndsAtOnce()
         async with DockerEnvironment(None).cluster(product, ("n1",), {}, f"test-ends-{os.getpid()}") as cluster:

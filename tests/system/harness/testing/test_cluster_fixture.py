@@ -47,7 +47,7 @@ def test_the_example_finds_the_bug_and_passes_without_it(tmp_path):
     assert "1 failed, 1 passed" in done.stdout
     assert "FAILED examples/own-calls/test_failover.py::test_the_store_survives_a_partition" in done.stdout
     assert "violation: " in done.stdout
-    page = Path(re.search(r"page: (\S+)", done.stdout)[1])
+    page = Path(re.search(r"report: (\S+)", done.stdout)[1])
     assert page.is_file()
     assert main(["check", str(page.parent)]) == 1
 
@@ -58,6 +58,6 @@ def test_a_test_without_evidence_fails_and_leaves_a_page(tmp_path):
     assert "3 failed" in output
     for text in ("The test recorded nothing", "untested: ", "TimeoutError: no answer", "Set the result of the read"):
         assert text in output
-    pages = set(re.findall(r"page: (\S+)", output))
+    pages = set(re.findall(r"report: (\S+)", output))
     assert len(pages) == 3
     assert all(Path(page).is_file() for page in pages)

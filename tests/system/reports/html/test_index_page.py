@@ -23,9 +23,7 @@ def records() -> list[Record]:
         for fault in ("kill", "pause"):
             for seed in (1, 2, 3):
                 is_lost = fault == "kill" and nightly == 11
-                findings = (
-                    (RecordedAnomaly("lost-write", "Acknowledged writes were lost", promised=True),) if is_lost else ()
-                )
+                findings = (RecordedAnomaly("lost-write", "Lost writes", promised=True),) if is_lost else ()
                 result.append(
                     Record(
                         run=f"s/{nightly}-{fault}-{seed}",
@@ -33,7 +31,7 @@ def records() -> list[Record]:
                         configuration=RunConfiguration("store", "register", "sim"),
                         faults=(fault,),
                         outcome="violation" if is_lost else "valid",
-                        headline="Acknowledged writes were lost" if is_lost else "Nothing found",
+                        headline="Lost writes" if is_lost else "No anomalies found",
                         findings=findings,
                         seed=seed,
                         unavailable_s=0.5,

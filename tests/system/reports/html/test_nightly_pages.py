@@ -34,7 +34,7 @@ def test_links_lead_from_the_index_to_the_logs_and_messages_of_what_is_new(watch
     assert "2 runs in 2 nightly runs" in page.inner_text("main")
     page.get_by_role("link", name="Last nightly run’s summary").click()
     page.wait_for_url("**/latest.html")
-    assert page.inner_text("h1").startswith("New: acknowledged writes were lost") and page.is_visible(".picture")
+    assert page.inner_text("h1").startswith("FAILED: 1 configuration: 1 new failure") and page.is_visible(".picture")
     page.get_by_role("link", name="Open the run").first.click()
     page.wait_for_selector("html[data-ready]", state="attached")
     opened.until("document.getElementById('log-lines').textContent.includes('leader of generation')")

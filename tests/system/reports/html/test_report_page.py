@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from splitbrain.harness.publishing import keep
+from splitbrain.harness.publishing import saving
 from tests.support.browser import LANES_Y, page_of
 from tests.support.made_evidence import build_evidence
 from tests.support.made_runs import (
@@ -29,7 +29,7 @@ def test_the_finding_and_its_counterexample_are_on_the_first_screen(opened) -> N
     page = opened.page
     heading = page.get_by_role("heading", level=1)
     assert page.title().startswith(f"✗ {heading.inner_text()}")
-    assert heading.inner_text() == "Answers contradict each other"
+    assert heading.inner_text() == "Linearizability violated"
     assert heading.bounding_box()["y"] < 200
     steps = page.locator(".steps li")
     assert steps.last.bounding_box()["y"] < 700
@@ -58,7 +58,7 @@ def test_without_script_the_summary_is_complete(watched, run_of_6000) -> None:
     assert page.locator(".picture .op").count() == 4
     assert page.locator("#faults tbody tr").count() == 3
     assert page.locator(".checker").count() == 3
-    assert page.get_by_text("drawn by a script, which is switched off").is_visible()
+    assert page.get_by_text("needs JavaScript, which is disabled").is_visible()
     assert not page.locator("#viewer").is_visible()
 
 
@@ -164,7 +164,7 @@ def test_a_run_without_history_says_why(watched, tmp_path) -> None:
     result = result_of(History(Header(), []), outcome="infrastructure", faults=(), **fields)
     run = write_run(tmp_path, stale_history(), result)
     run.history_path.unlink()
-    keep.write_reports(run, result)
+    saving.write_reports(run, result)
     page = watched().open(run.report_path, timeline=False)
     assert page.get_by_role("heading", level=1).inner_text() == "The run failed"
     assert page.get_by_text("no Docker engine answers.").is_visible()
@@ -219,7 +219,7 @@ def test_the_page_of_a_very_long_run_says_that_it_is_a_sample(watched, tmp_path,
     history = busy_history(2000)
     opened = watched()
     page = opened.open(page_of(tmp_path, history, result_of(history)))
-    assert "The page holds 4" in page.locator("#shown").inner_text()
+    assert "This report holds 4" in page.locator("#shown").inner_text()
     assert "of 2,000: all that did not succeed, and a sample of the others." in page.locator("#shown").inner_text()
 
 

@@ -22,7 +22,7 @@ LATENCY_TOP = 96
 
 
 def show_the_write(opened, history: History) -> tuple[float, float]:
-    """Keep only the write of the counterexample, in the one row that is left; returns when it was half way, and its height."""
+    """Filter for the counterexample's write; return the time of its midpoint, and the height of its row."""
     opened.page.locator("#show-example").click()
     assert opened.kept("p:904 k:k17") == 1
     write = next(op for op in history.events if op.process == 904)
@@ -48,7 +48,7 @@ def test_a_click_on_an_operation_shows_its_details(opened, run_of_6000) -> None:
 
 def test_the_culprit_is_one_click_away(opened) -> None:
     opened.page.locator("#show-example").click()
-    opened.until("document.getElementById('details').textContent.includes('gives an anomaly away')")
+    opened.until("document.getElementById('details').textContent.includes('reveals an anomaly')")
     start, stop = opened.window()
     assert start < SCRIPT_AT_S * 1e6 < stop
     assert stop - start < 0.5e6
@@ -59,7 +59,7 @@ def test_an_operation_says_where_it_took_effect_and_an_impossible_answer_why(ope
     page = opened.page
     page.locator("#show-example").click()
     opened.until("document.getElementById('details').textContent.includes('Impossible here')")
-    assert "No order allows this answer. The value could only be" in opened.details()
+    assert "No linearization allows this response. The value could only be" in opened.details()
     chosen = page.locator("#details ol [aria-current]")
     assert chosen.inner_text().startswith("✗ p902 read")
     page.keyboard.press("[")
@@ -243,7 +243,7 @@ def test_keys_step_through_anomalies_trouble_and_faults(opened) -> None:
     page.locator("#canvas").focus()
     page.keyboard.press("n")
     assert page.locator("#details h3").inner_text() == "read: 3"
-    assert "This gives an anomaly away" in opened.details()
+    assert "This reveals an anomaly" in opened.details()
     page.keyboard.press(",")
     assert "Part of an anomaly" in opened.details()
     page.keyboard.press("Escape")
@@ -270,7 +270,7 @@ def test_the_url_restores_the_view(watched, run_of_6000) -> None:
     path, _, anomalies = run_of_6000
     opened = watched()
     page = opened.open(path, f"#op={anomalies[0].culprit}")
-    assert "This gives an anomaly away" in opened.details()
+    assert "This reveals an anomaly" in opened.details()
     page = opened.open(path, "#z=3-10&q=k:k17&lane=node")
     page.reload()
     page.wait_for_selector("html[data-ready]", state="attached")
@@ -378,7 +378,7 @@ def test_hovering_over_an_operation_shows_a_tooltip(opened, run_of_6000) -> None
     middle, y = show_the_write(opened, run_of_6000[1])
     page.locator("#canvas").hover(position=opened.spot(middle, y))
     tip = page.locator("#tip").inner_text()
-    for text in ("write 5", "succeeded, 90 ms", "p904, k17, n1", "pause n2, unproven"):
+    for text in ("write 5", "succeeded, 90 ms", "p904, k17, n1", "pause n2, unverified"):
         assert text in tip
     assert float(page.locator("#cursor").inner_text().removesuffix(" s")) == pytest.approx(21.345, abs=0.002)
     page.mouse.move(5, 5)
@@ -469,7 +469,7 @@ def test_cycles_and_their_transactions_lead_to_their_place_on_the_timeline(watch
     page = opened.open(path)
     page.locator("#counterexample .cycle .wide a").nth(1).click()
     opened.until("document.getElementById('details').textContent.includes('append 1 to y')")
-    assert "Part of an anomaly" in opened.details() or "This gives an anomaly away" in opened.details()
+    assert "Part of an anomaly" in opened.details() or "This reveals an anomaly" in opened.details()
     page.get_by_text("2 cycles").click()
     page.get_by_role("button", name="G1c: 2 transactions on a, b").click()
     opened.until("document.getElementById('details').textContent.includes('append 1 to b')")

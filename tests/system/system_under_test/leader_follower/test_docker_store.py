@@ -65,7 +65,7 @@ def test_five_nodes_keep_an_acknowledged_write_when_their_leader_is_killed() -> 
     asyncio.run(scenario())
 
 
-def test_a_whole_run_under_partitions_is_valid_with_proven_faults(
+def test_a_whole_run_under_partitions_is_valid_with_verified_faults(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.chdir(tmp_path)

@@ -65,7 +65,7 @@ def test_unmarked_final_reads_are_found_in_every_form(name, last, code, check):
 
 
 @pytest.mark.parametrize("name", FORMS)
-def test_a_run_that_was_cut_off_is_not_blamed_for_a_read_that_lags(name, check):
+def test_an_interrupted_run_is_not_reported_for_a_read_that_lags(name, check):
     assert check({name: FORMS[name](BROADCASTS)})[0] == 2
 
 
@@ -87,7 +87,7 @@ def test_a_set_without_a_hint_is_rejected_with_its_candidates(check):
 
 
 @pytest.mark.parametrize(("reads", "code"), [(["2", "2"], 0), (["0", "2"], 254), (["[2]", "[2 9]"], 1)])
-def test_a_model_is_asked_for_only_if_the_candidates_disagree(reads, code, check):
+def test_a_model_is_required_only_if_the_candidates_disagree(reads, code, check):
     first, last = reads
     events = [*operation(0, "add", "2"), *operation(1, "read", "nil", first), *operation(1, "read", "nil", last)]
     assert check({"history.edn": as_edn(events)})[0] == code
@@ -119,7 +119,7 @@ STALE = as_edn([*operation(0, "txn", "[[:w 4 1]]"), *operation(1, "txn", "[[:r 4
         ("", 1),
     ],
 )
-def test_a_directory_is_checked_by_the_level_that_its_log_asks_for(log, code, check):
+def test_a_directory_is_checked_by_the_level_that_its_log_specifies(log, code, check):
     assert check({"history.edn": STALE, "jepsen.log": log})[0] == code
 
 
@@ -238,7 +238,7 @@ def test_final_reads_decide_only_what_they_show(events, code, check):
 
 
 @pytest.mark.parametrize(("last", "code"), [("[7]", 0), ("[]", 2)])
-def test_without_times_or_results_the_last_reads_never_accuse(last, code, check):
+def test_without_times_or_results_the_last_reads_cause_no_false_positive(last, code, check):
     assert check({"history.txt": as_table([*ADD, *read(1, last), *read(0, "[7]")])})[0] == code
 
 
@@ -305,7 +305,7 @@ MISSED_PUT = as_edn([*operation(0, "put", '"a"', more=":key 1"), *operation(0, "
     ],
     ids=range(8),
 )
-def test_what_would_be_ignored_is_applied_or_refused(history, options, code, check):
+def test_what_would_be_ignored_is_applied_or_rejected(history, options, code, check):
     assert check({"history.edn": history}, *options.split())[0] == code
 
 
@@ -320,7 +320,7 @@ def test_set_full_loses_an_element_that_only_a_read_had_shown(check):
     assert check({"history.edn": as_edn(events), "results.edn": results})[0] == 1
 
 
-def test_an_unordered_queue_that_was_not_drained_is_not_accused(check):
+def test_an_unordered_queue_that_was_not_drained_is_no_false_positive(check):
     events = [*operation(0, "enqueue", "1"), *operation(0, "enqueue", "2"), *operation(0, "dequeue", "nil", "2")]
     assert check({"history.edn": as_edn(events), "results.edn": "{:final-queue #a.UnorderedQueue{}}"})[0] in (0, 2)
 

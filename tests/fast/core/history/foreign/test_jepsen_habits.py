@@ -113,7 +113,7 @@ def test_a_zero_that_cannot_be_the_initial_value_is_a_violation(events, results,
     assert "add --initial" not in text
 
 
-def test_the_counterexample_of_a_register_that_starts_at_zero_blames_the_right_read(check):
+def test_the_counterexample_of_a_register_that_starts_at_zero_identifies_the_right_read(check):
     code, text = check({"history.edn": as_edn(f"{READS_ZERO}; {STALE}"), "results.edn": KNOSSOS % (3, "false")})
     assert code == 1
     assert "never written" not in text
@@ -139,7 +139,7 @@ def test_versions_are_not_taken_for_values(form, last, code, check):
         ("push", "pop", "7", "stack"),
     ],
 )
-def test_a_failed_write_is_blamed_only_if_it_began_before_the_read_ended(put, take, found, model, check):
+def test_a_failed_write_is_reported_only_if_it_began_before_the_read_ended(put, take, found, model, check):
     failed = f"0 invoke {put} 7; 0 fail {put} 7"
     read = f"1 invoke {take} nil; 1 ok {take} {found}"
     for events, is_blamed in ((f"{read}; {failed}", False), (f"{failed}; {read}; {failed}", True)):
@@ -148,7 +148,7 @@ def test_a_failed_write_is_blamed_only_if_it_began_before_the_read_ended(put, ta
         assert ("never" not in text) == is_blamed, text
 
 
-def test_a_failed_transaction_that_began_after_the_read_is_not_blamed(check):
+def test_a_failed_transaction_that_began_after_the_read_is_not_reported(check):
     events = (
         "1 invoke txn [[:r 1 nil]]; 1 ok txn [[:r 1 [7]]]; 0 invoke txn [[:append 1 7]]; 0 fail txn [[:append 1 7]]"
     )
@@ -191,7 +191,7 @@ def test_the_actions_of_the_nemesis_become_faults(actions, faults, tmp_path):
 def test_the_counterexample_has_the_fault_and_the_lines_of_the_file(check):
     partition = nemesis(("start", ISOLATED))
     _, text = check({"history.edn": "\n" + as_edn(f"{partition}; {STALE}")})
-    assert "The network cuts n1 off from the other two." in text
+    assert "A partition isolates n1 from the other two." in text
     assert "step 3 is in lines 6 and 7; step 4 is in lines 8 and 9" in text
 
 
@@ -199,7 +199,7 @@ def test_a_log_with_two_runs_is_rejected_at_the_second(check):
     run = "INFO [main] jepsen.core: Running test:\n" + as_table(FINE, "INFO [worker] jepsen.util: ")
     code, text = check({"jepsen.log": run + run})
     assert code == 254
-    assert "line 6: a second run begins here" in text
+    assert "line 6: a second run starts here" in text
 
 
 @pytest.mark.parametrize(("value", "code"), [("nil", 0), ("5", 254)])

@@ -93,16 +93,16 @@ def test_the_table_and_the_logs_of_all_years_give_the_same_history(prefix, end, 
 
 
 def test_a_table_with_a_line_that_is_no_event_is_rejected(tmp_path):
-    with pytest.raises(HistoryError, match="line 2: found hello; wanted a process"):
+    with pytest.raises(HistoryError, match="line 2: found hello; expected a process"):
         read(tmp_path, "0\t:invoke\t:write\t1\nhello\n0\t:ok\t:write\t1\n")
 
 
-def test_a_log_that_is_cut_off_inside_a_value_keeps_the_lines_before(tmp_path):
+def test_a_log_that_is_truncated_inside_a_value_keeps_the_lines_before(tmp_path):
     history = read(tmp_path, f"{PREFIXES[1]}0\t:invoke\t:read\tnil\n{PREFIXES[1]}0\t:ok\t:read\t[1 2")
     assert len(history.events) == 1
-    assert "cut off inside line 2" in history.truncated
+    assert "truncated in line 2" in history.truncated
 
 
 def test_a_log_without_operations_is_rejected(tmp_path):
-    with pytest.raises(HistoryError, match="line 2: this log of Jepsen ends before any operation"):
+    with pytest.raises(HistoryError, match="line 2: this Jepsen log ends before any operation"):
         read(tmp_path, "2024-01-06 15:07:51,693{GMT}\tINFO\t[main] jepsen.core: Command line:\nlein run test\n")

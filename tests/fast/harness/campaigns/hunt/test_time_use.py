@@ -1,4 +1,4 @@
-"""A hunt says where its seconds went, runs rounds side by side where they share nothing, and keeps its time limit."""
+"""A hunt reports its time use, executes independent runs concurrently, and respects its time limit."""
 
 from concurrent.futures import Executor, Future
 
@@ -6,12 +6,12 @@ import pytest
 
 from splitbrain.base import clock
 from splitbrain.harness.campaigns import runner
-from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.headroom import JobRange
 from splitbrain.harness.campaigns.hunt import campaign
 from splitbrain.harness.campaigns.hunt.campaign import Hunt, HuntOptions
-from splitbrain.harness.campaigns.hunt.rounds import RoundFacts
+from splitbrain.harness.campaigns.hunt.hunt_run import HuntRunFacts
 from splitbrain.harness.campaigns.hunt.time_use import Stopwatch
+from splitbrain.harness.campaigns.planned_runs import WorkerResult
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.reports.terminal.hunt import format_summary
 from tests.support.campaigns import workers_here
@@ -29,7 +29,7 @@ def custom_server(server="db"):
     return {"seed": 1, "nemesis": ("kill",), "options": {"server": server, "client": "ask"}}
 
 
-def test_each_second_of_a_round_belongs_to_one_part(now_s):
+def test_each_second_of_a_run_belongs_to_one_part(now_s):
     start = Op(process=NEMESIS, f="start-kill")
     stop = Op(process=NEMESIS, f="stop-kill")
     early = Op(process=0, f="write")
@@ -68,17 +68,15 @@ def test_each_second_of_a_round_belongs_to_one_part(now_s):
 
 
 def test_the_summary_has_the_faults_a_minute_and_the_largest_share_first(now_s, tmp_path):
-    def take_time(_case, _store):
+    def take_time(_run, _store):
         now_s[0] += 30
-        facts = RoundFacts(faults=4, time_use={"pauses": 6.0, "under faults": 21.0})
-        return CaseResult(outcome="valid", is_decided=True, facts=facts)
+        facts = HuntRunFacts(faults=4, time_use={"pauses": 6.0, "under faults": 21.0})
+        return WorkerResult(outcome="valid", is_decided=True, facts=facts)
 
-    hunt = Hunt(custom_server(), HuntOptions(rounds=2))
+    hunt = Hunt(custom_server(), HuntOptions(runs=2))
     runner.run_campaign(hunt, workers_here(take_time), tmp_path)
-    summary = " ".join(format_summary(hunt.report).split())
-    assert (
-        "8.0 faults a minute. The time of the rounds: under faults 70%, pauses 20%, workers and reports 10%." in summary
-    )
+    summary = " ".join(format_summary(hunt.report, details=True).split())
+    assert "8.0 faults per minute. Time spent: under faults 70%, pauses 20%, workers and reports 10%." in summary
 
 
 @pytest.mark.parametrize(
@@ -91,15 +89,15 @@ def test_the_summary_has_the_faults_a_minute_and_the_largest_share_first(now_s, 
         ({"nodes": 3}, None, None),
     ],
 )
-def test_real_rounds_run_side_by_side_only_if_they_share_nothing(fields, executor, expected, monkeypatch):
+def test_real_runs_are_concurrent_only_if_they_share_nothing(fields, executor, expected, monkeypatch):
     monkeypatch.setattr(campaign, "count_cores", lambda: 2)
     assert Hunt(fields, HuntOptions()).choose_jobs(executor) == expected
 
 
-def test_the_first_round_has_time_for_a_system_that_says_that_it_elects_slowly():
+def test_the_first_run_has_time_for_a_system_that_says_that_it_elects_slowly():
     fields = custom_server("db {data}")
     fields["options"]["election_time"] = 12.0
-    assert Hunt(fields, HuntOptions()).next_case().plan.time_limit_s == 48
+    assert Hunt(fields, HuntOptions()).next_run().plan.time_limit_s == 48
 
 
 def test_a_real_hunt_on_a_cluster_without_workers_ends_at_its_time_limit(now_s, tmp_path, monkeypatch):

@@ -25,7 +25,7 @@ def plan_of(arguments: str) -> Plan:
 
 
 @pytest.mark.parametrize("entry", ENTRIES, ids=lambda entry: entry.name)
-def test_a_control_changes_either_the_configuration_or_the_kind_of_fault(
+def test_a_control_changes_either_the_configuration_or_the_fault_type(
     entry: KnownAnomaly, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pretend_docker_works(monkeypatch)

@@ -19,7 +19,7 @@ from tests.support import ROOT
 def list_plans(nightly, words, seed, shard=WHOLE):
     configurations = [written.resolve(nightly.runs) for written in parse_configurations(nightly, Path(), words, seed)]
     campaign = Nightly(configurations, shard)
-    return [case.plan for case in iter(campaign.next_case, None)]
+    return [planned_run.plan for planned_run in iter(campaign.next_run, None)]
 
 
 def test_a_nightly_has_every_configuration_under_every_fault_with_seeds_of_its_own(
@@ -87,7 +87,7 @@ def test_an_invalid_file_is_rejected_with_the_reason(text: str, message: str, tm
         list_plans(read_nightly(path), [], 1)
 
 
-@pytest.mark.parametrize("word", ["--twice", "--runs=2", "--base-image=x", str(ROOT / "examples" / "all-faults.toml")])
+@pytest.mark.parametrize("word", ["--runs=2", "--base-image=x", str(ROOT / "examples" / "all-faults.toml")])
 def test_an_argument_that_a_nightly_cannot_honour_is_rejected(word: str) -> None:
     with pytest.raises(UsageError, match="does not take"):
         list_plans(read_nightly(ROOT / "examples" / "nightly.toml"), [word], 1)
@@ -100,17 +100,19 @@ def test_a_configuration_overrides_its_plan_file_which_overrides_the_shared_plan
         '[[configurations]]\nplan = "mine.toml"\nrate = 9\noptions = { keys = 4 }\n'
     )
     [written] = parse_configurations(read_nightly(tmp_path / "nightly.toml"), tmp_path, [], 1)
-    plan = written.resolve(1).case.plan
+    plan = written.resolve(1).planned_run.plan
     assert (plan.time_limit_s, plan.nodes, plan.rate) == (4, 3, 9)
     assert (plan.options["replication"], plan.options["keys"]) == ("async", 4)
 
 
-def test_a_dry_nightly_lists_its_runs_and_hunts_and_starts_none(tmp_path: Path, capsys: pytest.CaptureFixture) -> None:
+def test_a_nightly_dry_run_lists_its_runs_and_hunts_and_starts_none(
+    tmp_path: Path, capsys: pytest.CaptureFixture
+) -> None:
     store = tmp_path / "store"
     assert main(["nightly", str(ROOT / "examples" / "nightly-plans.toml"), "--dry-run", "--store", str(store)]) == 0
     first, _, hunt = capsys.readouterr().out.splitlines()
     assert first.startswith("1 run of 10 s: ")
-    assert hunt.startswith("a hunt of 2 rounds: ")
+    assert hunt.startswith("a hunt of 2 runs: ")
     assert not store.exists()
 
 
@@ -123,7 +125,7 @@ def test_a_dry_nightly_lists_its_runs_and_hunts_and_starts_none(tmp_path: Path, 
         ('plans = ["misspelt.toml"]', 'with plan = "FILE"'),
     ],
 )
-def test_a_dry_nightly_rejects_mistakes(
+def test_a_nightly_dry_run_rejects_invalid_input(
     nightly: str, message: str, tmp_path: Path, capsys: pytest.CaptureFixture
 ) -> None:
     (tmp_path / "misspelt.toml").write_text("nodse = 3")

@@ -11,7 +11,7 @@ from splitbrain.base.errors import PlanError, UsageError
 from splitbrain.harness.cli.subject import find_subject
 from splitbrain.harness.environments.compose.environment import ComposeEnvironment
 from splitbrain.harness.environments.compose.services import ServiceSelection, choose_network, get_service_name
-from splitbrain.harness.faults.blind_spots import describe_blind_spots
+from splitbrain.harness.faults.not_tested import list_not_tested
 from splitbrain.harness.faults.schedule.scenarios import list_feasible
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.testing.cluster import DrivenCluster
@@ -32,7 +32,7 @@ WORKER = container("worker", networks=("a-front",))
 PROJECT = [DB, WORKER, WEB]
 
 
-def test_clients_call_some_services_and_faults_hit_others() -> None:
+def test_clients_call_some_services_and_faults_affect_others() -> None:
     selection = ServiceSelection.parse({"call": "web", "hit": "db"})
     entries = selection.select(PROJECT)
     plan = Plan(nodes=3, services=tuple(map(selection.describe, entries)))
@@ -123,13 +123,13 @@ def test_a_test_may_name_a_service_that_has_one_node(monkeypatch: pytest.MonkeyP
     run: Any = SimpleNamespace(test=resolve_with_services(monkeypatch), controls=controls)
     cluster = DrivenCluster(run)
     assert cluster.address("web") == ("n1", 80)
-    with pytest.raises(UsageError, match="name one of n2, n3"):
+    with pytest.raises(UsageError, match="specify one of n2, n3"):
         cluster.address("db")
     with pytest.raises(UsageError, match=r"n1 \(web\)"):
         cluster.address("wbe")
 
 
 def test_one_sentence_says_what_running_containers_cannot_show() -> None:
-    [sentence] = describe_blind_spots(ComposeEnvironment(None), {})
+    [sentence] = list_not_tested(ComposeEnvironment(None), {})
     assert "a missing fsync" in sentence
     assert "--on local" not in sentence

@@ -15,7 +15,7 @@ from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.engine import (
     DEFAULT_SOCKET,
     SESSIONS_MAX,
-    _ask_machine,
+    _query_machine,
     find_concurrency_limit,
     find_engine,
 )
@@ -73,7 +73,7 @@ def test_a_context_with_a_certificate_authority_uses_verified_tls(
     assert (tls.ca_cert, tls.verify) == (str(authority), True)
 
 
-def test_a_context_behind_ssh_gets_few_calls_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_context_behind_ssh_gets_few_calls_concurrently(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DOCKER_CONTEXT", "far")
     assert find_concurrency_limit() == SESSIONS_MAX
 
@@ -122,6 +122,6 @@ def test_a_dead_engine_is_waited_for_once(monkeypatch: pytest.MonkeyPatch) -> No
 
     monkeypatch.setattr("splitbrain.harness.environments.docker.engine.connect", connect)
     monkeypatch.setattr("splitbrain.harness.environments.docker.engine._MACHINES", {})
-    assert _ask_machine(HOSTS["colima"]) is None
-    assert _ask_machine(HOSTS["colima"]) is None
+    assert _query_machine(HOSTS["colima"]) is None
+    assert _query_machine(HOSTS["colima"]) is None
     assert len(attempts) == 1

@@ -60,7 +60,7 @@ def test_rules_replace_the_chain_as_a_whole() -> None:
     ]
 
 
-def test_a_fault_of_one_kind_leaves_those_of_others_in_force(nodes: MemoryNodes) -> None:
+def test_a_fault_of_one_type_leaves_those_of_others_in_force(nodes: MemoryNodes) -> None:
     net = IptablesNet(nodes.control())
     run(net.cut([("n1", "n2")]))
     run(net.resets([("n3", "n2")]))
@@ -81,7 +81,7 @@ def test_a_fault_of_one_kind_leaves_those_of_others_in_force(nodes: MemoryNodes)
     assert nodes.rules == {node: [] for node in NODES}
 
 
-def test_packets_are_not_handed_to_a_queue_that_does_not_answer(nodes: MemoryNodes) -> None:
+def test_packets_are_not_handed_to_a_queue_that_does_not_respond(nodes: MemoryNodes) -> None:
     nodes.silent.add("n2")
     net = IptablesNet(nodes.control())
     with pytest.raises(RemoteError):
@@ -105,7 +105,7 @@ def test_the_first_reply_to_a_duplicated_ping_gives_its_time_and_both_are_listed
 
 @settings(max_examples=20, deadline=None)
 @given(rounds=st.lists(st.sets(st.sampled_from(LINKS)), min_size=1, max_size=3))
-def test_exactly_the_last_cuts_are_in_force_whatever_was_before(rounds: list[set[tuple[str, str]]]) -> None:
+def test_exactly_the_last_partitions_are_in_force_whatever_was_before(rounds: list[set[tuple[str, str]]]) -> None:
     nodes = MemoryNodes(NODES)
     net = IptablesNet(nodes.control())
     for cuts in rounds:
@@ -116,7 +116,7 @@ def test_exactly_the_last_cuts_are_in_force_whatever_was_before(rounds: list[set
     assert nodes.dropped == {key: set() for key in NODES}
 
 
-def test_probes_tell_which_way_is_cut_and_leave_nothing_behind(nodes: MemoryNodes) -> None:
+def test_probes_tell_which_direction_is_partitioned_and_leave_nothing_behind(nodes: MemoryNodes) -> None:
     net = IptablesNet(nodes.control())
     run(net.cut([("n1", "n2")]))
     assert [run(net.reaches("n1", "n2")), run(net.reaches("n2", "n1"))] == [False, True]
@@ -177,7 +177,7 @@ def test_processes_pause_resume_and_kill(nodes: MemoryNodes) -> None:
 
 def test_an_unknown_state_is_an_error_and_no_evidence(nodes: MemoryNodes) -> None:
     nodes.states["n1"] = "confused"
-    with pytest.raises(InfrastructureError, match="n1: asked for its server's state, it said 'confused'"):
+    with pytest.raises(InfrastructureError, match="n1: its server's state is unrecognized: 'confused'"):
         run(make_processes(nodes.control()).state("n1"))
 
 
@@ -187,7 +187,7 @@ def test_a_node_whose_container_ended_is_reported_as_such(nodes: MemoryNodes) ->
     nodes.dead["n2"] = "exit code 137, out of memory"
     with pytest.raises(InfrastructureError) as caught:
         run(control.check("n2", ["rm", "-"]))
-    assert str(caught.value) == "n2: its container does not run any more (exit code 137, out of memory)."
+    assert str(caught.value) == "n2: its container is no longer running (exit code 137, out of memory)."
 
 
 def test_a_silent_node_whose_container_runs_is_reported_as_silent(nodes: MemoryNodes) -> None:
@@ -206,15 +206,15 @@ def test_an_idempotent_command_survives_a_lost_connection(nodes: MemoryNodes) ->
 
 def test_other_commands_are_not_repeated_after_a_lost_connection(nodes: MemoryNodes) -> None:
     nodes.hiccups = {"n1"}
-    with pytest.raises(RemoteError, match="lost meanwhile"):
+    with pytest.raises(RemoteError, match="lost during the command"):
         run(nodes.control().run("n1", ["rm", "-"]))
 
 
-def test_the_engine_is_not_asked_about_nodes_that_answer(nodes: MemoryNodes) -> None:
+def test_the_engine_is_not_asked_about_nodes_that_respond(nodes: MemoryNodes) -> None:
     control = nodes.control()
     for _ in range(5):
         run(control.run("n1", ["rm", "-"]))
     assert nodes.asked_engine == 1  # before the first connection
-    with pytest.raises(RemoteError, match="exit status 127"):
+    with pytest.raises(RemoteError, match="exited with status 127"):
         run(control.check("n1", ["no-such-program"]))
     assert nodes.asked_engine == 1

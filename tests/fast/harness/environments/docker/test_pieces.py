@@ -104,7 +104,7 @@ def test_the_base_image_is_the_named_one_else_a_local_one_else_pulled(
 
 
 @pytest.mark.parametrize(
-    ("named", "remedy"), [(None, "Make splitbrain-base:bookworm with .ci/base-image, or"), ("own:1", "Correct it, or")]
+    ("named", "remedy"), [(None, "Build splitbrain-base:bookworm with .ci/base-image, or"), ("own:1", "Correct it, or")]
 )
 def test_an_unavailable_base_image_comes_with_a_remedy(named: str | None, remedy: str) -> None:
     present = {images.MADE_BASE} if named else set()
@@ -112,12 +112,12 @@ def test_an_unavailable_base_image_comes_with_a_remedy(named: str | None, remedy
         images.find_base(FakeEngine(present), named, lambda: False)
     assert str(caught.value) == (
         f"The base image {named or images.DEFAULT_BASE} is not on this machine and cannot be pulled:"
-        f" dial tcp: no such host. {remedy} name another with --base-image."
+        f" dial tcp: no such host. {remedy} specify another with --base-image."
     )
 
 
 def test_a_pull_that_nobody_waits_for_is_given_up() -> None:
-    with pytest.raises(InfrastructureError, match="given up"):
+    with pytest.raises(InfrastructureError, match="was cancelled"):
         images.find_base(FakeEngine(set(), {"own:1"}), "own:1", lambda: True)
 
 
@@ -188,7 +188,7 @@ def obtain_image_name(engine: FakeEngine, wanted: System, chosen: str = "") -> s
     return image.name
 
 
-def test_the_official_image_comes_first_and_a_local_one_takes_its_place_where_no_registry_answers() -> None:
+def test_the_official_image_comes_first_and_a_local_one_takes_its_place_where_no_registry_is_reachable() -> None:
     official = "registry/store:1"
     with_image = FakeBuildingEngine()
     with_registry = FakeBuildingEngine()
@@ -206,7 +206,7 @@ def test_a_fall_back_is_announced_with_its_reason_and_is_not_remembered(caplog: 
         caplog.clear()
         image = ProductImages(engine, None, lambda: False, lambda _step, _line: None).obtain(make_product(v1=RECIPE))
         assert image.fall_back.startswith("registry/store:1 cannot be pulled: ")
-        assert caplog.messages == [f"Testing our custom build of some-store 1, because {image.fall_back}."]
+        assert caplog.messages == [f"Testing our own build of some-store 1, because {image.fall_back}."]
     engine.registry = {"registry/store:1"}
     assert obtain_image_name(engine, make_product(v1=RECIPE)) == "registry/store:1"
 
@@ -226,13 +226,13 @@ def test_official_and_recipe_forbid_a_fall_back(caplog: pytest.LogCaptureFixture
 
 @pytest.mark.parametrize("version", ["7", "latest", "stable"])
 def test_a_version_that_does_not_say_which_release_runs_is_rejected(version: str) -> None:
-    with pytest.raises(PlanError, match=r"does not say which release to test: name one, such as some-store@7\.0\.15"):
+    with pytest.raises(PlanError, match=r"is ambiguous: specify a release, such as some-store@7\.0\.15"):
         make_product(**{"7.0.15": RECIPE}).at(version)
 
 
 @pytest.mark.parametrize("name", ["redis@8", "redis@8-alpine", "mongodb@7", "mysql@9", "etcd@4"])
 def test_a_bare_major_version_is_rejected_without_a_recipe_too(name: str) -> None:
-    with pytest.raises(PlanError, match="does not say which release to test"):
+    with pytest.raises(PlanError, match="is ambiguous: specify a release"):
         registry.load("systems", name)
 
 
@@ -258,7 +258,7 @@ def test_a_product_without_recipes_says_in_one_sentence_that_it_needs_its_image(
         obtain_image_name(FakeBuildingEngine(), make_product())
 
 
-def test_an_image_that_the_user_names_is_taken_or_refused() -> None:
+def test_an_image_that_the_user_names_is_taken_or_rejected() -> None:
     engine = FakeBuildingEngine()
     engine.present.add("mine:1")
     assert obtain_image_name(engine, make_product(v1=RECIPE), "mine:1") == "mine:1"
@@ -370,7 +370,7 @@ class FakeNodeWithLog:
         (directory / "server.log").write_text("fine\n")
 
 
-def test_a_node_without_logs_is_named_in_a_file(tmp_path: Path) -> None:
+def test_a_node_without_logs_is_reported_in_a_file(tmp_path: Path) -> None:
     def read_logs(node: str) -> io.BytesIO:
         if node == "n2":
             raise InfrastructureError("No such container: abc.")
@@ -424,12 +424,12 @@ def test_no_engine_is_one_sentence_with_the_remedy(use, monkeypatch: pytest.Monk
         use()
     assert caught.value.exit_code == 255
     assert str(caught.value) == (
-        f"No Docker engine answers at {tmp_path}/none (No such file or directory). Start one (systemctl start docker),"
-        " or name one in DOCKER_HOST."
+        f"No Docker engine responds at {tmp_path}/none (No such file or directory). Start one (systemctl start docker),"
+        " or set DOCKER_HOST."
     )
 
 
-def test_a_socket_that_may_not_be_used_is_told_apart(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_socket_that_may_not_be_used_is_distinguished(monkeypatch: pytest.MonkeyPatch) -> None:
     def reject(*_: object) -> None:
         raise PermissionError(13, "Permission denied")
 
@@ -442,7 +442,7 @@ def test_a_socket_that_may_not_be_used_is_told_apart(monkeypatch: pytest.MonkeyP
 def test_an_engine_that_is_named_wrongly_is_a_sentence_too(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DOCKER_HOST", "tcp://127.0.0.1:1")
     with pytest.raises(
-        InfrastructureError, match=r"^The Docker engine at tcp://127\.0\.0\.1:1 does not answer: .*DOCKER_HOST"
+        InfrastructureError, match=r"^The Docker engine at tcp://127\.0\.0\.1:1 does not respond: .*DOCKER_HOST"
     ):
         use_engine()
 

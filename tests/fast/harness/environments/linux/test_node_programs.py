@@ -39,7 +39,7 @@ def test_attributes_are_read_as_they_are_written() -> None:
     assert parse_attributes(b"\x00\x00\x01\x00") == {}
 
 
-def test_packets_of_an_unconfigured_peer_pass_at_once() -> None:
+def test_packets_of_an_unconfigured_peer_pass_immediately() -> None:
     links = make_shaper(delay_ms=20)
     assert links.arrive(1, make_packet("10.0.0.3"), 0) == [(1, True, None)]
     assert links.arrive(2, b"short", 0) == [(2, True, None)]
@@ -91,7 +91,7 @@ def test_reordered_packets_skip_the_delay() -> None:
     assert at_once + links.count_waiting() == 200
 
 
-def test_a_share_of_packets_comes_again_as_late_as_the_first_time_and_undamaged() -> None:
+def test_a_fraction_of_packets_comes_again_as_late_as_the_first_time_and_undamaged() -> None:
     links = make_shaper(delay_ms=20, duplicate=0.5)
     for number in range(200):
         assert links.arrive(number, make_packet() + bytes([number]), number) == []
@@ -107,7 +107,7 @@ def test_a_share_of_packets_comes_again_as_late_as_the_first_time_and_undamaged(
     assert links.pause_s(21 * MS) is None
 
 
-def test_without_a_delay_the_copy_comes_at_once() -> None:
+def test_without_a_delay_the_copy_comes_immediately() -> None:
     links = make_shaper(duplicate=1.0)
     assert links.arrive(1, make_packet(), 5) == [(1, True, None)]
     assert links.take_copies(5) == [make_packet()]
@@ -195,7 +195,7 @@ def test_only_a_change_of_the_offset_makes_a_clock_jump() -> None:
     assert process_clocks.compute_reading_ns(corrected, later) == later
 
 
-def test_a_jump_of_a_clock_that_stands_still_is_seen() -> None:
+def test_a_jump_of_a_clock_that_is_held_is_seen() -> None:
     still = process_clocks.change_settings(make_settings(), "freeze", 1, 10**18, 0)
     jumped = process_clocks.change_settings(still, "offset", 5, 10**18, 0)
     assert process_clocks.compute_reading_ns(jumped, 10**19) == 10**18 + 5
@@ -267,7 +267,7 @@ def test_what_a_loss_of_power_took_is_counted(before: dict[str, bytes], after: d
 # ── connections and packets ──────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_captured_packets_are_cut_and_keep_their_length() -> None:
+def test_captured_packets_are_truncated_and_keep_their_length() -> None:
     record = capture.encode_record(bytes(2000), 2000, 3 * 10**9 + 5000)
     assert struct.unpack_from("=IIII", record) == (3, 5, capture.SNAP_BYTES, 2000)
     assert len(record) == 16 + capture.SNAP_BYTES

@@ -1,4 +1,4 @@
-"""What a power failure keeps of unsynced writes: anything that POSIX allows, and nothing else."""
+"""What a power loss keeps of unsynced writes: anything that POSIX allows, and nothing else."""
 
 from __future__ import annotations
 

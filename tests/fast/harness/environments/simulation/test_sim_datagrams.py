@@ -140,7 +140,7 @@ def test_loss_duplication_and_reordering_follow_the_link_shape():
     assert sum(a > b for a, b in itertools.pairwise(plain)) < 10
 
 
-def test_a_cut_drops_datagrams_silently():
+def test_a_partition_drops_datagrams_silently():
     seen = {}
 
     async def test(cluster, loop):

@@ -129,7 +129,7 @@ def test_a_second_loss_of_power_takes_nothing_more():
         assert read_log(disk) == left
 
 
-def test_a_full_disk_takes_what_fits_and_says_so():
+def test_a_full_disk_takes_what_fits_and_reports_it():
     disk = SimDisk(Random(1), capacity_bytes=10)
     disk.append("log", b"12345678")
     with pytest.raises(OSError, match="log") as caught:
@@ -238,7 +238,7 @@ def test_as_a_subset_later_pieces_survive_without_earlier_ones():
     assert results == expected
 
 
-def test_writes_tear_at_sectors_where_the_world_says_so():
+def test_writes_tear_at_sectors_where_the_world_reports_it():
     world = World(survivors="prefix", torn="sector")
     results = after_power_loss(prepare_appends(b"x" * 2000), read_log, world, range(400))
     assert {len(data) for data in results} == {2, 512, 1024, 1536, 2002}
@@ -254,7 +254,7 @@ def test_a_truncation_may_get_lost_while_what_was_appended_after_it_stays():
     assert b"abXYef" in after_power_loss(prepare, read_log, World(survivors="subset"))
 
 
-def test_names_may_survive_out_of_order_where_the_world_says_so():
+def test_names_may_survive_out_of_order_where_the_world_reports_it():
     def prepare(disk):
         disk.write("one", b"1")
         disk.sync("one")
@@ -293,7 +293,7 @@ def test_damage_survives_a_power_loss():
     disk.sync("log-1")
     disk.sync("other")
     rng = Streams(3).stream("damage")
-    assert disk.damage("log-*", "truncate", 2, rng) == "log-1: cut from 6 to 4 bytes"
+    assert disk.damage("log-*", "truncate", 2, rng) == "log-1: truncated from 6 to 4 bytes"
     assert disk.damage("o*", "bitflip", 3, rng).startswith("other: flipped a bit in byte ")
     assert disk.damage("none", "bitflip", 1, rng) is None
     assert disk.damage("*", "truncate", 0, rng).split(":")[0] in ("log-1", "other")

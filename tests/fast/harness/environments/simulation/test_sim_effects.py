@@ -222,7 +222,7 @@ def recovering_server(lives):
     return program
 
 
-def test_recovery_crashes_hit_starting_servers_which_then_restart():
+def test_recovery_crashes_affect_starting_servers_which_then_restart():
     environment = SimEnvironment(1, World(recovery_crashes=0.5))
     loop = environment.new_event_loop()
     lives = []
@@ -261,7 +261,7 @@ def test_a_powered_off_node_is_not_restarted_after_a_recovery_crash():
 
 
 @pytest.mark.parametrize(("event", "expected"), [("send", [b"1\n"]), ("sent", [b"1\n", b"2\n"])])
-def test_a_cut_before_a_message_holds_it_back_and_a_cut_after_it_lets_it_through(event, expected):
+def test_a_partition_before_a_message_holds_it_back_and_a_partition_after_it_lets_it_through(event, expected):
     arrived = []
 
     async def program(machine, addresses):

@@ -18,7 +18,7 @@ import pytest
 from splitbrain.harness.environments.simulation import spinning
 from splitbrain.harness.environments.simulation.clock import EPOCH_NS
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
-from splitbrain.harness.environments.simulation.rejections import RefusedCallError
+from splitbrain.harness.environments.simulation.rejections import RejectedCallError
 from splitbrain.harness.environments.simulation.world import World
 from tests.support.little import ProgramSystem, simulate
 
@@ -114,7 +114,7 @@ REFUSED = {
 
 
 @pytest.mark.parametrize("call", REFUSED)
-def test_a_refused_call_ends_the_run_and_names_the_line_even_if_the_server_swallows_the_error(
+def test_a_rejected_call_ends_the_run_and_names_the_line_even_if_the_server_swallows_the_error(
     call, tmp_path, monkeypatch
 ):
     monkeypatch.chdir(tmp_path)
@@ -124,7 +124,7 @@ def test_a_refused_call_ends_the_run_and_names_the_line_even_if_the_server_swall
         with contextlib.suppress(Exception):
             REFUSED[call]()
 
-    with pytest.raises(RefusedCallError) as caught:
+    with pytest.raises(RejectedCallError) as caught:
         after += in_a_node(act)
     assert str(caught.value).startswith(f"{call} is rejected in a simulated run (test_sim_guard.py:"), caught.value
     assert after == []
@@ -147,7 +147,9 @@ def test_servers_that_spin_end_the_run_and_are_named_even_if_they_swallow_errors
 
 
 def test_a_call_of_the_library_is_reported_with_what_it_calls():
-    with pytest.raises(RefusedCallError, match=r"^uuid\.uuid4 .* in <lambda>\): it calls os\.urandom; draw from"):
+    with pytest.raises(
+        RejectedCallError, match=r"^uuid\.uuid4 .* in <lambda>\): it calls os\.urandom; use the machine"
+    ):
         in_a_node(lambda: uuid.uuid4())
 
 
@@ -180,6 +182,6 @@ def test_the_harness_and_its_clients_use_the_real_standard_library(tmp_path):
 def test_a_rejection_names_the_callers_line_when_splitbrain_is_in_site_packages():
     path = "/venv/site-packages/splitbrain/harness/environments/simulation/rejections.py"
     installed = {"__file__": path, "__name__": "rejections"}
-    exec(compile(Path(inspect.getfile(RefusedCallError)).read_text(encoding="utf-8"), path, "exec"), installed)
+    exec(compile(Path(inspect.getfile(RejectedCallError)).read_text(encoding="utf-8"), path, "exec"), installed)
     with pytest.raises(NotImplementedError, match=r"os\.fork is rejected in a simulated run \(test_sim_guard\.py:"):
         installed["reject"]("os.fork")

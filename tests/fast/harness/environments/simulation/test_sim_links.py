@@ -90,7 +90,7 @@ def test_delays_are_distributed_as_the_world_says(kind, median, high):
     assert drawn[int(len(drawn) * 0.999)] == pytest.approx(high, rel=0.2)
 
 
-def test_single_links_can_be_of_another_kind():
+def test_single_links_can_be_of_another_type():
     received = []
     world = World(links={"n1>n2": DelayDistribution("uniform", min_ms=300, span_ms=10)})
 
@@ -188,7 +188,7 @@ def test_another_clog_releases_the_first():
     assert simulate(echo, test) == (True, False)
 
 
-def test_a_reset_ends_the_sender_at_once_and_leaves_the_other_side_half_open():
+def test_a_reset_ends_the_sender_immediately_and_leaves_the_other_side_half_open():
     received = []
 
     async def test(cluster, loop):
@@ -209,7 +209,7 @@ def test_a_reset_ends_the_sender_at_once_and_leaves_the_other_side_half_open():
     assert numbers[seen] > seen  # data on the reset connection is lost
 
 
-def test_one_port_can_be_cut_alone():
+def test_one_port_can_be_blocked_alone():
     async def program(machine, addresses):
         host, port = addresses[machine.name]
         other = await asyncio.start_server(lambda *_: None, host, port + 1)
@@ -237,7 +237,7 @@ def test_one_port_can_be_cut_alone():
     ]
 
 
-def test_a_cut_port_silences_existing_connections():
+def test_a_blocked_port_silences_existing_connections():
     received = []
 
     async def test(cluster, loop):
@@ -267,7 +267,7 @@ def test_a_lossy_world_is_lossy_everywhere():
 def test_a_link_to_an_unknown_node_is_rejected():
     async def test(cluster, loop):
         for command in (cluster.net.clog([("n1", "n9")]), cluster.net.shape({("n1", "control"): LinkShape(loss=1)})):
-            with pytest.raises(ValueError, match="is no node"):
+            with pytest.raises(ValueError, match="is not a node"):
                 await command
 
     simulate(echo, test)
@@ -284,7 +284,7 @@ async def measure_median_trip_ms(cluster, way=FORWARD):
     return statistics.median([trip for trip in await cluster.net.round_trip_ms(*way, 9) if trip is not None])
 
 
-def test_a_cut_is_healed_while_its_links_are_shaped_and_the_shape_stays():
+def test_a_partition_is_healed_while_its_links_are_shaped_and_the_shape_stays():
     async def test(cluster, loop):
         await cluster.net.cut([FORWARD, BACK])
         await cluster.net.shape({FORWARD: SLOW, BACK: LinkShape(loss=0.3)})
@@ -299,7 +299,7 @@ def test_a_cut_is_healed_while_its_links_are_shaped_and_the_shape_stays():
     assert simulate(echo, test) == [True, True]
 
 
-def test_a_shape_is_healed_while_its_links_are_cut_and_the_cut_stays():
+def test_a_shape_is_healed_while_its_links_are_partitioned_and_the_partition_stays():
     async def test(cluster, loop):
         await cluster.net.shape({FORWARD: SLOW})
         await cluster.net.cut([FORWARD])
@@ -312,7 +312,7 @@ def test_a_shape_is_healed_while_its_links_are_cut_and_the_cut_stays():
     assert simulate(echo, test) < 50
 
 
-def test_a_connection_over_a_shaped_link_loses_nothing_to_a_cut_that_comes_and_goes():
+def test_a_connection_over_a_shaped_link_loses_nothing_to_a_partition_that_comes_and_goes():
     received = []
 
     async def test(cluster, loop):
@@ -333,7 +333,7 @@ def test_a_connection_over_a_shaped_link_loses_nothing_to_a_cut_that_comes_and_g
     assert latencies(received)[-1] < 0.1
 
 
-def test_a_cut_and_clogged_link_stays_blocked_until_both_are_healed():
+def test_a_partitioned_and_clogged_link_stays_blocked_until_both_are_healed():
     async def test(cluster, loop):
         await cluster.net.clog([FORWARD])
         await cluster.net.cut([FORWARD])

@@ -14,7 +14,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from splitbrain.harness.environments.simulation.loop import SimLoop
-from splitbrain.harness.environments.simulation.rejections import DeadlockError, RefusedCallError, SimulationError
+from splitbrain.harness.environments.simulation.rejections import DeadlockError, RejectedCallError, SimulationError
 from splitbrain.randomness.streams import Streams
 from tests.support.little import run
 
@@ -176,7 +176,7 @@ def test_task_names_are_numbered_anew_on_every_loop():
     assert run(main)[0] == run(main)[0]
 
 
-def test_the_trace_tells_runs_apart_that_cancel_in_another_order():
+def test_the_trace_distinguishes_runs_that_cancel_in_another_order():
     def digest(order):
         async def main(loop):
             tasks = [asyncio.create_task(asyncio.sleep(5)) for _ in range(3)]
@@ -195,7 +195,7 @@ def test_a_deadlock_is_an_error_that_names_the_waiting_task():
     async def nobody_answers(loop):
         await loop.create_future()
 
-    with pytest.raises(DeadlockError, match=r"At 0\.000000 s nothing is ready .*nobody_answers.* would wait for ever"):
+    with pytest.raises(DeadlockError, match=r"At 0\.000000 s nothing is ready .*nobody_answers.* would wait forever"):
         run(nobody_answers)
 
 
@@ -224,7 +224,7 @@ def test_polling_without_sleeping_is_an_error(monkeypatch):
         while True:  # noqa: ASYNC110 - it is what must not hang
             await asyncio.sleep(0)
 
-    with pytest.raises(SimulationError, match="the clock stands still: 1000 callbacks"):
+    with pytest.raises(SimulationError, match="the clock is stuck: 1000 callbacks"):
         run(main)
 
 
@@ -245,7 +245,7 @@ def test_another_thread_cannot_schedule():
         def schedule():
             try:
                 loop.call_soon_threadsafe(print)
-            except RefusedCallError as error:
+            except RejectedCallError as error:
                 caught.append(str(error))
 
         thread = threading.Thread(target=schedule)
@@ -268,7 +268,7 @@ def test_another_thread_cannot_schedule():
 )
 def test_real_io_is_rejected_by_name(call, arguments):
     async def main(loop):
-        with pytest.raises(RefusedCallError, match=rf"loop.{call} is rejected in a simulated run \(test_sim_loop.py:"):
+        with pytest.raises(RejectedCallError, match=rf"loop.{call} is rejected in a simulated run \(test_sim_loop.py:"):
             getattr(loop, call)(*arguments)
 
     run(main)
@@ -276,7 +276,7 @@ def test_real_io_is_rejected_by_name(call, arguments):
 
 def test_tls_is_rejected():
     async def main(loop):
-        with pytest.raises(RefusedCallError, match="create_connection with ssl"):
+        with pytest.raises(RejectedCallError, match="create_connection with ssl"):
             await asyncio.open_connection("n1", 1, ssl=True)
 
     run(main)

@@ -114,7 +114,7 @@ def test_closed_ports_unknown_hosts_and_foreign_addresses_are_errors():
     async def test(cluster, loop):
         with pytest.raises(ConnectionRefusedError, match="n1:1"):
             await asyncio.open_connection("n1", 1)
-        with pytest.raises(socket.gaierror, match="'n9' is no host"):
+        with pytest.raises(socket.gaierror, match="'n9' is not a host"):
             await asyncio.open_connection("n9", 1)
         with pytest.raises(OSError, match="n1:7") as caught:
             await asyncio.start_server(lambda *_: None, "n1", 7)
@@ -290,7 +290,7 @@ def test_a_protocol_that_fails_loses_its_connection_and_nothing_else():
 # ── cuts ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_probes_see_each_direction_of_a_cut_and_the_healing():
+def test_probes_see_each_direction_of_a_partition_and_the_healing():
     async def test(cluster, loop):
         async def probe_links():
             return [await cluster.net.reaches(*link) for link in [("n1", "n2"), ("n2", "n1"), ("n1", "n3")]]
@@ -308,16 +308,16 @@ def test_probes_see_each_direction_of_a_cut_and_the_healing():
     assert simulate(echo, test) == [all_pass, [False, True, True], [True, False, False], all_pass]
 
 
-def test_a_cut_of_an_unknown_node_is_rejected():
+def test_a_partition_of_an_unknown_node_is_rejected():
     async def test(cluster, loop):
         for host in ("n9", "control"):
-            with pytest.raises(ValueError, match=f"'{host}' is no node"):
+            with pytest.raises(ValueError, match=f"'{host}' is not a node"):
                 await cluster.net.cut([("n1", host)])
 
     simulate(echo, test)
 
 
-def test_clients_reach_every_node_through_any_cut():
+def test_clients_reach_every_node_through_any_partition():
     async def test(cluster, loop):
         await cluster.net.cut([(a, b) for a in cluster.nodes for b in cluster.nodes if a != b])
         return [await ask(cluster, node) for node in cluster.nodes]
@@ -325,7 +325,7 @@ def test_clients_reach_every_node_through_any_cut():
     assert simulate(echo, test) == [b"hello\n"] * 3
 
 
-def test_data_sent_into_a_cut_arrives_after_it_heals():
+def test_data_sent_into_a_partition_arrives_after_it_heals():
     state = {}
 
     async def test(cluster, loop):
@@ -392,7 +392,7 @@ def test_a_connection_needs_both_ways(cut):
     assert [line for _, line in received] == [b"%d\n" % number for number in range(100)]
 
 
-def test_a_cut_that_lasts_kills_the_connection():
+def test_a_partition_that_lasts_kills_the_connection():
     state = {}
 
     async def test(cluster, loop):
@@ -408,7 +408,7 @@ def test_a_cut_that_lasts_kills_the_connection():
     assert state["end"].errno == errno.ETIMEDOUT
 
 
-def test_an_idle_connection_survives_a_cut():
+def test_an_idle_connection_survives_a_partition():
     state = {}
 
     async def test(cluster, loop):
@@ -423,7 +423,7 @@ def test_an_idle_connection_survives_a_cut():
 
 
 @pytest.mark.parametrize("cut", BOTH_WAYS)
-def test_connecting_into_a_cut_is_tried_again_and_times_out(cut):
+def test_connecting_into_a_partition_is_retried_and_times_out(cut):
     outcome = []
 
     async def program(machine, addresses):
@@ -455,7 +455,7 @@ def test_connecting_into_a_cut_is_tried_again_and_times_out(cut):
     assert second_s == pytest.approx(3, abs=0.5)  # the attempts after 0 and 1 s were lost, the one after 3 s was not
 
 
-def test_a_reset_on_a_cut_link_is_lost_and_noticed_later():
+def test_a_reset_on_a_partitioned_link_is_lost_and_noticed_later():
     state = {}
 
     async def test(cluster, loop):

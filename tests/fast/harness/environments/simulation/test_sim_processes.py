@@ -107,7 +107,7 @@ def test_collecting_a_dead_process_schedules_no_callbacks():
     assert ran == ["n2"]
 
 
-def test_a_killed_node_starts_again_with_its_port_free_and_once_only():
+def test_a_killed_node_restarts_with_its_port_free_and_once_only():
     notes = []
 
     async def test(cluster, loop):
@@ -204,7 +204,7 @@ def test_the_timers_of_a_paused_process_fire_when_it_resumes():
     assert len(beats(notes)) - before == pytest.approx(11, abs=1)
 
 
-def test_a_paused_process_answers_late_on_connections_that_stay_open():
+def test_a_paused_process_responds_late_on_connections_that_stay_open():
     async def test(cluster, loop):
         reader, writer = await asyncio.open_connection(*cluster.address("n1"))
         await cluster.processes.pause("n1")
@@ -281,7 +281,7 @@ def test_a_server_that_ends_is_stopped_with_all_that_it_left_running(how, tmp_pa
     if how == "raises":
         message = "the server ended: RuntimeError: the log is damaged"
     else:
-        message = "the server ended by itself"
+        message = "the server exited on its own"
     assert message in (tmp_path / "n1" / "server.log").read_text()
 
 
@@ -366,7 +366,7 @@ def cut_power_repeatedly(sync, cuts=25):
     return lost, contents_by_node["n1"]
 
 
-def test_a_power_cut_loses_unsynced_data():
+def test_a_power_loss_loses_unsynced_data():
     lost, contents = cut_power_repeatedly(sync=False)
     assert sum(lost) > 100
     assert any(len(later) < len(earlier) + 30 for earlier, later in itertools.pairwise(contents))
@@ -375,7 +375,7 @@ def test_a_power_cut_loses_unsynced_data():
         assert content in (counting_bytes(len(content)), content.rstrip(b"\0").ljust(len(content), b"\0"))
 
 
-def test_a_power_cut_leaves_what_was_synced_but_strikes_between_write_and_sync():
+def test_a_power_loss_leaves_what_was_synced_but_strikes_between_write_and_sync():
     lost, contents = cut_power_repeatedly(sync=True)
     sizes = [len(content) for content in contents]
     assert sizes == sorted(sizes)

@@ -76,7 +76,7 @@ def test_a_delivery_has_the_number_of_its_send_and_a_preview_of_the_data():
     assert {event.content for event in arrived if event.what == "data"} == {"hello·"}
 
 
-def test_data_sent_into_a_cut_is_recorded_as_dropped():
+def test_data_sent_into_a_partition_is_recorded_as_dropped():
     async def program(machine, addresses):
         if machine.name == "n2":
             await echo(machine, addresses)
@@ -99,7 +99,7 @@ def test_recording_does_not_change_the_run():
     assert play(SimEnvironment(1)).digest() != play(SimEnvironment(2)).digest()
 
 
-def test_an_environment_that_does_not_record_says_so():
+def test_an_environment_that_does_not_record_reports_it():
     with pytest.raises(ValueError, match="does not record"):
         play(SimEnvironment(1)).recording()
     with pytest.raises(ValueError, match="no loop yet"):
@@ -172,7 +172,7 @@ def test_the_first_difference_is_found_and_described():
     assert difference.index > 10
     assert difference.first != difference.second
     lines = str(difference).splitlines()
-    assert lines[0] == f"At event {difference.index} the two runs part:"
+    assert lines[0] == f"At event {difference.index} the two runs diverge:"
     assert lines[1].startswith("  first run   0.")
     assert len(lines) == 9
 

@@ -91,7 +91,7 @@ def test_the_fault_interfaces_have_these_capabilities():
         ("error", errno.EIO, "Input/output error"),
     ],
 )
-def test_a_broken_disk_answers_with_its_error_until_it_is_repaired(kind, number, message):
+def test_a_broken_disk_responds_with_its_error_until_it_is_repaired(kind, number, message):
     notes = []
 
     async def test(cluster, loop):
@@ -114,7 +114,7 @@ def test_a_broken_disk_answers_with_its_error_until_it_is_repaired(kind, number,
     assert find_times(notes, "error", node="n2") == []
 
 
-def test_a_slow_disk_delays_the_process_and_its_answers():
+def test_a_slow_disk_delays_the_process_and_its_responses():
     notes = []
 
     async def test(cluster, loop):
@@ -149,7 +149,7 @@ def test_a_hung_disk_holds_the_process_until_it_is_repaired_and_nothing_is_lost(
 
     async def test(cluster, loop):
         hung_ns = loop.now_ns()
-        assert "no answer" in await cluster.disks.break_disk("n1", "hung")
+        assert "no response" in await cluster.disks.break_disk("n1", "hung")
         asking = asyncio.create_task(ask(cluster, "n1", timeout_s=60))
         await asyncio.sleep(10)
         assert not asking.done()
@@ -192,7 +192,7 @@ def test_a_power_loss_exposes_a_lying_sync():
 
         async def test(cluster, loop):
             if kind is not None:
-                assert "gone after a loss of power" in await cluster.disks.break_disk("n1", kind)
+                assert "lost on power loss" in await cluster.disks.break_disk("n1", kind)
             await asyncio.sleep(1)
             return await cluster.disks.power_off("n1")
 
@@ -206,23 +206,23 @@ def test_unsupported_disk_faults_and_memory_limits_are_rejected():
     async def test(cluster, loop):
         with pytest.raises(InfrastructureError, match="disk fault 'melted'; choose from full"):
             await cluster.disks.break_disk("n1", "melted")
-        with pytest.raises(InfrastructureError, match="kind of damage 'melt'"):
+        with pytest.raises(InfrastructureError, match="corruption type 'melt'"):
             await cluster.disks.corrupt("n1", "*", "melt", 1, 1)
-        with pytest.raises(InfrastructureError, match="does not count it"):
+        with pytest.raises(InfrastructureError, match="does not track it"):
             await cluster.processes.limit_memory("n1", 5)
         await cluster.processes.limit_memory("n1", 0)
 
     simulate(echo, test)
 
 
-def test_files_are_damaged_for_good():
+def test_files_are_damaged_permanently():
     notes = []
 
     async def test(cluster, loop):
         await asyncio.sleep(1)
         await cluster.processes.kill("n1")
         evidence = await cluster.disks.corrupt("n1", "lo?", "bitflip", 3, 7)
-        with pytest.raises(InfrastructureError, match=r"n1 has no file with anything in it that fits 'nothing\*'"):
+        with pytest.raises(InfrastructureError, match=r"n1 has no non-empty file that matches 'nothing\*'"):
             await cluster.disks.corrupt("n1", "nothing*", "truncate", 3, 7)
         await cluster.processes.start("n1")
         await asyncio.sleep(0.01)
@@ -326,7 +326,7 @@ def test_a_wall_clock_runs_fast_slow_and_not_at_all_and_keeps_what_it_gained():
     assert monotonic == 0
 
 
-def test_a_frozen_clock_stands_still_for_the_server_and_can_jump():
+def test_a_frozen_clock_is_held_for_the_server_and_can_jump():
     walls = []
 
     async def program(machine, addresses):
@@ -361,7 +361,7 @@ def test_a_world_can_begin_with_clocks_that_are_off():
 # ── limits ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_a_frozen_machine_stands_still_answers_nothing_and_goes_on():
+def test_a_frozen_machine_is_held_responds_to_nothing_and_goes_on():
     notes = []
 
     async def test(cluster, loop):

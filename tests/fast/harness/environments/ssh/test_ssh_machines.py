@@ -33,7 +33,7 @@ def test_a_file_has_one_machine_a_line(tmp_path):
     assert read_machines(tmp_path / "machines") == (SshMachine("db1"), SshMachine("db2", 23, "admin"))
 
 
-def test_a_broken_line_of_a_file_is_named(tmp_path):
+def test_a_broken_line_of_a_file_is_reported(tmp_path):
     (tmp_path / "machines").write_text("db1\nnot a machine\n")
     with pytest.raises(UsageError, match=r"machines, line 2: 'not a machine' is not a valid machine"):
         read_machines(tmp_path / "machines")
@@ -72,6 +72,6 @@ def test_an_environment_without_machines_or_with_unreadable_files_is_rejected_be
     assert environment.refused({"machines": "a", "ssh_config": str(tmp_path / "config")}) is None
 
 
-def test_two_machines_at_one_address_are_told_apart_by_their_ports() -> None:
+def test_two_machines_at_one_address_are_distinguished_by_their_ports() -> None:
     machines = [parse_machine("root@gate:2201"), parse_machine("root@gate:2202"), parse_machine("gate")]
     assert list(key_by_name(machines)) == ["gate:2201", "gate:2202", "gate"]

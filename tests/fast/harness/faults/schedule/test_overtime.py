@@ -37,7 +37,7 @@ def test_faults_that_keep_their_times_need_no_overtime():
     assert [f for _, f in events if f != "read"] == ["start-kill", "stop-kill", "start-pause", "stop-pause"]
 
 
-def test_clients_go_on_until_a_late_kind_of_fault_was_healed():
+def test_clients_go_on_until_a_late_fault_type_was_healed():
     events = invocations(4.0)
     faults = [(at_s, f) for at_s, f in events if f != "read"]
     assert [f for _, f in faults] == ["start-kill", "stop-kill", "start-pause", "stop-pause"]

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from splitbrain.generator.context import ThreadContext
 from splitbrain.harness.faults.schedule.pacing import RESTED_WRITES
 from splitbrain.harness.faults.schedule.recording import build_exact_plan
-from splitbrain.harness.faults.schedule.scenarios import SCENARIOS, draw_scenarios, list_feasible
+from splitbrain.harness.faults.schedule.scenarios import SCENARIOS, list_feasible, sample_scenarios
 from splitbrain.harness.faults.schedule.script import FaultScript
 from splitbrain.harness.faults.schedule.validation import check_lists
 from splitbrain.history.faults import fault_windows
@@ -25,7 +25,7 @@ ALL_KINDS = sorted(set().union(*(scenario.kinds for scenario in SCENARIOS.values
 
 
 def draw(names, length_s=30.0):
-    return draw_scenarios(names, Profile(), length_s, Streams(1).stream("schedule"))
+    return sample_scenarios(names, Profile(), length_s, Streams(1).stream("schedule"))
 
 
 @dataclass
@@ -101,7 +101,7 @@ def test_a_scenario_is_a_valid_plan_of_the_kinds_that_it_declares(name):
     assert {fault.kind for fault in faults} == SCENARIOS[name].kinds
 
 
-def test_every_scenario_is_drawn_before_one_is_repeated():
+def test_every_scenario_is_sampled_before_one_is_repeated():
     names = list(SCENARIOS)
     drawn = list(dict.fromkeys(fault.scenario for fault in draw(names, 60.0)))
     assert [scenario.partition("#")[0] for scenario in drawn[: len(names)]] == names
@@ -128,7 +128,7 @@ def test_a_fast_system_gets_thirty_faults_a_minute():
     assert len(FakeCluster(election_s=0.3).run(draw(["partition-leader"], 60.0), 60.0)) >= 30
 
 
-def test_a_cut_outlasts_an_election_that_is_far_slower_than_expected():
+def test_a_partition_outlasts_an_election_that_is_far_slower_than_expected():
     cluster = FakeCluster(election_s=30.0)
     windows = cluster.run(draw(["partition-leader"], 200.0), 200.0)
     lengths_s = [(window.stop_ns - window.start_ns) / 1e9 for window in windows if window.stop_ns]
@@ -167,7 +167,7 @@ def test_a_new_real_cluster_takes_some_writes_before_its_first_fault(is_real, wr
     assert cut.start_ns / TICK_NS == pytest.approx(writes, abs=2)
 
 
-def test_a_kill_is_given_up_where_no_cut_replaces_the_leader():
+def test_a_kill_is_given_up_where_no_partition_replaces_the_leader():
     cluster = FakeCluster(election_s=float("inf"))
     faults = draw(["partition-then-kill"])
     windows = cluster.run(faults[:2], 30.0)

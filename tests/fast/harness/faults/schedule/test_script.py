@@ -6,7 +6,7 @@ from splitbrain import run_plan
 from splitbrain.generator import any_, clients, nemesis, time_limit
 from splitbrain.generator.simulate import quick, simulate
 from splitbrain.harness.faults.schedule.operations import ClientScript
-from splitbrain.harness.faults.schedule.sampling import draw_faults
+from splitbrain.harness.faults.schedule.sampling import sample_faults
 from splitbrain.harness.faults.schedule.script import TRIGGERED, FaultScript
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.interfaces.lifecycle import Lifecycle
@@ -93,20 +93,20 @@ def test_one_list_may_hold_faults_that_wait_for_a_time_a_trigger_and_the_fault_b
     ]
 
 
-def test_drawn_faults_depend_only_on_the_seed():
+def test_sampled_faults_depend_only_on_the_seed():
     plan = Plan(nemesis=("kill", "partition"), time_limit_s=20)
-    assert draw_faults(plan, Streams(3)) == draw_faults(plan, Streams(3)) != draw_faults(plan, Streams(4))
+    assert sample_faults(plan, Streams(3)) == sample_faults(plan, Streams(3)) != sample_faults(plan, Streams(4))
 
 
 @pytest.mark.parametrize("combine", [False, True])
 @pytest.mark.parametrize(
     ("time_limit_s", "interval_s", "duration_s"), [(30, 3, 3), (5, 3, 3), (0.5, 3, 3), (20, 1, 60)]
 )
-def test_every_kind_is_drawn_however_short_the_run(combine, time_limit_s, interval_s, duration_s):
+def test_every_fault_type_is_sampled_however_short_the_run(combine, time_limit_s, interval_s, duration_s):
     kinds = ("partition", "kill", "pause")
     times = {"time_limit_s": time_limit_s, "interval_s": interval_s, "duration_s": duration_s}
     for seed in range(50):
-        faults = draw_faults(Plan(nemesis=kinds, combine=combine, **times), Streams(seed))
+        faults = sample_faults(Plan(nemesis=kinds, combine=combine, **times), Streams(seed))
         assert {fault.kind for fault in faults} == {*kinds}
         assert all(0 < fault.at_s < time_limit_s for fault in faults)
 
@@ -135,8 +135,8 @@ def test_a_refused_fault_operation_is_retried(verb, error):
 
 
 def test_kinds_that_may_overlap_keep_their_own_time():
-    kills = [fault.at_s for fault in draw_faults(Plan(nemesis=("kill",), combine=True), Streams(3))]
-    both = draw_faults(Plan(nemesis=("kill", "pause"), combine=True), Streams(3))
+    kills = [fault.at_s for fault in sample_faults(Plan(nemesis=("kill",), combine=True), Streams(3))]
+    both = sample_faults(Plan(nemesis=("kill", "pause"), combine=True), Streams(3))
     assert [fault.at_s for fault in both if fault.kind == "kill"] == kills
 
 

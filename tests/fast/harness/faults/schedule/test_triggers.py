@@ -60,7 +60,7 @@ def test_an_election_changes_which_node_counts_as_leader():
     assert cluster.struck == [("n2", False)]
 
 
-def test_only_kills_and_power_strike_within_an_event_of_the_disk():
+def test_only_kills_and_power_fire_within_an_event_of_the_disk():
     pause = PlannedFault(kind="pause", after=Trigger("sync"))
     late = PlannedFault(kind="power", after=Trigger("sync", delay_s=0.1))
     _, cluster, announced = start_watch(pause, late)
@@ -89,7 +89,7 @@ def test_a_trigger_on_an_unreported_event_is_rejected():
         check_triggers(faults, EVENTS, observed=False)
 
 
-def test_kills_and_exact_cuts_take_effect_directly_at_a_message():
+def test_kills_and_exact_partitions_take_effect_directly_at_a_message():
     kill = PlannedFault(kind="kill", after=Trigger("send", "n1", count=2), target="there")
     cut = PlannedFault(kind="partition", after=Trigger("sent", "n1"), cuts=(("n1", "n2"), ("n2", "n1")))
     watch, cluster, announced = start_watch(kill, cut)
@@ -101,7 +101,7 @@ def test_kills_and_exact_cuts_take_effect_directly_at_a_message():
     assert len(announced) == 2
 
 
-def test_cuts_of_roles_and_shapes_are_left_to_the_nemesis():
+def test_partitions_of_roles_and_shapes_are_left_to_the_nemesis():
     roles = PlannedFault(kind="partition", after=Trigger("send"), cuts=(("leader", "n2"),))
     shape = PlannedFault(kind="partition", after=Trigger("send"), partition="isolate", target="there")
     watch, cluster, announced = start_watch(roles, shape)

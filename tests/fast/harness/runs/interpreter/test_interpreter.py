@@ -156,7 +156,7 @@ def test_a_client_that_cannot_be_opened_fails_the_operation(tmp_path):
     assert [op.error for op in events if op.type == "fail"] == ["no-client: nobody there"] * 2
 
 
-def test_a_client_that_never_answers_costs_its_deadline_not_the_run(tmp_path):
+def test_a_client_that_never_responds_costs_its_deadline_not_the_run(tmp_path):
     async def hang(op):
         if op.process == 0:
             await asyncio.Event().wait()
@@ -199,7 +199,7 @@ def test_a_client_that_ignores_its_cancellation_is_left_behind(tmp_path):
     assert harness.interpreter.problems == ["2 clients did not stop when they were cancelled"]
 
 
-def test_an_answer_after_the_deadline_changes_nothing(tmp_path):
+def test_a_response_after_the_deadline_changes_nothing(tmp_path):
     async def late(op):
         try:
             await asyncio.sleep(10)
@@ -345,7 +345,7 @@ def test_a_stuck_generator_ends_the_run_with_an_error(tmp_path):
         def update(self, ctx, event):
             return self
 
-    with pytest.raises(SplitbrainError, match="it is stuck"):
+    with pytest.raises(SplitbrainError, match="The generator is stuck"):
         run_interpreter(tmp_path, succeed, on_threads(frozenset({0}), StuckGenerator()))
 
 

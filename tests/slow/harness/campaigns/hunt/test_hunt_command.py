@@ -22,14 +22,14 @@ def hunt(words, store, capsys):
 def deterministic_fields(report):
     findings = []
     for finding in report["findings"]:
-        findings.append((finding["anomaly"], finding["round"], finding["rounds"], finding["sentence"]))
+        findings.append((finding["anomaly"], finding["run_number"], finding["runs"], finding["sentence"]))
     return findings, report["outcomes"], report["operations"], report["rows"], report["learned"]
 
 
 def test_findings_are_grouped_and_kept_whatever_the_number_of_jobs(tmp_path, capsys):
     code, serial = hunt(f"{BUGGY} --keep-going --no-shrink --jobs 1", tmp_path / "1", capsys)
     assert code == 1
-    assert serial["rounds"] == 8
+    assert serial["runs"] == 8
     assert serial["repeated"] == 1
     assert 0 < serial["first_finding_s"] <= serial["seconds"]
     for finding in serial["findings"]:
@@ -39,13 +39,13 @@ def test_findings_are_grouped_and_kept_whatever_the_number_of_jobs(tmp_path, cap
     assert deterministic_fields(parallel) == deterministic_fields(serial)
 
 
-def test_a_finding_is_reduced_to_a_plan_that_run_takes(tmp_path, capsys):
+def test_a_finding_is_shrunk_to_a_plan_that_run_takes(tmp_path, capsys):
     words = f"hunt {SHORT} --bug increment-outside-log -w counter --seed 1 --runs 20 --jobs 1 --json"
     code, report = hunt(words, tmp_path, capsys)
     finding = report["findings"][0]
     assert code == 1
     assert finding["plan"] == f"{finding['reduced']}/plan.json"
-    assert "Open the reduced run" in Path(report["page"]).read_text()
+    assert "Open the shrunk run" in Path(report["page"]).read_text()
     assert main(["run", finding["plan"], "--store", str(tmp_path)]) == 1
 
 
@@ -65,7 +65,6 @@ def test_a_hunt_in_which_nothing_was_tested_does_not_pass(tmp_path, capsys):
         ("--time-limit soon", "such as 30, 500ms"),
         ("--executor ftp://x", "must be dask://HOST:PORT"),
         ("--shard 4/3", "must be K/N"),
-        ("--runs 3", "does not take --runs"),
         ("--nemsis kill", "--nemesis"),
     ],
 )

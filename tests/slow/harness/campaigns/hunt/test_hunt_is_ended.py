@@ -45,7 +45,7 @@ def test_no_worker_outlives_the_command(
     ) as command:
         assert command.stderr is not None
         # It shows its progress, although this is a pipe.
-        while re.search(rb"the first round|: [12] rounds? done", command.stderr.readline()):
+        while re.search(rb"the first run|: [12] runs? done", command.stderr.readline()):
             pass
         workers = children(command.pid)
         command.send_signal(ending)
@@ -55,7 +55,7 @@ def test_no_worker_outlives_the_command(
     if ending == signal.SIGTERM:
         assert stderr.decode().endswith("splitbrain: Interrupted.\n")
         (report,) = tmp_path.glob("store/hunt/2*/hunt.json")
-        assert json.loads(report.read_text())["rounds"] >= 1
+        assert json.loads(report.read_text())["runs"] >= 1
         assert str(report.with_suffix(".html").relative_to(tmp_path)) in stdout.decode()
     deadline = time.monotonic() + TIMEOUT_S
     while any(map(_is_running, workers)) and time.monotonic() < deadline:

@@ -10,9 +10,9 @@ import pytest
 from splitbrain.archive.store import create_run, open_run
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.campaigns import worker
-from splitbrain.harness.campaigns.cases import WorkerContext
-from splitbrain.harness.campaigns.hunt import liveness, rounds
-from splitbrain.harness.campaigns.hunt.rounds import Round
+from splitbrain.harness.campaigns.hunt import hunt_run, liveness
+from splitbrain.harness.campaigns.hunt.hunt_run import HuntRun
+from splitbrain.harness.campaigns.planned_runs import WorkerContext
 from splitbrain.harness.campaigns.storing import store_run
 from splitbrain.harness.publishing.records import read_counterexample
 from splitbrain.harness.runs.observer import Observer
@@ -34,24 +34,24 @@ def read_only(until_s=NEVER):
 
 @pytest.fixture
 def hunt(monkeypatch, tmp_path):
-    """Make a round. Its runs get one script each, and must use them all."""
+    """Make a run. Its runs get one script each, and must use them all."""
 
-    def make_round(*scripts, lifecycle=None, **fields):
+    def make_run(*scripts, lifecycle=None, **fields):
         remaining = list(scripts)
 
         def resolve_next(plan, base_image):
             service = Service(lifecycle=(lifecycle or Lifecycle()).with_options(plan.options), **remaining.pop(0))
             return build_test(plan, service)
 
-        monkeypatch.setattr(rounds, "resolve", resolve_next)
+        monkeypatch.setattr(hunt_run, "resolve", resolve_next)
         monkeypatch.setattr(liveness, "resolve", resolve_next)
         monkeypatch.setattr(WorkerContext, "repeat", lambda _self, finished, _record: finished)
         run = create_run(tmp_path, PLAN)
-        result = Round(name="hunt", plan=PLAN, **fields).make(WorkerContext(run, Observer()))
+        result = HuntRun(name="hunt", plan=PLAN, **fields).make(WorkerContext(run, Observer()))
         assert not remaining
         return replace(result, run=run)
 
-    return make_round
+    return make_run
 
 
 @pytest.mark.parametrize(
@@ -64,7 +64,7 @@ def test_a_hang_that_reproduces_is_kept_as_a_violation_of_a_declared_limit(hunt,
     assert all(words in tried for words in ("chose --recovery-limit 225", "It reproduced", "without faults served"))
     _, checked = read_and_check(build_test(open_run(result.run.path).plan(), Service()), result.run.path)
     assert checked.outcome == result.outcome == "violation"
-    stored = store_run(tmp_path / "client", Round(name="hunt", plan=PLAN), replace(result, run=None))
+    stored = store_run(tmp_path / "client", HuntRun(name="hunt", plan=PLAN), replace(result, run=None))
     assert stored.plan().options["recovery_limit"] == 225
 
 
@@ -78,7 +78,7 @@ def test_a_hang_that_reproduces_is_kept_as_a_violation_of_a_declared_limit(hunt,
         ([{"error": lambda op, node, seconds: now_s() > 6 and "quota"}] * 2, "a control run without faults did not"),
     ],
 )
-def test_an_unconfirmed_round_keeps_its_first_run(hunt, scripts, words):
+def test_an_unconfirmed_run_keeps_its_first_run(hunt, scripts, words):
     result = hunt(*scripts)
     assert (result.outcome, result.facts.problem.outcome, result.facts.broken) == ("untested", NOT_RECOVERED, ())
     assert words in result.reason
@@ -137,7 +137,7 @@ def test_a_log_line_does_not_hide_the_hang(hunt):
         ({"lifecycle": Lifecycle(recover_s=20)}, "violation"),
     ],
 )
-def test_rounds_that_are_not_rerun(hunt, fields, outcome):
+def test_runs_that_are_not_rerun(hunt, fields, outcome):
     assert hunt(read_only(), **fields).outcome == outcome
 
 
@@ -167,8 +167,8 @@ def test_systems_that_may_need_an_operator_are_not_confirmed():
 
 def test_the_watchdog_allows_for_the_limit_of_a_rerun():
     limits = []
-    case = Round(name="hunt", plan=msgspec.structs.replace(PLAN, on="local"))
-    watchdog = worker._Watchdog(case, SimpleNamespace(send=limits.append))
+    planned_run = HuntRun(name="hunt", plan=msgspec.structs.replace(PLAN, on="local"))
+    watchdog = worker._Watchdog(planned_run, SimpleNamespace(send=limits.append))
     watchdog.on_start(resolve(liveness.with_recovery_limit(PLAN, 900.0)).build_environment())
     watchdog.on_phase("recover")
     assert limits[0].seconds > 900

@@ -1,4 +1,4 @@
-"""What the rounds of a hunt draw, in which order, and what they learn from their results."""
+"""What the runs of a hunt sample, in which order, and what they learn from their results."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from collections import Counter
 import pytest
 
 from splitbrain.harness.campaigns.hunt.balancer import Balancer
+from splitbrain.harness.campaigns.hunt.hunt_run import HuntRunFacts
 from splitbrain.harness.campaigns.hunt.novelty import Novelty, mask_line
-from splitbrain.harness.campaigns.hunt.rounds import RoundFacts
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.environments.docker import availability
 from splitbrain.harness.faults.catalogue import available_faults, find_fault
@@ -25,28 +25,28 @@ def _with_strace(monkeypatch):
     monkeypatch.setattr("splitbrain.harness.environments.local.environment.why_no_tracing", lambda: "")
 
 
-def draw(swarm, count, first_seed=1):
-    return [swarm.draw(seed, LENGTH_S) for seed in range(first_seed, first_seed + count)]
+def sample(swarm, count, first_seed=1):
+    return [swarm.sample(seed, LENGTH_S) for seed in range(first_seed, first_seed + count)]
 
 
 @pytest.fixture(scope="module")
 def open_hunt():
-    """A swarm for which the user has set nothing, and its first rounds."""
+    """A swarm for which the user has set nothing, and its first runs."""
     swarm = Swarm({"seed": 1})
-    return swarm, draw(swarm, 45)
+    return swarm, sample(swarm, 45)
 
 
-def test_every_kind_of_fault_of_the_environment_and_of_the_system_is_drawn(open_hunt):
-    swarm, rounds = open_hunt
+def test_every_fault_type_of_the_environment_and_of_the_system_is_sampled(open_hunt):
+    swarm, runs = open_hunt
     available = available_faults(swarm.test.build_environment(), swarm.plan.options) - {CRASH_POINTS}
     assert set(swarm.plan.nemesis) >= available
-    drawn = {fault.kind for plan, _ in rounds for fault in plan.faults}
-    assert drawn >= {kind for kind in swarm.plan.nemesis if not find_fault(kind).facts.voids_guarantees}
+    sampled = {fault.kind for plan, _ in runs for fault in plan.faults}
+    assert sampled >= {kind for kind in swarm.plan.nemesis if not find_fault(kind).facts.voids_guarantees}
 
 
-def test_rounds_have_every_workload_size_and_load_and_can_all_run(open_hunt):
-    swarm, rounds = open_hunt
-    plans = [plan for plan, _ in rounds]
+def test_runs_have_every_workload_size_and_load_and_can_all_run(open_hunt):
+    swarm, runs = open_hunt
+    plans = [plan for plan, _ in runs]
     assert {plan.nodes for plan in plans} == {1, 3, 5}
     assert {plan.workload for plan in plans} >= {"register", "append", "txn", "queue", "lock", "set-remove", "ids"}
     assert min(plan.rate for plan in plans) <= swarm.plan.rate / 10
@@ -57,29 +57,29 @@ def test_rounds_have_every_workload_size_and_load_and_can_all_run(open_hunt):
         resolve(plan)
 
 
-def test_the_first_round_is_plain_but_the_seed_varies_its_scenarios():
+def test_the_first_run_is_plain_but_the_seed_varies_its_scenarios():
     scenarios = set()
     for seed in range(4):
         swarm = Swarm({"seed": seed, "workload": "register"})
-        plan, first = swarm.draw(seed, LENGTH_S)
+        plan, first = swarm.sample(seed, LENGTH_S)
         assert (plan.nodes, plan.options, first.conditions) == (5, swarm.plan.options | {"snapshot_entries": 20}, ())
         scenarios.add(first.faults)
     assert len(scenarios) == 4
 
 
-def test_the_seed_decides_which_options_the_second_round_changes():
+def test_the_seed_decides_which_options_the_second_run_changes():
     changed = set()
     for seed in (10, 20, 30):
-        _, (_, second) = draw(Swarm({"seed": seed, "workload": "register"}), 2, first_seed=seed)
+        _, (_, second) = sample(Swarm({"seed": seed, "workload": "register"}), 2, first_seed=seed)
         changed.add(frozenset(column for column in second.columns if column.workload) - second.usual)
     assert len(changed) == 3
 
 
-def test_a_condition_spares_the_first_half_of_a_round_and_lasting_damage_spares_a_majority(open_hunt):
+def test_a_condition_spares_the_first_half_of_a_run_and_lasting_damage_spares_a_majority(open_hunt):
     damaged = []
-    for plan, round_draw in open_hunt[1]:
+    for plan, run_sample in open_hunt[1]:
         conditions = [fault for fault in plan.faults if fault.is_timed]
-        assert tuple(fault.kind for fault in conditions) == round_draw.conditions
+        assert tuple(fault.kind for fault in conditions) == run_sample.conditions
         assert all(fault.at_s >= LENGTH_S / 2 for fault in conditions)
         lasting = [fault for fault in plan.faults if find_fault(fault.kind).damage == "permanent"]
         assert len(lasting) <= 1
@@ -92,9 +92,9 @@ def test_a_single_node_does_not_wait_for_a_successor(open_hunt):
     assert {fault.until for plan, _ in open_hunt[1] if plan.nodes == 1 for fault in plan.faults} == {""}
 
 
-def test_the_strongest_guarantees_come_first_and_get_most_rounds_and_the_defaults_get_some():
+def test_the_strongest_guarantees_come_first_and_get_most_runs_and_the_defaults_get_some():
     swarm = Swarm({"system": "postgres", "workload": "txn", "nodes": 3, "nemesis": ("kill",)})
-    plans = [resolve(plan).plan for plan, _ in draw(swarm, 12)]
+    plans = [resolve(plan).plan for plan, _ in sample(swarm, 12)]
     isolations = [plan.options["isolation"] for plan in plans]
     assert isolations[0] == "serializable"
     assert isolations.count("serializable") > len(plans) / 2
@@ -103,51 +103,51 @@ def test_the_strongest_guarantees_come_first_and_get_most_rounds_and_the_default
     assert plans[0].level == ""  # the strongest
 
 
-@pytest.mark.parametrize("fields", [{"options": {"isolation": "read-committed"}}, {"guarantees": ("serializable",)}])
+@pytest.mark.parametrize("fields", [{"options": {"isolation": "read-committed"}}, {"check": ("serializable",)}])
 def test_a_setting_stays_if_the_user_has_set_it_or_has_said_what_it_must_keep(fields):
     swarm = Swarm({"system": "postgres", "workload": "txn", "nodes": 3, "nemesis": ("kill",), **fields})
-    assert {plan.options["isolation"] for plan, _ in draw(swarm, 6)} == {"read-committed"}
+    assert {plan.options["isolation"] for plan, _ in sample(swarm, 6)} == {"read-committed"}
 
 
-def test_an_option_is_drawn_only_if_the_user_has_not_set_it_and_the_client_offers_what_it_needs():
+def test_an_option_is_sampled_only_if_the_user_has_not_set_it_and_the_client_offers_what_it_needs():
     swarm = Swarm({**OWN, "workload": "register", "options": {**OWN["options"], "keys": 2}})
-    before = draw(swarm, 6)
-    swarm.learn(*before[0], RoundFacts(supported=frozenset({"read", "write", "delete"})), is_decided=True)
-    after = draw(swarm, 6)
+    before = sample(swarm, 6)
+    swarm.learn(*before[0], HuntRunFacts(supported=frozenset({"read", "write", "delete"})), is_decided=True)
+    after = sample(swarm, 6)
     assert {plan.options["keys"] for plan, _ in before + after} == {2}
     assert not any(plan.options.get("deletes") for plan, _ in before)
     assert any(plan.options.get("deletes") for plan, _ in after)
     assert "--value-bytes" in " ".join(swarm.describe_blind_spots())
 
 
-def test_a_number_of_nodes_with_which_the_system_serves_nobody_is_drawn_no_more():
+def test_a_number_of_nodes_with_which_the_system_serves_nobody_is_sampled_no_more():
     swarm = Swarm(OWN)
     for seed in range(8):
-        plan, usual = swarm.draw(seed, 20.0)
-        swarm.learn(plan, usual, RoundFacts(), is_decided=False)
+        plan, usual = swarm.sample(seed, 20.0)
+        swarm.learn(plan, usual, HuntRunFacts(), is_decided=False)
         assert plan.nodes == 3, "no size has worked yet"
-    swarm.learn(plan, usual, RoundFacts(has_served=True), is_decided=False)
-    plan, single = next((plan, round_draw) for plan, round_draw in draw(swarm, 8) if plan.nodes == 1)
+    swarm.learn(plan, usual, HuntRunFacts(has_served=True), is_decided=False)
+    plan, single = next((plan, run_sample) for plan, run_sample in sample(swarm, 8) if plan.nodes == 1)
     assert single.has_other_size
-    swarm.learn(plan, single, RoundFacts(rejects_size=True), is_decided=False)
-    assert {plan.nodes for plan, _ in draw(swarm, 20)} == {3, 5}
+    swarm.learn(plan, single, HuntRunFacts(rejects_size=True), is_decided=False)
+    assert {plan.nodes for plan, _ in sample(swarm, 20)} == {3, 5}
     assert "--nodes 1" in " ".join(swarm.describe_lessons())
 
 
-def test_a_draw_that_leads_to_new_log_lines_gets_more_rounds():
-    def count_rounds(rewarded):
+def test_a_sample_that_leads_to_new_log_lines_gets_more_runs():
+    def count_runs(rewarded):
         swarm = Swarm({**OWN, "nodes": 3, "nemesis": (), "options": {"server": "db {choose:a,b,c}", "client": "ask"}})
         counts = Counter()
         for seed in range(30):
-            plan, round_draw = swarm.draw(seed, LENGTH_S)
-            (setting,) = round_draw.settings
+            plan, run_sample = swarm.sample(seed, LENGTH_S)
+            (setting,) = run_sample.settings
             counts[setting.value] += 1
             signs = frozenset({f"line {seed}" if setting.value == rewarded else "the usual line"})
-            swarm.learn(plan, round_draw, RoundFacts(signs=signs), is_decided=True)
+            swarm.learn(plan, run_sample, HuntRunFacts(signs=signs), is_decided=True)
         return counts
 
-    assert set(count_rounds(rewarded="").values()) == {10}
-    assert count_rounds(rewarded="c")["c"] >= 12
+    assert set(count_runs(rewarded="").values()) == {10}
+    assert count_runs(rewarded="c")["c"] >= 12
 
 
 def test_a_line_that_differs_only_in_numbers_and_names_is_not_new():
@@ -173,7 +173,7 @@ def test_breadth_first_a_light_alternative_comes_before_a_heavy_one_has_had_its_
 
 def test_a_system_that_guarantees_nothing_under_faults_is_hunted_for_crashes():
     swarm = Swarm({"system": "redis"})
-    assert all(round_draw.faults for _, round_draw in draw(swarm, 3))
+    assert all(run_sample.faults for _, run_sample in sample(swarm, 3))
     assert "guarantees nothing" in " ".join(swarm.describe_blind_spots())
 
 
@@ -191,6 +191,6 @@ def test_a_hunt_in_containers_takes_disks_that_can_fail_where_it_may(system, opt
     monkeypatch.setattr(availability, "why_no_loop_device", lambda: None if can_loop else "there is no loop device")
     monkeypatch.setattr("shutil.which", lambda program, **_: program if program == "nsenter" else None)
     swarm = Swarm({"system": system, "on": "docker", "options": options})
-    plan, _ = swarm.draw(seed=1, length_s=30.0)
+    plan, _ = swarm.sample(seed=1, length_s=30.0)
     assert (plan.options["disk"] == "loop") == has_power
     assert ("power" in swarm.plan.nemesis) == has_power

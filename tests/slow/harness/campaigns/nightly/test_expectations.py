@@ -11,7 +11,7 @@ from splitbrain.checkers.durability.checker import Durability
 from splitbrain.harness.campaigns.nightly.file import WrittenConfiguration
 from splitbrain.harness.cli import main
 from splitbrain.verdicts.verdict import Verdict
-from tests.support.campaigns import make_cases_here
+from tests.support.campaigns import execute_runs_here
 
 PLAN = "plan = { seed = 1, nodes = 3, time_limit_s = 0.5, quiet_s = 0.2, nemesis = [] }"
 SAFE = 'workload = "session"\noptions = { read = "session" }'
@@ -25,7 +25,7 @@ SHOWS_LOSS = 'expect = "shows"\nfinds = ["lost-write"]'
 def work_in_tmp_path(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("SPLITBRAIN_STORE", "store")
-    make_cases_here(monkeypatch)
+    execute_runs_here(monkeypatch)
 
 
 def run_nightly(configuration, expectation, runs=1):
@@ -36,13 +36,13 @@ def run_nightly(configuration, expectation, runs=1):
 @pytest.mark.parametrize(
     ("configuration", "expectation", "code", "said"),
     [
-        (WEAK, "", 0, "known "),
-        (WEAK, 'expect = "holds"', 1, "New: "),
-        (SAFE, 'expect = "holds"', 0, "Nothing new"),
-        (BUGGY, SHOWS, 0, "known "),
+        (WEAK, "", 0, "1 expected"),
+        (WEAK, 'expect = "holds"', 1, "1 new failure"),
+        (SAFE, 'expect = "holds"', 0, "PASSED ✓  1 configuration: 1 valid"),
+        (BUGGY, SHOWS, 0, "1 expected"),
         (SAFE, SHOWS, 2, "No run showed read-your-writes or monotonic-reads"),
         (WEAK, SHOWS_LOSS, 2, "No run showed lost-write."),
-        (BUGGY, SHOWS_LOSS, 1, "New: "),
+        (BUGGY, SHOWS_LOSS, 1, "1 new failure"),
     ],
     ids=["weak", "weak holds", "safe holds", "bug shows", "safe shows", "weak shows another", "bug shows another"],
 )
@@ -71,7 +71,7 @@ def test_what_another_command_expects_does_not_fail_a_summary():
 
 def test_finds_may_name_an_anomaly_that_only_the_check_reports():
     written = WrittenConfiguration({"options": {}}, "shows", ("conflicting-updates",))
-    assert written.resolve(runs=1).case.finds == ("conflicting-updates",)
+    assert written.resolve(runs=1).planned_run.finds == ("conflicting-updates",)
 
 
 def test_a_run_that_may_stop_goes_on_after_an_allowed_anomaly_and_is_evidence():

@@ -152,7 +152,7 @@ def test_a_server_that_does_not_read_holds_up_only_its_own_client_and_loses_noth
         assert read_all(accepted) == data
 
 
-def test_a_tunnel_whose_other_end_dies_says_so_and_resets_its_clients(tunnelled: Tunnelled) -> None:
+def test_a_tunnel_whose_other_end_dies_reports_it_and_resets_its_clients(tunnelled: Tunnelled) -> None:
     client, _ = tunnelled.connect(tunnelled.listen())
     tunnelled.process.kill()
     with pytest.raises(ConnectionResetError):

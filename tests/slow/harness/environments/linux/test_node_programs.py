@@ -41,7 +41,7 @@ def test_a_write_that_never_returns_is_reported_as_hanging(tmp_path: Path) -> No
     assert describe_probe({"answer": "hangs", "ms": 30.0}) == "a test write: hangs"
 
 
-def test_connections_are_told_apart_by_what_comes_back() -> None:
+def test_connections_are_distinguished_by_what_comes_back() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server, socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))  # taken, and nobody listens
         open_port = server.getsockname()[1]
@@ -51,9 +51,9 @@ def test_connections_are_told_apart_by_what_comes_back() -> None:
 
 
 def test_a_program_that_fails_or_is_missing_is_reported_with_its_last_output() -> None:
-    with pytest.raises(InfrastructureError, match=r"^n1: `ls /nowhere` gave exit status 2: .*No such file"):
+    with pytest.raises(InfrastructureError, match=r"^n1: `ls /nowhere` exited with status 2: .*No such file"):
         run_on_host("n1", ["ls", "/nowhere"])
-    with pytest.raises(InfrastructureError, match="n1: the program no-such-program is not on this machine"):
+    with pytest.raises(InfrastructureError, match="n1: the program no-such-program is not installed on this machine"):
         run_on_host("n1", ["no-such-program"])
     assert run_on_host("n1", ["printf", "said"]) == "said"
 

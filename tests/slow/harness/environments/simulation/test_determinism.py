@@ -10,9 +10,9 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from splitbrain.harness.campaigns.cases import Case
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
+from splitbrain.harness.campaigns.planned_runs import PlannedRun
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.cli import main
 from splitbrain.harness.runs.execute import scratch_directory
@@ -95,8 +95,8 @@ def run_in_workers(jobs, hash_seed, seeds):
     options = {"heartbeat_ms": 20, "election_timeout_ms": 100}
     kinds = ("partition", "kill", "pause", "power")
     swarm = Swarm({**plan, "options": options, "nemesis": kinds})
-    plans = [swarm.draw(seed, length_s=1.0)[0] for seed in seeds]
-    campaign = Listed(Case(name="store", plan=plan) for plan in plans)
+    plans = [swarm.sample(seed, length_s=1.0)[0] for seed in seeds]
+    campaign = Listed(PlannedRun(name="store", plan=plan) for plan in plans)
     campaign.is_in_order = True
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PYTHONHASHSEED", str(hash_seed))

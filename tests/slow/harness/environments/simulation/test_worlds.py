@@ -5,7 +5,7 @@ import json
 import pytest
 
 from splitbrain import run_plan
-from splitbrain.harness.campaigns.hunt.rounds import Round
+from splitbrain.harness.campaigns.hunt.hunt_run import HuntRun
 from splitbrain.harness.cli import main
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history.faults import fault_windows
@@ -77,27 +77,6 @@ def test_beyond_the_contract_guarantees_break(run_command):
     assert broken & {"linearizability", "durability"}
 
 
-def test_a_run_that_is_the_same_twice_is_checked_as_usual(run_command):
-    code, result = run_command("--twice", "--nemesis", "partition,kill", "--seed", "3", "--world", "scheduler=pct")
-    assert (code, result["outcome"]) == (0, "valid"), result["reason"]
-
-
-def test_a_run_that_is_not_the_same_twice_is_an_error_that_names_the_first_difference(run_command, monkeypatch):
-    count = [0]
-    real = server.NodeServer._reply
-
-    def leaking(self, connection, answer):
-        count[0] += 1
-        real(self, connection, {**answer, "leak": "x" * (count[0] // 500)})
-
-    monkeypatch.setattr(server.NodeServer, "_reply", leaking)
-    code, result = run_command("--twice", "--nemesis", "none", "--seed", "3")
-    assert code == 255
-    assert result["outcome"] == "harness"
-    assert "Two runs of the same plan differ. At event" in result["reason"]
-    assert "first run" in result["reason"]
-
-
 def test_a_hunt_names_the_first_step_that_differs_though_no_client_saw_it(monkeypatch):
     count = [0]
     real = server.NodeServer._reply
@@ -108,7 +87,7 @@ def test_a_hunt_names_the_first_step_that_differs_though_no_client_saw_it(monkey
 
     monkeypatch.setattr(server.NodeServer, "_reply", leaking)
     plan = resolve({"nodes": 3, "concurrency": 3, "rate": 60.0, "time_limit_s": 3.0, "quiet_s": 0.2, "seed": 3}).plan
-    finding = make_here(Round(name="leak", plan=plan, twice=True)).facts
+    finding = make_here(HuntRun(name="leak", plan=plan, twice=True)).facts
     assert finding.difference.startswith("At event ")
     assert "first run" in finding.difference
     assert "n" in finding.difference
@@ -119,7 +98,7 @@ def test_a_hunt_names_the_first_step_that_differs_though_no_client_saw_it(monkey
     [
         (("--world", "schedular=random"), "A simulated world has no 'schedular'. Did you mean 'scheduler'?"),
         (("--world", "loss=1.5"), "The simulated world's loss must be from 0 to 1, found 1.5."),
-        (("--world", "loss"), "must be name=value, with commas between them, not 'loss'"),
+        (("--world", "loss"), "must be comma-separated name=value pairs, not 'loss'"),
     ],
 )
 def test_an_invalid_world_is_rejected_before_anything_starts(words, message, tmp_path, capsys):

@@ -93,7 +93,7 @@ def test_a_key_with_a_passphrase_must_be_loaded_into_the_agent(server, home):
 
 def test_a_host_that_is_not_known_is_rejected_with_the_command_that_makes_it_known(server, home):
     key = write_key(home / "mine", server.authorized_key)
-    with pytest.raises(InfrastructureError, match=r"not known .*ssh-keyscan -p \d+ 127\.0\.0\.1"):
+    with pytest.raises(InfrastructureError, match=r"unknown SSH host key .*ssh-keyscan -p \d+ 127\.0\.0\.1"):
         echo(server, SshSettings(keys=(key,), agent=False))
     assert server.received == []
 
@@ -102,7 +102,7 @@ def test_a_host_with_another_key_than_the_known_one_is_rejected(server, home):
     trust_host(home, server)
     server.host_key = paramiko.ECDSAKey.generate()
     key = write_key(home / "mine", server.authorized_key)
-    with pytest.raises(InfrastructureError, match="another SSH host key than the known one"):
+    with pytest.raises(InfrastructureError, match="a changed SSH host key"):
         echo(server, SshSettings(keys=(key,), agent=False))
 
 

@@ -151,13 +151,13 @@ def test_containers_are_restored_after_the_harness_is_killed(project: Any, kills
     assert b"SPLITBRAIN" not in read_rules()
 
 
-def test_a_paused_container_is_named_with_its_remedy(project: Any) -> None:
+def test_a_paused_container_is_reported_with_its_remedy(project: Any) -> None:
     client, options, containers = project
     client.api.pause(containers[SERVICES[0]])
     assert "resume them with `docker unpause " in str(ComposeEnvironment(None).refused(options))
 
 
-def test_a_mistyped_service_is_a_mistake_in_the_plan_and_one_that_does_not_run_is_not(project: Any) -> None:
+def test_a_mistyped_service_is_an_error_in_the_plan_and_one_that_does_not_run_is_not(project: Any) -> None:
     _, options, _ = project
     Path(options["compose_file"]).write_text("services: {a: {}, b: {}, idle: {}}")
     environment = ComposeEnvironment(None)
@@ -189,7 +189,7 @@ def test_of_two_runs_that_start_together_one_is_told_to_wait(project: Any) -> No
     assert rejection.endswith("is testing these containers; wait until it ends.")
 
 
-def test_all_containers_restart_at_once(project: Any, tmp_path: Path) -> None:
+def test_all_containers_restart_concurrently(project: Any, tmp_path: Path) -> None:
     client, options, containers = project
     environment = ComposeEnvironment(None)
     for container in containers.values():
@@ -219,7 +219,7 @@ def test_all_containers_restart_at_once(project: Any, tmp_path: Path) -> None:
     asyncio.run(main())
 
 
-def test_faults_hit_the_service_behind_the_one_that_clients_call(project: Any) -> None:
+def test_faults_affect_the_service_behind_the_one_that_clients_call(project: Any) -> None:
     _, options, _ = project
     options = {**options, "call": "b:8080", "hit": "a:5432"}
     environment = ComposeEnvironment(None)

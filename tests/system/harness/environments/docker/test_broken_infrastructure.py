@@ -110,13 +110,13 @@ def relay(path: Path, target: str = "/var/run/docker.sock") -> Iterator[threadin
 
 @pytest.mark.docker
 @pytest.mark.parametrize("nemesis", ["none", "kill"])
-def test_a_container_that_somebody_removes_is_named_and_the_others_are_cleaned(tmp_path: Path, nemesis: str) -> None:
+def test_a_container_that_somebody_removes_is_reported_and_the_others_are_cleaned(tmp_path: Path, nemesis: str) -> None:
     run = BackgroundRun(tmp_path, "--on", "docker", "--nemesis", nemesis, "--target", "one")
     run_id = run.wait_for_history()
     engine("rm", "--force", f"splitbrain-{run_id}-n2")
     code, result, _ = run.end()
     assert (code, result["outcome"]) == (255, "infrastructure")
-    assert "n2: its container does not run any more (somebody removed it)" in result["reason"]
+    assert "n2: its container is no longer running (somebody removed it)" in result["reason"]
     assert made_by(run_id) == []
 
 
@@ -124,7 +124,7 @@ BLOCK_SSH = ["iptables", "-I", "INPUT", "-p", "tcp", "--dport", "22", "-j", "REJ
 
 
 @pytest.mark.docker
-def test_a_node_whose_ssh_is_cut_for_good_is_named_and_everything_is_cleaned(tmp_path: Path) -> None:
+def test_a_node_whose_ssh_is_blocked_permanently_is_reported_and_everything_is_cleaned(tmp_path: Path) -> None:
     run = BackgroundRun(tmp_path, "--on", "docker", "--nemesis", "kill", "--target", "n2")
     run_id = run.wait_for_history()
     engine("exec", f"splitbrain-{run_id}-n2", *BLOCK_SSH)
@@ -135,7 +135,7 @@ def test_a_node_whose_ssh_is_cut_for_good_is_named_and_everything_is_cleaned(tmp
 
 
 @pytest.mark.docker
-def test_an_engine_that_is_restarted_and_stops_all_containers_is_named_and_everything_is_cleaned(
+def test_an_engine_that_is_restarted_and_stops_all_containers_is_reported_and_everything_is_cleaned(
     tmp_path: Path,
 ) -> None:
     """As its daemon does: it does not answer for a while, its containers end, and then it answers again."""
@@ -155,7 +155,7 @@ def test_an_engine_that_is_restarted_and_stops_all_containers_is_named_and_every
 
 
 @pytest.mark.docker
-def test_an_engine_that_goes_away_is_named_and_cleanup_removes_what_it_kept(tmp_path: Path) -> None:
+def test_an_engine_that_goes_away_is_reported_and_cleanup_removes_what_it_kept(tmp_path: Path) -> None:
     path = tmp_path / "engine.sock"
     with relay(path) as gone:
         run = BackgroundRun(tmp_path / "s", "--on", "docker", "--nemesis", "kill", DOCKER_HOST=f"unix://{path}")

@@ -28,7 +28,7 @@ def test_arguments_arrive_as_they_are(up: Up) -> None:
 
 
 def test_a_failed_command_reports_node_command_status_and_stderr(up: Up) -> None:
-    with pytest.raises(RemoteError, match=r"^n2: `ls /nowhere` gave exit status 2: .*No such file") as caught:
+    with pytest.raises(RemoteError, match=r"^n2: `ls /nowhere` exited with status 2: .*No such file") as caught:
         up.do(up.control.check("n2", ["ls", "/nowhere"]))
     assert (caught.value.node, caught.value.status) == ("n2", 2)
 
@@ -36,7 +36,7 @@ def test_a_failed_command_reports_node_command_status_and_stderr(up: Up) -> None
 def test_a_command_past_its_deadline_is_an_error_and_the_next_one_works(up: Up) -> None:
     connection = up.control._connections["n1"]
     began = time.monotonic()
-    with pytest.raises(RemoteError, match="no answer before the deadline"):
+    with pytest.raises(RemoteError, match="no response before the deadline"):
         up.do(connection.run(["sleep", "20"], timeout_s=2.0))  # opening the channel must fit in, too
     assert time.monotonic() - began < 10.0
     assert up.do(connection.check(["echo", "on"])) == "on\n"
@@ -49,7 +49,7 @@ def test_a_lost_connection_is_reopened(up: Up) -> None:
         up.control._connections["n1"].drop()
         await waiting
 
-    with pytest.raises(RemoteError, match="the SSH connection was lost meanwhile"):
+    with pytest.raises(RemoteError, match="the SSH connection was lost during the command"):
         up.do(losing())
     assert up.do(up.control.check("n1", ["echo", "again"])) == "again\n"
 
@@ -65,7 +65,7 @@ def test_large_output_is_read_to_its_end_and_kept_up_to_a_bound(up: Up) -> None:
     assert (done.status, done.errors, len(done.output)) == (0, "over\n", ssh.OUTPUT_BYTES_MAX)
 
 
-def test_many_commands_at_once_share_the_connection(up: Up) -> None:
+def test_many_commands_concurrently_share_the_connection(up: Up) -> None:
     async def all_at_once() -> list[str]:
         return await asyncio.gather(*(up.control.check("n3", ["echo", str(number)]) for number in range(40)))
 
@@ -85,11 +85,11 @@ def test_wrong_client_keys_and_host_keys_are_rejected(up: Up, monkeypatch: pytes
     with pytest.raises(RemoteError, match=r"cannot connect to .*Authentication failed"):
         up.do(stranger.run(["true"]))
     other = up.control._connections["n2"]
-    with pytest.raises(InfrastructureError, match="another SSH host key"):
+    with pytest.raises(InfrastructureError, match="an SSH host key that is not the node"):
         up.do(connection(host_key=other.login.host_key).run(["true"]))
 
 
-def test_a_dead_container_is_named_and_its_logs_are_kept(tmp_path: Path) -> None:
+def test_a_dead_container_is_reported_and_its_logs_are_kept(tmp_path: Path) -> None:
     run_id = f"test-dead-{os.getpid()}"
 
     async def scenario() -> None:
@@ -98,9 +98,9 @@ def test_a_dead_container_is_named_and_its_logs_are_kept(tmp_path: Path) -> None
             assert cluster.net is not None
             await CountingSystem().wait_ready(cluster, {}, 60.0)
             engine("kill", f"splitbrain-{run_id}-n2")
-            with pytest.raises(InfrastructureError, match=r"^n2: its container does not run any more \(exit code 137"):
+            with pytest.raises(InfrastructureError, match=r"^n2: its container is no longer running \(exit code 137"):
                 await cluster.processes.state("n2")
-            with pytest.raises(InfrastructureError, match=r"^n2: its container does not run"):
+            with pytest.raises(InfrastructureError, match=r"^n2: its container is no longer running"):
                 await cluster.net.heal()
             engine("rm", "--force", f"splitbrain-{run_id}-n1")
             with pytest.raises(InfrastructureError, match=r"^n1: .*somebody removed it"):
@@ -128,7 +128,7 @@ def test_nodes_are_reached_by_exec_instead_of_ssh() -> None:
             done = await control.run("n2", ["sh", "-c", "echo out; echo err >&2; exit 3"])
             assert (done.status, done.output, done.errors) == (3, "out\n", "err\n")
             assert (await control.run("n1", ["no-such-program"])).status in (126, 127)
-            with pytest.raises(RemoteError, match="no answer before the deadline"):
+            with pytest.raises(RemoteError, match="no response before the deadline"):
                 await control._connections["n1"].run(["sleep", "5"], timeout_s=0.3)
             await net.cut([("n1", "n2")])
             assert [await net.reaches("n1", "n2"), await net.reaches("n2", "n1")] == [False, True]

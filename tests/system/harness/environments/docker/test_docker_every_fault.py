@@ -77,7 +77,7 @@ def start_and_stop(up: Up, kind: str, target: str, seed: int = 5) -> tuple[Op, O
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_fault_is_proven_to_hold_and_to_be_healed(breakable: Up, kind: str) -> None:
+def test_a_fault_is_verified_to_hold_and_to_be_healed(breakable: Up, kind: str) -> None:
     start, stop = start_and_stop(breakable, kind, "n2")
     assert start.type == stop.type == "ok", (start, stop)
     assert start.value["proven"], start.value["evidence"]
@@ -150,7 +150,7 @@ def test_links_stay_slow_when_servers_are_restarted_and_one_way_is_one_way(break
     assert sorted(trip or 999 for trip in breakable.do(net.round_trip_ms("n1", "n2", 9)))[4] < 10
 
 
-def test_a_queue_whose_daemon_ended_lets_everything_pass_and_is_started_again(breakable: Up) -> None:
+def test_a_queue_whose_daemon_ended_lets_everything_pass_and_is_restarted(breakable: Up) -> None:
     net = breakable.net
     assert isinstance(net, ShapesLinks)
     breakable.do(net.shape({("n1", "n2"): LinkShape(loss=1.0)}))
@@ -175,7 +175,7 @@ def test_power_loss_discards_only_unsynced_data(breakable: Up) -> None:
     breakable.do(breakable.processes.start("n1"))
 
 
-def test_a_node_has_a_new_boot_id_after_a_power_failure_and_not_after_a_kill(breakable: Up) -> None:
+def test_a_node_has_a_new_boot_id_after_a_power_loss_and_not_after_a_kill(breakable: Up) -> None:
     node = breakable.cluster.by_name["n1"]
     first = breakable.do(node.run("cat", BOOT_ID))
     breakable.do(breakable.cluster.disks.power_off("n1"))
@@ -238,7 +238,7 @@ def test_packet_capture_excludes_ssh(breakable: Up, tmp_path: Path) -> None:
     assert 22 not in ports
 
 
-def test_corruption_hits_a_minority_and_persists(breakable: Up) -> None:
+def test_corruption_affects_a_minority_and_persists(breakable: Up) -> None:
     breakable.do(CountingSystem().wait_ready(breakable.cluster, OPTIONS, 60.0))
     look = ["sh", "-c", f"cd {DATA} && rm -f log other held && printf 111111111111 >starts && cat * | base64"]
     before = {node: engine("exec", breakable.container(node), *look) for node in NODES}

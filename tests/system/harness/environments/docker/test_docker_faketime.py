@@ -33,7 +33,7 @@ def test_postgresql_reports_the_shifted_time_itself() -> None:
             for days in (2, -1, 0):
                 await cluster.clocks.set_offset_ns("n1", days * DAY_S * 10**9)
                 query = "SELECT extract(epoch FROM clock_timestamp())::float"
-                (shown_s,) = postgres.ask(cluster.members["n1"], query, timeout_s=60)
+                (shown_s,) = postgres.run_query(cluster.members["n1"], query, timeout_s=60)
                 assert round((shown_s - time.time()) / DAY_S) == days
                 assert round(await cluster.clocks.offset_ns("n1") / 1e9) == days * DAY_S
 

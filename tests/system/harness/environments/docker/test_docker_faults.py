@@ -39,12 +39,12 @@ def test_every_node_serves_under_its_own_name_and_got_its_options(up: Up, tmp_pa
         assert str(list(OPTIONS.values())) in (tmp_path / node / "server.log").read_text()
 
 
-def test_a_one_way_cut_stops_one_way_only(up: Up) -> None:
+def test_a_one_way_partition_stops_one_way_only(up: Up) -> None:
     up.do(up.net.cut([("n1", "n2")]))
     assert reached(up, ("n1", "n2"), ("n2", "n1"), ("n1", "n3"), ("n3", "n2")) == [False, True, True, True]
 
 
-def test_a_cut_replaces_the_one_before_and_heal_heals_all(up: Up) -> None:
+def test_a_partition_replaces_the_one_before_and_heal_heals_all(up: Up) -> None:
     up.do(up.net.cut([("n1", "n2"), ("n2", "n1")]))
     up.do(up.net.cut([("n3", "n1")]))
     assert reached(up, ("n1", "n2"), ("n2", "n1"), ("n3", "n1")) == [True, True, False]
@@ -53,7 +53,7 @@ def test_a_cut_replaces_the_one_before_and_heal_heals_all(up: Up) -> None:
         assert reached(up, ("n1", "n2"), ("n2", "n1"), ("n3", "n1")) == [True, True, True]
 
 
-def test_a_cut_holds_for_tcp_and_not_for_clients(up: Up) -> None:
+def test_a_partition_holds_for_tcp_and_not_for_clients(up: Up) -> None:
     assert connects(up, "n1", "n2")
     up.do(up.net.cut([("n1", "n2"), ("n2", "n1"), ("n1", "n3"), ("n3", "n1")]))
     assert not connects(up, "n1", "n2")
@@ -64,7 +64,7 @@ def test_a_cut_holds_for_tcp_and_not_for_clients(up: Up) -> None:
     assert connects(up, "n1", "n2")
 
 
-def test_a_cut_breaks_a_connection_that_was_open(up: Up) -> None:
+def test_a_partition_breaks_a_connection_that_was_open(up: Up) -> None:
     """A cut also blocks established connections."""
     script = (
         "import socket, sys, time\n"
@@ -99,11 +99,11 @@ def count_received(up: Up) -> str:
 
 
 def test_cutting_a_link_to_an_unknown_node_is_an_error(up: Up) -> None:
-    with pytest.raises(InfrastructureError, match="n1→n9 cannot be cut: there are no such nodes"):
+    with pytest.raises(InfrastructureError, match="n1→n9 cannot be partitioned: there are no such nodes"):
         up.do(up.net.cut([("n1", "n9")]))
 
 
-def test_a_killed_server_is_gone_and_starts_again_on_its_data(up: Up) -> None:
+def test_a_killed_server_is_gone_and_restarts_on_its_data(up: Up) -> None:
     before = int(up.do(read_greeting(up.cluster, "n2")).split()[1])
     up.do(up.processes.kill("n2"))
     assert up.do(up.processes.state("n2")) == "stopped"

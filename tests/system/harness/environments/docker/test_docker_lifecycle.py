@@ -110,7 +110,7 @@ def test_a_build_reports_its_steps() -> None:
 
     async def scenario() -> None:
         environment = DockerEnvironment(None)
-        environment.tell = lambda step, line: progress.append((step, line))
+        environment.report_progress = lambda step, line: progress.append((step, line))
         async with environment.cluster(CountingSystem(dockerfile), ("n1",), {}, f"test-told-{os.getpid()}"):
             pass
 
@@ -134,7 +134,7 @@ def test_a_build_reports_its_steps() -> None:
         ("Not A Name", "^'Not A Name' is not a valid image name"),
     ],
 )
-def test_an_unavailable_base_image_is_named(base: str, message: str) -> None:
+def test_an_unavailable_base_image_is_reported(base: str, message: str) -> None:
     with pytest.raises(InfrastructureError, match=message):
         provision(f"test-base-{os.getpid()}", base=base)
 

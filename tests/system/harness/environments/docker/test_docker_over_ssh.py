@@ -112,4 +112,4 @@ def test_an_engine_with_an_unknown_host_key_is_rejected(remote_env: dict[str, st
     done = splitbrain(remote_env, "run", "--on", "docker", "--nemesis", "none", "--nodes", "1", "--time-limit", "1")
     assert done.returncode == 255
     assert len(done.stderr.strip().splitlines()) == 1, done.stderr
-    assert "does not answer" in done.stderr
+    assert "does not respond" in done.stderr

@@ -90,7 +90,7 @@ def missing() -> dict[str, str]:
 
 @pytest.mark.parametrize("kind", gate_or_torture(general_faults(), IN_GATE))
 @pytest.mark.real_time
-def test_a_run_under_one_fault_proves_it_and_keeps_every_guarantee(
+def test_a_run_under_one_fault_verifies_it_and_keeps_every_guarantee(
     kind: str, runs: Runs, missing: dict[str, str]
 ) -> None:
     store, done = runs.of(kind)

@@ -19,7 +19,7 @@ from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image, find_base
 from splitbrain.harness.environments.docker.owner import identify_this_process
 from splitbrain.harness.environments.docker.product_images import ProductImages
-from splitbrain.interfaces.progress import say_nothing
+from splitbrain.interfaces.progress import ignore_progress
 from tests.support.containers import eventually, made_by
 
 pytestmark = [pytest.mark.podman, pytest.mark.docker]
@@ -37,7 +37,7 @@ def copy_images(archive: Path) -> None:
     with connect() as client:
         base = find_base(client, None, lambda: False)
         node = build_node_image(client, base, lambda: False)
-        images = ProductImages(client, base, lambda: False, say_nothing)
+        images = ProductImages(client, base, lambda: False, ignore_progress)
         store = images.obtain(registry.load("systems", "leader-follower"))
     subprocess.run(["docker", "save", "--output", archive, base, node, store.name], check=True)
     subprocess.run(["podman", "load", "--quiet", "--input", archive], check=True)

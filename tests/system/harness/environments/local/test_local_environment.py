@@ -82,7 +82,7 @@ def namespaced() -> Iterator[Up]:
     yield from running_cluster(LocalEnvironment(), f"test-apart-{os.getpid()}")
 
 
-def test_a_server_is_killed_paused_resumed_and_started_again_on_what_it_left(up: Up) -> None:
+def test_a_server_is_killed_paused_resumed_and_restarted_on_what_it_left(up: Up) -> None:
     processes = up.cluster.processes
     for _ in range(2):
         up.do(processes.pause("n1"))
@@ -106,7 +106,7 @@ def test_a_paused_server_can_be_killed(up: Up) -> None:
     assert up.do(up.cluster.processes.state("n2")) == "stopped"
 
 
-def test_logs_are_collected_and_a_missing_one_is_named(up: Up, tmp_path: Path) -> None:
+def test_logs_are_collected_and_a_missing_one_is_reported(up: Up, tmp_path: Path) -> None:
     up.cluster.by_name["n3"].logs["server"].unlink()
     up.do(up.cluster.collect_logs(tmp_path))
     assert (tmp_path / "n1" / "server.log").read_text() == "start 1\n"
@@ -122,7 +122,7 @@ def test_network_faults_need_namespaces(up: Up) -> None:
 
 
 @pytest.mark.namespaces
-def test_a_cut_is_one_way_replaces_the_one_before_and_is_healed(namespaced: Up) -> None:
+def test_a_partition_is_one_way_replaces_the_one_before_and_is_healed(namespaced: Up) -> None:
     net = namespaced.cluster.net
 
     def reached(*links):
@@ -177,7 +177,7 @@ def test_what_a_killed_harness_left_is_found_and_removed() -> None:
 
 
 @pytest.mark.parametrize("declared", [True, False])
-def test_a_missing_executable_is_named_and_nothing_is_left(tmp_path: Path, declared: bool) -> None:
+def test_a_missing_executable_is_reported_and_nothing_is_left(tmp_path: Path, declared: bool) -> None:
     class Broken(Launched):
         executables = ("sh", "no-such-server") if declared else ()
 

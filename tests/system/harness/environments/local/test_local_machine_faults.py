@@ -1,4 +1,4 @@
-"""Power failures, wrong clocks and a `stop` that ends in a kill, on plain processes of this machine."""
+"""Power losses, wrong clocks and a `stop` that ends in a kill, on plain processes of this machine."""
 
 from __future__ import annotations
 
@@ -139,7 +139,7 @@ def test_stop_says_whether_the_server_had_to_be_killed(monkeypatch: pytest.Monke
 
 
 @pytest.mark.volume
-def test_a_power_failure_loses_what_was_not_synced_and_leaves_no_disk_behind() -> None:
+def test_a_power_loss_loses_what_was_not_synced_and_leaves_no_disk_behind() -> None:
     async def test(cluster: Cluster) -> None:
         data = Path(cluster.by_name["n1"].data)
         assert await cluster.disks.used_files("n1") == []
@@ -159,7 +159,7 @@ def test_a_power_failure_loses_what_was_not_synced_and_leaves_no_disk_behind() -
 
 
 @pytest.mark.volume
-def test_a_node_has_a_new_boot_id_after_a_power_failure_and_not_after_a_kill() -> None:
+def test_a_node_has_a_new_boot_id_after_a_power_loss_and_not_after_a_kill() -> None:
     async def test(cluster: Cluster) -> None:
         node = cluster.by_name["n1"]
         first = await node.run("cat", server.BOOT_ID)

@@ -30,7 +30,7 @@ WATCHER = """
 import random, runpy, sys
 from pathlib import Path
 module = runpy.run_path(sys.argv[1])
-module["Directories"].undo.__globals__.update(AGE_S_MAX=3600, OLDEST_SHARE=1)
+module["Directories"].undo.__globals__.update(AGE_S_MAX=3600, OLDEST_PROBABILITY=1)
 watcher = module["Watcher"](Path(sys.argv[2]))
 watcher.directories.look()
 print(flush=True)
@@ -96,7 +96,7 @@ def undo_all(volume: Volume, change: Callable[[], None]) -> dict[str, str]:
     return read_tree(volume.directory / DATA)
 
 
-def test_a_power_failure_says_which_names_it_has_undone(volume: Volume) -> None:
+def test_a_power_loss_says_which_names_it_has_undone(volume: Volume) -> None:
     data = volume.directory / DATA
     volume.watch_names()
     for seed in range(20):
@@ -203,8 +203,8 @@ def test_a_new_file_that_was_moved_is_lost_only_if_neither_directory_was_synced(
     assert ("the draft" in undo_all(volume, change).values()) == is_kept
 
 
-def test_a_power_failure_tears_only_what_was_not_synced(volume: Volume, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(torn_writes, "TORN_SHARE", 1.0)
+def test_a_power_loss_tears_only_what_was_not_synced(volume: Volume, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(torn_writes, "TORN_PROBABILITY", 1.0)
     data = volume.directory / DATA
     page = mmap.mmap(-1, 4096)
     page.write(b"n" * 4096)
@@ -227,7 +227,7 @@ def test_a_power_failure_tears_only_what_was_not_synced(volume: Volume, monkeypa
     assert 0 < kept < 4000
     assert files["appended"] == "o" * 4096 + "n" * kept
     assert loss.lost_bytes == 4000 - kept
-    assert loss.damage == [f"appended is torn: it kept {kept:,} bytes that were not synced"]
+    assert loss.damage == [f"appended is torn: it kept {kept:,} unsynced bytes"]
 
 
 def with_server(test: Callable[[Any, Path], Awaitable[None]], *needs: str) -> None:

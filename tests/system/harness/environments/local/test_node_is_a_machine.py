@@ -77,7 +77,7 @@ async def wait_for_exit(cluster: LocalCluster, node: str) -> None:
 
 
 @pytest.mark.parametrize("habit", ["ends-main-thread", "daemon", "gives-up-root"])
-def test_a_server_with_a_habit_is_paused_killed_and_started_again(habit: str) -> None:
+def test_a_server_with_a_habit_is_paused_killed_and_restarted(habit: str) -> None:
     async def test(cluster: LocalCluster) -> None:
         first_pid = await read_greeting(cluster, "n1", 60)
         assert first_pid

@@ -17,7 +17,7 @@ from splitbrain.base.ledger import Ledger
 from splitbrain.harness.clients.urls import find_url_clients
 from splitbrain.harness.products import open_http
 from splitbrain.history.op import Op
-from splitbrain.system_under_test.etcd import ask, encode, encode_range
+from splitbrain.system_under_test.etcd import encode, encode_range, send_request
 from tests.support import ROOT
 from tests.support.clusters import ClusterAt
 from tests.support.leftovers import remove_leftovers
@@ -107,7 +107,7 @@ def cluster(tmp_path_factory):
         yield HandMadeCluster(tmp_path_factory.mktemp("etcd"), stack)
 
 
-def test_it_is_valid_under_a_fault_from_commands_and_lost_answers(cluster):
+def test_it_is_valid_under_a_fault_from_commands_and_lost_responses(cluster):
     with cluster.start_run(BOTH_KINDS, time_limit_s=6) as run:
         output, _ = run.communicate(timeout=LIMIT_S)
     result = json.loads(output)
@@ -173,9 +173,11 @@ def test_the_keys_of_a_run_are_removed_and_no_others(cluster, remover, tmp_path,
         with open_http(clients.members_of(servers)["n1"], timeout_s=LIMIT_S) as http:
 
             def list_keys():
-                return [entry["key"] for entry in ask(http, "kv/range", **encode_range("/shop/", "/shop0"))["kvs"]]
+                return [
+                    entry["key"] for entry in send_request(http, "kv/range", **encode_range("/shop/", "/shop0"))["kvs"]
+                ]
 
-            ask(http, "kv/put", key=foreign_key)
+            send_request(http, "kv/put", key=foreign_key)
             assert len(list_keys()) == 2
             if remover != "the run":
                 [file] = tmp_path.glob("*/*.jsonl")

@@ -121,7 +121,7 @@ def test_machines_are_reached_through_a_jump_host(machines: Machines) -> None:
     assert with_cluster(machines, work, jump=jump) == "running"
 
 
-def test_a_dead_machine_is_named_and_the_others_are_cleaned(
+def test_a_dead_machine_is_reported_and_the_others_are_cleaned(
     machines: Machines, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("splitbrain.harness.environments.ssh_connection.BACKOFF_S", (0.0, 0.05))
@@ -152,7 +152,7 @@ def test_a_directory_of_somebody_else_is_left_alone(machines: Machines) -> None:
         machines.shell("n1", "rmdir", "/opt/splitbrain")
 
 
-def test_connections_that_are_cut_at_random_do_no_harm(machines: Machines) -> None:
+def test_connections_that_are_dropped_at_random_do_no_harm(machines: Machines) -> None:
     """sshd's sessions are killed again and again: what may be done twice is done twice.
 
     Each round has one cut. Without that limit, chance would sometimes cut all attempts of one command.
@@ -261,7 +261,7 @@ def test_doctor_looks_at_each_machine_and_cleanup_cleans_what_a_killed_harness_l
     assert capsys.readouterr().out.splitlines() == [f"{one} is clean" for one in machines.addresses.values()]
 
 
-def test_a_machine_that_cannot_be_reached_any_more_is_named_and_cleaned_once_it_is_back(
+def test_a_machine_that_cannot_be_reached_any_more_is_reported_and_cleaned_once_it_is_back(
     machines: Machines, tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("splitbrain.harness.environments.ssh_connection.BACKOFF_S", (0.0, 0.05))

@@ -1,0 +1,435 @@
+"""One run of a hunt. Its worker sends back what the hunt counts and learns from."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Hashable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import ClassVar, Final
+
+import msgspec
+
+from splitbrain.archive.record import DECIDED
+from splitbrain.base import clock
+from splitbrain.base.words import join_words
+from splitbrain.harness.campaigns.hunt.instruments import InstrumentCheck, check_instruments
+from splitbrain.harness.campaigns.hunt.liveness import (
+    find_recovery_gap,
+    follow_up_hang,
+    with_recovery_limit,
+)
+from splitbrain.harness.campaigns.hunt.novelty import find_signs
+from splitbrain.harness.campaigns.hunt.states import find_states
+from splitbrain.harness.campaigns.hunt.time_use import Stopwatch
+from splitbrain.harness.campaigns.planned_runs import InvalidPlanError, PlannedRun, WorkerContext, WorkerResult
+from splitbrain.harness.clients.programs import WrongClientError
+from splitbrain.harness.environments.simulation.compare import compare
+from splitbrain.harness.health.log_pattern import LOG_PATTERN
+from splitbrain.harness.health.recovery import NO_RECOVERY, NOT_BACK
+from splitbrain.harness.runs.finished import FinishedRun
+from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.shrink.suspects import describe_fault
+from splitbrain.history.exit_reasons import make_signature
+from splitbrain.history.faults import FaultWindow, fault_windows
+from splitbrain.history.op import ENDED_EARLY, INTERRUPTED, Op
+from splitbrain.history.profile import Profile, learn_profile
+from splitbrain.plan import Plan
+from splitbrain.plan.script import FileOperation, PlannedFault
+from splitbrain.reports.counterexample.stored import EXPERIMENTS_FILE, ExperimentResults
+from splitbrain.verdicts.hunt import NOT_GUARANTEED, NOT_RECOVERED, Column
+from splitbrain.verdicts.result import CoverageGap, Result
+from splitbrain.verdicts.verdict import FAILED, Anomaly, name_finding
+
+PROBLEMS_MAX: Final = 10
+"""The maximum number of saved runs without a verdict, one per reason. A failure to recover is always saved."""
+SINGLE_NODE: Final = "on a single node"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Sample:
+    """What a run tries.
+
+    Attributes:
+        faults: The names of its scenarios, or of its fault types.
+        conditions: The types of its background faults.
+        crashes: Its crash points, in words.
+        settings: The values of the server's settings.
+        columns: Everything else that varies between runs, including these settings.
+        usual: The columns that a plain run has too, so that `describe` leaves them out.
+        has_other_size: Whether the hunt has changed a number of nodes that works. The system need not support another.
+        cluster_has_served: Whether an earlier run was served. A wrong client is then wrong only for this workload.
+        picks: Its choices, as the `Balancer` knows them.
+    """
+
+    faults: tuple[str, ...] = ()
+    conditions: tuple[str, ...] = ()
+    crashes: tuple[str, ...] = ()
+    settings: tuple[Column, ...] = ()
+    columns: tuple[Column, ...] = ()
+    usual: frozenset[Column] = frozenset()
+    has_other_size: bool = False
+    cluster_has_served: bool = False
+    picks: tuple[Hashable, ...] = ()
+
+    def describe(self, *, briefly: bool = False) -> str:
+        """Return text such as "partition-leader, kill-all; workload register". `briefly` omits the crash points."""
+        crashes = self.crashes
+        if briefly and crashes:
+            crashes = ("crashes at file operations",)
+        conditions = [f"under {join_words(self.conditions)}"] if self.conditions else []
+        values = [column.describe() for column in self.columns if column not in self.usual]
+        return "; ".join(", ".join(part) for part in (self.faults, conditions, crashes, values) if part)
+
+
+@dataclass(frozen=True, kw_only=True)
+class BrokenGuarantee:
+    """The anomalies of a run that have one name and one signature, with the sentence of the smallest.
+
+    Attributes:
+        is_of_single_node: Whether the hunt had shrunk the cluster to one node. What such a node loses has another cause
+            than what replication loses, so it is another finding, unless a signature tells the cause.
+    """
+
+    anomaly: str
+    guarantee: str
+    headline: str
+    sentence: str
+    guaranteed: bool | None = None
+    signature: str = ""
+    is_of_single_node: bool = False
+
+    @property
+    def identity(self) -> str:
+        """Equal for the same finding in different runs."""
+        return name_finding(self.anomaly, self.cause)
+
+    @property
+    def cause(self) -> str:
+        """What distinguishes it from other findings with the same symptom."""
+        return self.signature or (SINGLE_NODE if self.is_of_single_node else "")
+
+
+@dataclass(frozen=True)
+class Problem:
+    """Why a run reached no verdict. It is equal for runs with the same cause.
+
+    Attributes:
+        outcome: As in `HuntReport.outcomes`.
+        rule: That of its first gap; else its unclear anomaly, its undecided checker, or the signature of its error.
+    """
+
+    outcome: str
+    rule: str
+
+    @classmethod
+    def of(cls, outcome: str, reason: str, facts: HuntRunFacts) -> Problem | None:
+        """Return the problem of a run, which may have failed outside its run; None if it is decided."""
+        if facts.problem is not None and outcome not in FAILED:
+            return facts.problem
+        return None if outcome in DECIDED else cls(outcome, make_signature(reason))
+
+    def is_new(self, known: Collection[Problem]) -> bool:
+        """Whether no earlier run had it, and the hunt has room for one more."""
+        return self not in known and (len(known) < PROBLEMS_MAX or self.outcome == NOT_RECOVERED)
+
+
+@dataclass(frozen=True, kw_only=True)
+class HuntRunFacts:
+    """What a run showed.
+
+    Attributes:
+        broken: The anomalies that break a guarantee, the most severe type first.
+        happened: The scenarios, fault types and crash points that took effect, named as the rows of the grid.
+        unfinished: Its last scenario, which its end may have interrupted; "" if that had come before, or there was
+            none.
+        crashes: The crashes at crash points that took effect, in words.
+        states: The states that it reached (`states.py`).
+        signs: What else it made the system do (`novelty.py`).
+        limits: What it did not test and need not test: a sentence for each `CoverageGap.rule`.
+        has_served: Whether any operation succeeded.
+        rejects_size: Whether no operation succeeded with a number of nodes that the hunt had chosen.
+        operations, faults: How many operations clients sent, and how many faults took effect.
+        profile, file_operations: What it measured of the system.
+        supported: The `f` values that the clients understand; None if they have not declared any.
+        was_false_alarm: Whether it ended early at a violation that the checkers did not confirm.
+        problem: The rule by which it reached no verdict, if there is one.
+        is_caused_by_tracer: Whether the servers failed only because they were traced.
+        recovery_limit_s: The limit of the rerun that replaced it (`liveness.py`); 0 if none has.
+        difference: How the repetition of a simulated run differed; "" if it didn't, or if there was none.
+        time_use: The seconds of each phase (`time_use.py`); empty in the simulation.
+    """
+
+    broken: tuple[BrokenGuarantee, ...] = ()
+    happened: frozenset[str] = frozenset()
+    unfinished: str = ""
+    crashes: tuple[str, ...] = ()
+    states: frozenset[str] = frozenset()
+    signs: frozenset[str] = frozenset()
+    limits: Mapping[str, str] = field(default_factory=dict)
+    has_served: bool = False
+    rejects_size: bool = False
+    operations: int = 0
+    faults: int = 0
+    profile: Profile = field(default_factory=Profile)
+    file_operations: tuple[FileOperation, ...] = ()
+    supported: frozenset[str] | None = None
+    was_false_alarm: bool = False
+    problem: Problem | None = None
+    is_caused_by_tracer: bool = False
+    recovery_limit_s: float = 0.0
+    difference: str = ""
+    time_use: Mapping[str, float] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, kw_only=True)
+class HuntRun(PlannedRun[HuntRunFacts]):
+    """One run of a hunt.
+
+    Attributes:
+        number: From 1, over all shards.
+        sample: How its plan came about.
+        twice: Whether to repeat a simulated run, and compare.
+        known: The identities of the findings that the hunt has runs of. A run with no other writes no reports.
+        problems: The same for the reasons why runs reached no verdict.
+        may_be_unsupported: Whether the hunt chose the workload, so that a client which does not support it is not an
+            error.
+        time_left_s: What was left of the hunt's time limit when the run was sampled.
+        may_kill: Whether any run of the hunt may kill servers.
+    """
+
+    number: int = 1
+    sample: Sample = field(default_factory=Sample)
+    twice: bool = False
+    known: frozenset[str] = frozenset()
+    problems: frozenset[Problem] = frozenset()
+    may_be_unsupported: bool = False
+    time_left_s: float = math.inf
+    may_kill: bool = False
+
+    is_always_kept: ClassVar[bool] = False
+
+    def make(self, context: WorkerContext) -> WorkerResult[HuntRunFacts]:
+        test = resolve(self.plan, base_image=self.base_image)
+        deadline_s = clock.monotonic_ns() / 1e9 + self.time_left_s
+        stopwatch = Stopwatch()
+        try:
+            finished = context.execute(test, [] if self.is_simulated else [stopwatch], is_search=True)
+        except InvalidPlanError as plan_error:
+            is_client_useless = (
+                isinstance(plan_error.__cause__, WrongClientError) and not self.sample.cluster_has_served
+            )
+            if not self.may_be_unsupported or is_client_useless:
+                raise
+            facts = HuntRunFacts(supported=test.system.find_operations())
+            return WorkerResult(outcome="untested", reason=str(plan_error), facts=facts)
+
+        if self.sample.has_other_size and not finished.result.counts.ok and not finished.result.interrupted:
+            reason = f"The system may not support --nodes {self.plan.nodes}. {finished.result.reason}"
+            facts = HuntRunFacts(rejects_size=True)
+            return context.conclude(context.reject(finished, reason), facts, is_worth_keeping=True)
+
+        may_confirm = self._needs_confirmation(finished)
+        if may_confirm:
+            stopwatch.on_phase("repeating findings")
+        has_time = clock.monotonic_ns() / 1e9 < deadline_s
+        confirmation = follow_up_hang(
+            finished, context, may_confirm=may_confirm, has_time=has_time, may_kill=self.may_kill
+        )
+        finished = confirmation.rerun or finished
+
+        new_anomalies = {
+            name_finding(broken.anomaly, broken.signature)
+            for broken in self._find_broken(finished)
+            if broken.identity not in self.known
+        }
+        check = InstrumentCheck()
+        if new_anomalies and not confirmation.is_interrupted:
+            stopwatch.on_phase("repeating findings")
+            check = check_instruments(finished, new_anomalies, context)
+        time_use = {} if self.is_simulated else stopwatch.stop()
+        if check.sentence or confirmation.sentences:
+            experiments = ExperimentResults(recovery=confirmation.sentences, instruments=check.sentence)
+            context.run.write(EXPERIMENTS_FILE, msgspec.json.encode(experiments))
+        if check.is_caused_by_tracer:
+            finished = context.reject(finished, check.sentence)
+
+        rest = finished.result.for_campaigns
+        outcome = rest.outcome
+        events = finished.history.events if finished.history else ()
+        effective_faults = _name_effective_faults(self.plan, events)
+        was_stopped = any(op.f in (ENDED_EARLY, INTERRUPTED) for op in events)
+        difference = ""
+        if self.twice and outcome not in FAILED:
+            difference = _describe_difference(finished, context)
+        recovery_gap = find_recovery_gap(finished)
+        facts = HuntRunFacts(
+            broken=self._find_broken(finished),
+            happened=frozenset(effective_faults),
+            unfinished="" if self.is_simulated else _name_unfinished(self.plan, events),
+            crashes=describe_effective_crashes(self.plan, events),
+            states=find_states(finished),
+            signs=find_signs(finished),
+            limits={gap.rule: gap.detail for gap in finished.result.gaps if gap.is_tolerated},
+            has_served=finished.result.counts.ok > 0,
+            operations=finished.result.counts.operations,
+            faults=len(effective_faults),
+            profile=learn_profile(events),
+            file_operations=finished.file_operations,
+            supported=test.system.find_operations(),
+            was_false_alarm=was_stopped and finished.result.outcome != "violation",
+            problem=_find_problem(finished.result, recovery_gap),
+            is_caused_by_tracer=check.is_caused_by_tracer,
+            recovery_limit_s=confirmation.limit_s,
+            difference=difference,
+            time_use=time_use,
+        )
+
+        has_new_anomaly = any(broken.identity not in self.known for broken in facts.broken)
+        reason = rest.reason
+        if recovery_gap is not None:
+            sentences = (recovery_gap.detail, *confirmation.sentences, finished.result.truncated, recovery_gap.advice)
+            reason = " ".join(filter(None, sentences))
+        problem = Problem.of(outcome, reason, facts)
+        has_new_problem = problem is not None and problem.is_new(self.problems) and not finished.result.interrupted
+        is_worth_keeping = has_new_anomaly or has_new_problem or outcome in FAILED
+        result = context.conclude(finished, facts, is_worth_keeping=is_worth_keeping)
+        if facts.broken:
+            return result
+        if facts.difference:  # no verdict of such a simulation can be trusted
+            reason = f"Two equal runs differ: {facts.difference}"
+            return replace(result, outcome="harness", reason=reason, is_decided=False, is_surprising=False)
+        return replace(result, outcome=outcome, reason=reason, is_decided=problem is None, is_surprising=False)
+
+    def find_plan(self, result: WorkerResult[HuntRunFacts]) -> Plan:
+        if result.facts is None or not result.facts.recovery_limit_s:
+            return self.plan
+        return with_recovery_limit(self.plan, result.facts.recovery_limit_s)
+
+    def _needs_confirmation(self, finished: FinishedRun) -> bool:
+        """A rerun may lose the findings of this run, so it may have none but log lines."""
+        cause = SINGLE_NODE if self._is_of_single_node else ""
+        is_known = any(name_finding(kind.name, cause) in self.known for kind in (NO_RECOVERY, NOT_BACK))
+        if is_known or find_recovery_gap(finished) is None:
+            return False
+        return all(broken.guarantee == LOG_PATTERN for broken in self._find_broken(finished))
+
+    @property
+    def _is_of_single_node(self) -> bool:
+        return self.sample.has_other_size and self.plan.nodes == 1 and not self.is_simulated
+
+    def _find_broken(self, finished: FinishedRun) -> tuple[BrokenGuarantee, ...]:
+        guarantees = _find_broken_guarantees(finished)
+        return tuple(replace(broken, is_of_single_node=self._is_of_single_node) for broken in guarantees)
+
+
+def _find_problem(result: Result, recovery_gap: CoverageGap | None) -> Problem | None:
+    """Return the rule by which a run has no verdict; None if it has one, or if only its reason explains why not."""
+    outcome = result.for_campaigns.outcome
+    if outcome == "violation" or result.failure is not None:
+        return None
+    if recovery_gap is not None:
+        return Problem(NOT_RECOVERED, recovery_gap.rule)
+    if unclear := [finding.kind.name for finding in result.findings if finding.is_unclear]:
+        return Problem(NOT_GUARANTEED, unclear[0])
+    rules = [gap.rule for gap in result.gaps if not gap.is_tolerated] or [
+        verdict.checker for verdict in result.verdicts if verdict.answer == "unknown"
+    ]
+    return Problem(outcome, rules[0]) if rules and outcome != "valid" else None
+
+
+def _name_effective_faults(plan: Plan, events: Sequence[Op]) -> list[str]:
+    """Name each fault that took effect by its scenario, or else by its crash point, or else by its type."""
+    names = []
+    for window in fault_windows(events):
+        if not window.had_effect:
+            continue
+        name = window.kind
+        if plan.faults is not None:
+            fault = _find_planned(plan.faults, window, events)
+            if fault.scenario:
+                name, _, _ = fault.scenario.partition("#")  # "partition-leader#2" is an instance of "partition-leader"
+            elif fault.after is not None and (fault.after.file or fault.after.is_file_call):
+                name = fault.after.describe()
+        names.append(name)
+    return names
+
+
+def _name_unfinished(plan: Plan, events: Sequence[Op]) -> str:
+    """Name the last scenario that has begun, unless the same had come earlier in the run."""
+    if plan.faults is None:
+        return ""
+    instances = dict.fromkeys(_find_planned(plan.faults, window, events).scenario for window in fault_windows(events))
+    names = [instance.partition("#")[0] for instance in instances if instance]
+    return names[-1] if names and names.count(names[-1]) == 1 else ""
+
+
+def describe_effective_crashes(plan: Plan, events: Sequence[Op]) -> tuple[str, ...]:
+    """Name the planned faults that waited for a file call and took effect, each wording once."""
+    if plan.faults is None:
+        return ()
+    crashes = []
+    for window in fault_windows(events):
+        fault = _find_planned(plan.faults, window, events)
+        if window.had_effect and fault.after is not None and (fault.after.file or fault.after.is_file_call):
+            crashes.append(describe_fault(fault))
+    return tuple(dict.fromkeys(crashes))
+
+
+def _find_planned(faults: Sequence[PlannedFault], window: FaultWindow, events: Sequence[Op]) -> PlannedFault:
+    """Return the plan's entry for a fault in the history."""
+    position: int = events[window.start_index].value["planned"]
+    return faults[position]
+
+
+def _find_broken_guarantees(finished: FinishedRun) -> tuple[BrokenGuarantee, ...]:
+
+    if finished.result.outcome != "violation":
+        return ()
+    smallest: dict[str, Anomaly] = {}
+    for anomaly in finished.anomalies():
+        smallest.setdefault(anomaly.identity, anomaly)
+    broken = []
+    for finding in finished.result.findings:
+        if finding.guaranteed is False:  # without a guarantee table, the anomaly counts
+            continue
+        for anomaly in smallest.values():
+            if anomaly.name == finding.kind.name:
+                guarantee = BrokenGuarantee(
+                    anomaly=anomaly.name,
+                    guarantee=anomaly.guarantee,
+                    headline=finding.kind.headline,
+                    sentence=anomaly.sentence,
+                    guaranteed=finding.guaranteed,
+                    signature=anomaly.signature,
+                )
+                broken.append(guarantee)
+    if not finished.anomalies():  # a checker may find a violation without naming an anomaly
+        headline = finished.result.headline
+        broken.append(BrokenGuarantee(anomaly="violation", guarantee="", headline=headline, sentence=headline))
+    return tuple(broken)
+
+
+def _describe_difference(first: FinishedRun, context: WorkerContext) -> str:
+    """Repeat a run. Returns a sentence about the first difference; "" if the two are equal."""
+    second = context.repeat(first)
+    if (first.digest, first.history_digest) == (second.digest, second.history_digest):
+        return ""
+    if first.history is not None and second.history is not None:
+        for event, other in zip(first.history.events, second.history.events, strict=False):
+            if event != other:
+                return (
+                    f"event {event.index} is {_describe_event(event)} in the first run,"
+                    f" {_describe_event(other)} in the second"
+                )
+    # The histories are equal, but not what happened on the loop. Two more runs, recorded this time, show where.
+    third = context.repeat(first, "everything").recording
+    fourth = context.repeat(first, "everything").recording
+    if third is not None and fourth is not None:
+        difference = compare(third, fourth)
+        if difference is not None:
+            return "; ".join(line.strip() for line in str(difference).splitlines()[:3])
+    return "the histories are equal as far as both go, but what happened on the loop differs"
+
+
+def _describe_event(event: Op) -> str:
+    return f"{event.type} {event.f} at {event.time} ns"

@@ -1,0 +1,127 @@
+"""Finds the nodes that should have responded the final reads, and did not.
+
+A rejected read alone proves nothing: many followers never serve reads, and a former leader is a follower. It counts
+only where the history shows that the node served reads concurrently with others, before the first fault.
+
+    read at n1, n2, n1, n2, n1 → ok     kill n2, start n2     final reads at n2 → fail      n2 has not returned
+    read at n1, n1, n1, n2, n2 → ok     kill n2, start n2     final reads at n2 → fail      n2 may be a follower now
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import groupby, takewhile
+from typing import Final, NamedTuple
+
+from splitbrain.history.op import FINAL_READS, NEMESIS, Op, encode_canonical
+
+HARMLESS_READS: Final = ("read", "txn", "contains")
+"""The functions of final reads that change nothing, and that a serving node does not reject."""
+REPEATED_TURNS_MIN: Final = 3
+"""How often the responses must return to an earlier node. A leader change can cause one or two such turns."""
+SERVED_SHARE_MIN: Final = 0.8
+"""The fraction of reads that must have succeeded. Where followers reject them, about half or more fail."""
+
+
+class Rejection(NamedTuple):
+    """A final read that did not succeed: its invocation, which names the node, and its error."""
+
+    read: Op
+    error: str
+
+
+class FinalResponses(NamedTuple):
+    """How the nodes responded to the final reads.
+
+    Attributes:
+        serving: The nodes that served at least one final read.
+        rejections: For each other queried node, the reads that it rejected.
+    """
+
+    serving: set[str]
+    rejections: dict[str, list[Rejection]]
+
+
+def find_final_responses(events: Sequence[Op]) -> FinalResponses:
+    """Classify the nodes by their responses to the final reads. A redirected read counts for its original node."""
+    start = next((op.index for op in reversed(events) if op.f == FINAL_READS), len(events))
+    serving = set()
+    rejections: dict[str, list[Rejection]] = {}
+    invocations: dict[int | str, Op] = {}
+    for op in events[start:]:
+        if op.type == "invoke":
+            invocations[op.process] = op
+            continue
+        read = invocations.pop(op.process, None)
+        if read is None or read.f not in HARMLESS_READS:
+            continue
+        node = read.node or op.node
+        if node is None:
+            continue
+        if op.type == "ok":
+            serving.add(node)
+        else:
+            rejections.setdefault(node, []).append(Rejection(read, op.error or ""))
+    rejecting_nodes = sorted(rejections.keys() - serving)
+    return FinalResponses(serving=serving, rejections={node: rejections[node] for node in rejecting_nodes})
+
+
+def find_lapsed(events: Sequence[Op], answers: FinalResponses) -> list[str]:
+    """Find the nodes that served reads alongside others before the first fault, but none of the final reads."""
+    if not answers.rejections:
+        return []
+    functions = {rejection.read.f for rejections in answers.rejections.values() for rejection in rejections}
+    completions = [op for op in _before_faults(events) if op.type != "invoke" and op.process != NEMESIS]
+    successes = [op for op in completions if op.type == "ok" and op.node]
+    if not served_concurrently(successes):
+        return []
+    # Followers may pass writes on, and yet reject reads.
+    reads = [op for op in completions if op.f in functions]
+    readers = [op.node for op in successes if op.f in functions]
+    if len(set(readers)) < 2 or len(readers) < SERVED_SHARE_MIN * len(reads):
+        return []
+    return [node for node in answers.rejections if node in readers]
+
+
+def find_unproven(events: Sequence[Op], answers: FinalResponses) -> list[str]:
+    """Find the nodes that rejected no read before the faults, but all final reads, which several others served.
+
+    So this is not a system in which only the leader serves reads. But a node that was never queried may be a witness.
+    """
+    if not answers.rejections:
+        return []
+    final = takewhile(lambda op: op.f != FINAL_READS, reversed(events))
+    if not served_concurrently([op for op in final if op.type == "ok" and op.node and op.f in HARMLESS_READS]):
+        return []
+    earlier = [op for op in _before_faults(events) if op.type in ("fail", "info") and op.f in HARMLESS_READS]
+    return [node for node in answers.rejections if all(op.node != node for op in earlier)]
+
+
+def served_concurrently(successes: Sequence[Op]) -> bool:
+    """Whether several nodes served reads concurrently, and not as the leaders of different times or keys."""
+    # Responses by n1, n1, n2, n1 are the turns n1, n2, n1, of which one is repeated.
+    turns = [node for node, _ in groupby(op.node for op in successes)]
+    repeated_turns = len(turns) - len(set(turns))
+    if repeated_turns < REPEATED_TURNS_MIN:
+        return False
+    nodes_by_key: dict[bytes, set[str | None]] = {}
+    for op in successes:
+        nodes_by_key.setdefault(encode_canonical(op.key), set()).add(op.node)
+    return any(len(nodes) > 1 for nodes in nodes_by_key.values())
+
+
+def _before_faults(events: Sequence[Op]) -> Iterator[Op]:
+    for op in events:
+        if op.process == NEMESIS and (op.f.startswith("start-") or op.f == FINAL_READS):
+            return
+        yield op
+
+
+def any_final_read_succeeded(events: Sequence[Op]) -> bool:
+    """Whether an operation has succeeded since the final reads began."""
+    for op in reversed(events):
+        if op.f == FINAL_READS:
+            break
+        if op.type == "ok":
+            return True
+    return False
