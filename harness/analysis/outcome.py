@@ -44,7 +44,7 @@ _GUARANTEES_IN_WORDS: Final = {
 REFUTED: Final = (
     "A checker's proof failed verification. This is a bug in splitbrain: please report it and attach the history."
 )
-PROVES_NOTHING: Final = "This run proves nothing"
+INSUFFICIENT_COVERAGE: Final = "Insufficient test coverage"
 
 
 class Decision(NamedTuple):
@@ -102,7 +102,7 @@ def decide(
     is_violation = bool(invalid) and not (are_all_exempted and unclear)
 
     if failed is not None and not (is_violation and failed.outcome == "infrastructure"):
-        clause = "The run failed" if failed.outcome in FAILED else PROVES_NOTHING
+        clause = "The run failed" if failed.outcome in FAILED else INSUFFICIENT_COVERAGE
         return Decision(failed.outcome, clause, failed.reason, failure=failed)
     rest = _decide_without_anomalies(verdicts, findings, why_untested, untested)
     if not is_violation:
@@ -128,9 +128,9 @@ def _decide_without_anomalies(
         if verdict.role == "coverage" and verdict.answer == "unknown":
             reasons.append(verdict.reason or verdict.summary)
     if reasons:
-        return Decision(outcome="untested", clause=PROVES_NOTHING, reason=" ".join(reasons))
+        return Decision(outcome="untested", clause=INSUFFICIENT_COVERAGE, reason=" ".join(reasons))
     if why_untested:
-        return Decision(outcome="untested", clause="This history proves nothing", reason=why_untested)
+        return Decision(outcome="untested", clause="Insufficient test coverage", reason=why_untested)
 
     if doubts := list(_list_doubts(verdicts, findings)):
         names = format_guarantees([checker for checker, _ in doubts])
@@ -138,7 +138,7 @@ def _decide_without_anomalies(
         return Decision(outcome="inconclusive", clause=f"{names} could not be decided", reason=reason)
 
     if findings:
-        return Decision(outcome="valid", clause="What is guaranteed held")
+        return Decision(outcome="valid", clause="No guarantee was violated")
     confirmed = [name for verdict in verdicts for name in _list_confirmed_guarantees(verdict)]
     if not confirmed:
         reason = "The checkers that ran only collect statistics."
@@ -175,7 +175,7 @@ def _describe_broken_guarantees(invalid: Sequence[Verdict], unclear: Collection[
     verb = "were" if len(guarantees) > 1 else "was"
     if not guarantees:
         guarantees = [verdict.checker for verdict in invalid]
-    return f"{format_guarantees(guarantees)} {verb} broken"
+    return f"{format_guarantees(guarantees)} {verb} violated"
 
 
 def format_guarantees(names: Sequence[str]) -> str:

@@ -7,7 +7,7 @@ library. A name becomes durable only when its directory is synced, which is why 
     disk.append("log-1", b"...")
     disk.sync("log-1")
 
-Limits: one process at a time; symbolic links below the directory are followed without any check.
+Limitations: one process at a time; symbolic links below the directory are followed without any check.
 """
 
 from __future__ import annotations

@@ -6,8 +6,8 @@ True
 The checks pull and build nothing. On Docker they start short-lived containers, to connect to one as a run does, and to
 try the engine's kernel.
 
-Limits: these containers need our image for nodes, which the first run builds. Testing packet queues on `local` needs
-root.
+Limitations: these containers need our image for nodes, which the first run builds. Testing packet queues on `local`
+needs root.
 """
 
 from __future__ import annotations

@@ -18,7 +18,7 @@ Design:
 
 paramiko blocks, so each command occupies one thread of the given pool.
 
-Limits: a command that times out keeps running on the node. Only the first 4 MiB of each output stream are kept.
+Limitations: a command that times out keeps running on the node. Only the first 4 MiB of each output stream are kept.
 """
 
 from __future__ import annotations

@@ -188,7 +188,7 @@ class Coverage:
             return Verdict(
                 checker=self.info.name,
                 answer="unknown",
-                summary="This history proves nothing.",
+                summary="Insufficient test coverage.",
                 reason=write_reason(gaps, errors),
             )
         summary = f"{format_count(activity.successes, 'operation')} succeeded."

@@ -4,7 +4,7 @@
     same = with_memory(plan, memory)      # the same run again, whatever the seed
     without_memory(same) == plan
 
-Limits: simulation only. `splitbrain/randomness/timed_draws.py` implements these settings.
+Limitations: simulation only. `splitbrain/randomness/timed_draws.py` implements these settings.
 """
 
 from __future__ import annotations

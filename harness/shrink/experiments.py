@@ -8,7 +8,7 @@ candidates take turns, and the first failure of a smaller one makes it the best:
 the controls: each omits one fault. An excerpt with many faults first loses them in blocks. 3. An excerpt that turns out
 to fail rarely is replaced by a larger one that fails often.
 
-Limits: the counts include the failure that made an excerpt the best one, so they are a little too high on average.
+Limitations: the counts include the failure that made an excerpt the best one, so they are a little too high on average.
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@
 A witness is a few operations out of thousands, and the cause usually lies close to them in time. The shrinker bases its
 first guesses on that.
 
-Limits: if an anomaly names no operations, such as a slow recovery, only the faults can guide the shrinker.
+Limitations: if an anomaly names no operations, such as a slow recovery, only the faults can guide the shrinker.
 """
 
 from __future__ import annotations

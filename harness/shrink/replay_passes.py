@@ -8,7 +8,8 @@ cheaper.
     pin_draws(search)
     shrink_quickly(search)
 
-Limits: a failure may also depend on things that are not random, such as the length of a log or the number of restarts.
+Limitations: a failure may also depend on things that are not random, such as the length of a log or the number of
+restarts.
 """
 
 from __future__ import annotations

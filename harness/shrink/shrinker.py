@@ -12,7 +12,8 @@ A candidate is accepted if its run shows an anomaly with the same name and guara
 
 Deleting in blocks follows the adaptive deletion of Hypothesis.
 
-Limits: "minimal" means that no single element could be deleted with the seeds that were tried (`ShrinkResult.seeds`).
+Limitations: "minimal" means that no single element could be deleted with the seeds that were tried
+(`ShrinkResult.seeds`).
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ Such a run is not deterministic: next time, another node may be the leader. So a
 that they had, and keeps the triggers of its faults. It has only some of the faults, and lasts only as long as these
 need.
 
-Limits: a fault keeps its target if the roles of its nodes are unknown.
+Limitations: a fault keeps its target if the roles of its nodes are unknown.
 """
 
 from __future__ import annotations

@@ -9,7 +9,7 @@ A guess has up to `FAULTS_MAX` consecutive faults and one of three sets of opera
 its keys, or all operations. Only those close to a fault or to the witness are kept, and idle gaps are closed. Windows
 that contain the witness come first.
 
-Limits: no guess combines faults that had other faults between them.
+Limitations: no guess combines faults that had other faults between them.
 """
 
 from __future__ import annotations

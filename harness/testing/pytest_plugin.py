@@ -14,7 +14,7 @@ untested one is skipped if the test has other seeds; if all seeds of a test are 
 
 Pytest loads this module into every session, so it must change nothing for a suite that does not use splitbrain.
 
-Limits: only simulated runs are shrunk, and only by what the checkers see.
+Limitations: only simulated runs are shrunk, and only by what the checkers see.
 """
 
 from __future__ import annotations

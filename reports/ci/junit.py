@@ -10,7 +10,7 @@ An inconclusive checker is an error and not "skipped", because servers show skip
 that decides nothing must not look like one that found nothing. Control characters are escaped, so the XML is well-
 formed.
 
-Limits: at most ten anomalies per case are written out; `time` is the run's own time, which may be virtual.
+Limitations: at most ten anomalies per case are written out; `time` is the run's own time, which may be virtual.
 """
 
 from __future__ import annotations

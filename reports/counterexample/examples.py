@@ -8,7 +8,7 @@ registers are also searched for a simpler example of the same type:
 This proves that the read missed the write, whatever else happened on that key. Whether the write is permanently lost
 is known from the checker of durability or from a node's log; only such a write is the example for a lost write.
 
-Limits: at most ROWS_MAX operations are searched, on the keys that the verdicts name.
+Limitations: at most ROWS_MAX operations are searched, on the keys that the verdicts name.
 """
 
 from __future__ import annotations

@@ -20,7 +20,7 @@ A line begins with its time: seconds since the start of the cluster (in the simu
 JSON line, the time and the message are taken from their usual fields. The run recorded both clocks when the history
 began (`log.jsonl`, event "history"). `skew.py` corrects the times of a node whose clock a fault has changed.
 
-Limits: lines without a time are skipped. At most BYTES_MAX and FILE_LINES_MAX of each file are read.
+Limitations: lines without a time are skipped. At most BYTES_MAX and FILE_LINES_MAX of each file are read.
 """
 
 from __future__ import annotations

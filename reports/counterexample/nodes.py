@@ -3,7 +3,7 @@
 A node is the leader from "elected" until it steps down, follows another node or restarts. Once another node leads a
 newer generation, it counts as "replaced": it still acts as leader, and both may serve clients.
 
-Limits: a node whose log names no election has only the leaderships that the harness saw, and is never "replaced".
+Limitations: a node whose log names no election has only the leaderships that the harness saw, and is never "replaced".
 """
 
 from __future__ import annotations

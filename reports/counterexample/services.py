@@ -2,7 +2,8 @@
 
     A partition isolates n2 from the other two.     →     A partition isolates db from the other two.
 
-Limits: splitbrain does not see what an application sends to its database, so the advice names only the usual causes.
+Limitations: splitbrain does not see what an application sends to its database, so the advice names only the usual
+causes.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@
 Clock faults measure the offsets of all nodes when they start and stop; the plot joins these samples with lines. All
 rows share one logarithmic scale, so that 20 ms is visible beside 5 s.
 
-Limits: offsets are known only where they were measured; a strobing clock is shown where it was at those times.
+Limitations: offsets are known only where they were measured; a strobing clock is shown where it was at those times.
 """
 
 from __future__ import annotations

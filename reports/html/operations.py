@@ -9,7 +9,7 @@ the HTML report keeps the operations in and around anomalies, the unsuccessful o
 Times are whole microseconds (or 10 of them, in a long history) since the first event. A history without times is laid
 out by the index of its events.
 
-Limits: values are truncated to keep their texts below TEXTS_BYTES_MAX. The more values, the shorter each one.
+Limitations: values are truncated to keep their texts below TEXTS_BYTES_MAX. The more values, the shorter each one.
 """
 
 from __future__ import annotations

@@ -3,9 +3,9 @@
 `checkers.linearizability.partial_orders` computes them. Checkers decide whether a history is linearizable, not this
 module: an order with an impossible response is shown only where they agree.
 
-Limits: at most CALLS_MAX operations are ordered, those on objects with anomalies first, and none of a history with more
-than ROWS_MAX. An object with too many configurations is left out. The search for partial linearizations tries TRIED_MAX
-configurations for all objects together.
+Limitations: at most CALLS_MAX operations are ordered, those on objects with anomalies first, and none of a history with
+more than ROWS_MAX. An object with too many configurations is left out. The search for partial linearizations tries
+TRIED_MAX configurations for all objects together.
 """
 
 from __future__ import annotations

@@ -14,7 +14,7 @@ lowest bit (1000, 6, 3), so that small differences need one byte. The browser in
 A text is a pattern and the numbers in it: ["a",1] and ["a",2] share the pattern ["a",#]. A million different values
 then take a few hundred kilobytes, and the browser builds a text only to display it.
 
-Limits: numbers are clipped to ±2^46, so that a difference with its sign fits into six bytes.
+Limitations: numbers are clipped to ±2^46, so that a difference with its sign fits into six bytes.
 """
 
 from __future__ import annotations

@@ -8,7 +8,7 @@ The run's clock may be virtual, so this module never sleeps or reads real time. 
 the events' own times, and are the same for the same run. On a terminal, rich's own thread redraws the panel a few times
 a second. It only reads, so it cannot affect the run. Write errors, such as a closed pipe, are ignored.
 
-Limits: percentiles are of the latest 4,096 successful operations.
+Limitations: percentiles are of the latest 4,096 successful operations.
 """
 
 from __future__ import annotations

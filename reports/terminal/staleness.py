@@ -5,7 +5,7 @@
 
 Each part of the staleness verdict with at least one read becomes a row. Nodes come first.
 
-Limits: LINES_MAX rows, the stalest of them; all are in the JSON.
+Limitations: LINES_MAX rows, the stalest of them; all are in the JSON.
 """
 
 from __future__ import annotations

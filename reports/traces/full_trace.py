@@ -11,7 +11,8 @@ Format: "Trace Event Format", the Chromium project. Slices of one thread must ne
 The field "ph" is the type of an event: "M" names a process or a thread, "X" is a slice, and "s" and "f" start and
 finish a flow arrow.
 
-Limits: an event takes no time in a simulation; its slice is drawn a microsecond long, or less where the next is nearer.
+Limitations: an event takes no time in a simulation; its slice is drawn a microsecond long, or less where the next is
+nearer.
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ Workers are spawned, not forked, so that the parent's open files do not leak int
 If an exception such as Ctrl-C leaves the block, running tasks get a KeyboardInterrupt and clean up after themselves.
 Queued tasks do not start.
 
-Limits: only Linux kills the workers of a killed harness. Their unfinished work is lost.
+Limitations: only Linux kills the workers of a killed harness. Their unfinished work is lost.
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ Free threads are offered in rotation, beginning after the one used last, so that
     >>> ctx.busy(0, time_ns=5).free
     (1, 2, 'nemesis')
 
-Limits: a worker's processes are thread, thread + concurrency, thread + 2 * concurrency, ..., which is what lets
+Limitations: a worker's processes are thread, thread + concurrency, thread + 2 * concurrency, ..., which is what lets
 `thread` be a remainder rather than a table.
 """
 

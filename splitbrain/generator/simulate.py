@@ -5,7 +5,7 @@
     >>> [(op.process, op.type, op.time) for op in history[:3]]
     [(0, 'invoke', 0), (1, 'invoke', 0), (0, 'ok', 10)]
 
-Limits: a generator that stays pending for `PATIENCE` polls in a row counts as stuck.
+Limitations: a generator that stays pending for `PATIENCE` polls in a row counts as stuck.
 """
 
 from __future__ import annotations

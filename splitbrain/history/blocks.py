@@ -8,7 +8,7 @@
 The file is read twice. The first pass makes sure that `splitbrain.history.normalize` would change nothing, because that
 needs the whole file, and finds the model. The second validates the events as every reader does, with the same errors.
 
-Limits: one block, its events, and one entry for each running operation are in memory.
+Limitations: one block, its events, and one entry for each running operation are in memory.
 """
 
 from __future__ import annotations

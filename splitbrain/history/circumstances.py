@@ -15,7 +15,7 @@ A role is "leader", "old-leader" (the previous leader, or a node that wrongly be
 A circumstance is (fault type, role, phase). A fault counts once for each role that it affected, and only if it is
 verified.
 
-Limits: this is what the reachable nodes reported just before the fault took effect. Only systems with
+Limitations: this is what the reachable nodes reported just before the fault took effect. Only systems with
 their own `System.cluster_status` have the phase "catching up".
 """
 

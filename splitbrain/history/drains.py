@@ -12,7 +12,7 @@ indeterminate dequeues; one that failed took nothing.
     >>> [(op.process, op.type, op.value) for op in expand_drains(drain)]
     [(3, 'invoke', None), (4, 'invoke', None), (3, 'ok', 7), (4, 'ok', None)]
 
-Limits: only for checkers of delivery (`total-queue`); those that check the order must reject drains.
+Limitations: only for checkers of delivery (`total-queue`); those that check the order must reject drains.
 Source: the queue tests of Jepsen, jepsen.checker/expand-queue-drain-ops, which doesn't accept indeterminate drains.
 """
 

@@ -8,7 +8,7 @@
 
 `harness/health/evidence.py` decides what that means for the run.
 
-Limits: operations that do not name the node that responded refute nothing, and a fault of one program cannot be
+Limitations: operations that do not name the node that responded refute nothing, and a fault of one program cannot be
 refuted.
 """
 

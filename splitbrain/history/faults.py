@@ -14,7 +14,7 @@ been in force; outside, it certainly was not.
 An injection that ends `fail` did not happen, and neither did one that ends `info` with an error of NOT_DONE: there was
 no target. A healing that ends `info` "nothing-to-heal" still closes the window, unverified.
 
-Limits: malformed fault events raise no error. A start without a usable completion still opens a window, which is
+Limitations: malformed fault events raise no error. A start without a usable completion still opens a window, which is
 unverified and named by its type and number. A stop that matches no open window is ignored.
 """
 

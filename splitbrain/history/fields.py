@@ -8,7 +8,8 @@ It has the role that `--names` gives it, or else the one that its name usually h
 the report lists them. But a field that may say when an operation ran, on which key, or how it ended, could affect the
 verdict. Then the file is rejected, with the advice of `foreign.advice`.
 
-Limits: a time or a key is recognised by its name, or else by the pattern of its values in the first SAMPLE records.
+Limitations: a time or a key is recognised by its name, or else by the pattern of its values in the first SAMPLE
+records.
 """
 
 from __future__ import annotations

@@ -8,7 +8,7 @@ A client holds a lock from a successful `acquire` until a `release` of that key 
 run inside the harness, so a fault targets the holder's node instead: the one that granted the lock, or else the
 client's home node.
 
-Limits: operations are recognized by the names `acquire` and `release`.
+Limitations: operations are recognized by the names `acquire` and `release`.
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ exception is a truncated last line, which is how a killed run ends: it is droppe
 
 A long file with one operation per line that is certain to be well-formed is read into columns: see `columnar`.
 
-Limits: any other file is held in memory (about 200 bytes per event).
+Limitations: any other file is held in memory (about 200 bytes per event).
 """
 
 from __future__ import annotations

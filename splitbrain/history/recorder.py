@@ -8,8 +8,8 @@ Each event is encoded when it is recorded, so changing its value later doesn't c
     recorder.record(Op(process=0, f="read"))
     recorder.close()
 
-Limits: all events are kept in memory as well, for the final reads; one takes about 200 bytes. Lines are not fsynced
-one by one: a machine that loses power may lose the last seconds.
+Limitations: all events are kept in memory as well, for the final reads; one takes about 200 bytes. Lines are not
+fsynced one by one: a machine that loses power may lose the last seconds.
 """
 
 from __future__ import annotations

@@ -6,8 +6,8 @@ Code 0 is null. Then come all whole numbers in order, then pairs of them, then e
     table[code]          the JSON value
     table.numbers        the whole numbers, also those that occur in pairs only
 
-Limits: creating a million Python objects takes longer than most checks, so it is put off until a caller iterates or
-looks up more than `FEW` values. To look up many codes, use `list(table)`.
+Limitations: creating a million Python objects takes longer than most checks, so it is put off until a caller iterates
+or looks up more than `FEW` values. To look up many codes, use `list(table)`.
 """
 
 from __future__ import annotations

@@ -4,7 +4,8 @@ In EDN, keys are written as `[key value]`, as in Jepsen's independent tests. EDN
 would be checked differently, the first line is a comment with the header, which other tools skip. Reading an export
 back gives the same operations and the same verdict.
 
-Limits: strings are written as EDN strings, except for `:type`, `:f`, `:nemesis` and the functions of transaction steps.
+Limitations: strings are written as EDN strings, except for `:type`, `:f`, `:nemesis` and the functions of transaction
+steps.
 """
 
 from __future__ import annotations

@@ -21,8 +21,8 @@
 `node` is the host, or `control` for the harness and the clients. A send and its delivery share a `message` number,
 which starts at 1. `content` holds the first bytes of delivered data.
 
-Limits: events beyond EVENTS_MAX are counted but not stored. Recording does not change the run. Its overhead is about
-12%, or 6% for MESSAGES only.
+Limitations: events beyond EVENTS_MAX are counted but not stored. Recording does not change the run. Its overhead is
+about 12%, or 6% for MESSAGES only.
 """
 
 from __future__ import annotations

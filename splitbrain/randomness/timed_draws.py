@@ -16,7 +16,7 @@ therefore keeps its random values.
 >>> one.random() == other.random()
 True
 
-Limits: slower than a plain generator, about a microsecond a draw.
+Limitations: slower than a plain generator, about a microsecond a draw.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ option lists it. If a second safeguard would mask the bug, both are disabled, an
 >>> BUGS["no-fencing"].setting
 'leader isolated'
 
-Limits: only one known bug is seeded at a time, and only in this store. Finding them all shows that these workloads
+Limitations: only one known bug is seeded at a time, and only in this store. Finding them all shows that these workloads
 and faults expose such bugs. It says nothing about other types.
 """
 

@@ -3,8 +3,8 @@
 Only the project, Python and the temporary directory exist. So there is no program, no /proc or /sys, no Docker socket
 and no ../shared. The user is `nobody`, with an empty home directory, on two x86-64 cores.
 
-Limits: `sys.platform` stays real, because the standard library depends on it. The kernel still lets root ignore file
-permissions. C extensions, and code that runs while tests are collected, see the real machine.
+Limitations: `sys.platform` stays real, because the standard library depends on it. The kernel still lets root ignore
+file permissions. C extensions, and code that runs while tests are collected, see the real machine.
 """
 
 from __future__ import annotations

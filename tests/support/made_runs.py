@@ -225,7 +225,7 @@ def result_of(
         outcome = "violation" if anomalies else "valid"
     defaults: dict[str, Any] = {
         "outcome": outcome,
-        "headline": "Linearizability was broken." if anomalies else "Linearizability and read-your-writes held.",
+        "headline": "Linearizability was violated." if anomalies else "Linearizability and read-your-writes held.",
         "title": "leader-follower / register on sim",
         "counts": Counts(len(operations), *ok_fail_info),
         "verdicts": verdicts_of(anomalies),

@@ -10,7 +10,7 @@ TORTURE_S seconds (3600 if unset) is over, or with SPLITBRAIN_HISTORIES until it
 run first; the others share the remaining time, so a slow machine compares less but finishes as early.
 SPLITBRAIN_TORTURE_SEED, printed above the table, draws the same ones again.
 
-Limits: a test draws at least LEAST seeds, so that its assertions about their mix are reliable. This can make the
+Limitations: a test draws at least LEAST seeds, so that its assertions about their mix are reliable. This can make the
 session longer than TORTURE_S.
 """
 

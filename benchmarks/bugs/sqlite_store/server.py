@@ -6,7 +6,7 @@ Each operation asks a majority for its newest value, and then stores a value on 
 "Sharing Memory Robustly in Message-Passing Systems", 1995). So there is no leader, and clocks do not matter. A node
 commits before it confirms. It never syncs anything itself: all that it knows of disks is SQLite.
 
-Limits: it exits at an error of the disk, and does not survive damaged files or an fsync that lies.
+Limitations: it exits at an error of the disk, and does not survive damaged files or an fsync that lies.
 """
 
 from __future__ import annotations

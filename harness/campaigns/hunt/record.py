@@ -45,7 +45,7 @@ def build_hunt_record(directory: Run, plan: Plan, report: HuntReport, *, nightly
         headline = findings[0].headline
     elif report.decided:
         outcome = "valid"
-        headline = "Nothing found"
+        headline = "No anomalies found"
     else:
         outcome = "untested"
         headline = "No run reached a verdict"

@@ -6,7 +6,8 @@
 
 The same containers run afterwards, without partitions, even if the harness is killed (`undo.py`, `helper.sh`).
 
-Limits: without a route to the containers, clients use tunnels, and cannot follow an address that a server advertises.
+Limitations: without a route to the containers, clients use tunnels, and cannot follow an address that a server
+advertises.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 Power loss and failing disks need `--disk loop` (`volume.py`). The evidence for a failing disk is a test write as the
 server's user and within its container's limits; an unexpected result raises an error.
 
-Limits: file damage is permanent, and the server sees it at its next start.
+Limitations: file damage is permanent, and the server sees it at its next start.
 """
 
 from __future__ import annotations

@@ -8,7 +8,7 @@ If the tag exists, the build is skipped, which is much faster than even a cached
 A base image that is on this machine already is not pulled. Progress messages name the image, the step, and the last
 line that the step printed.
 
-Limits: only the engine's own timeout bounds a pull.
+Limitations: only the engine's own timeout bounds a pull.
 """
 
 from __future__ import annotations

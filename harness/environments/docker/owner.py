@@ -8,8 +8,8 @@ A process in a container of the same engine also names that container. When the 
 Without /proc, as on macOS, a process instead locks one byte of a file in the user's state directory, at the offset of
 its pid. Its label names the file and the pid. The kernel releases the lock however the process ends.
 
-Limits: any other process on another machine or in another namespace cannot be checked, so it counts as alive. Without
-/proc, so does a process with another state directory.
+Limitations: any other process on another machine or in another namespace cannot be checked, so it counts as alive.
+Without /proc, so does a process with another state directory.
 """
 
 from __future__ import annotations

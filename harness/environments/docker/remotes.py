@@ -4,7 +4,7 @@ Exec is `--control exec`. It needs only the engine, and takes about 50 ms per co
 needs root on the engine's machine; the probes of disks and the environment `compose` use it. In both cases the command
 joins the container's control groups, so the container's limits apply.
 
-Limits: with exec, a command that times out keeps running on the node.
+Limitations: with exec, a command that times out keeps running on the node.
 """
 
 from __future__ import annotations

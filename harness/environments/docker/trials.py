@@ -1,6 +1,6 @@
 """Runs a test command on the engine's kernel, which may not be this machine's, in a short-lived container of our image.
 
-Limits: nothing is tried until a run has built that image, because building it takes minutes.
+Limitations: nothing is tried until a run has built that image, because building it takes minutes.
 """
 
 from __future__ import annotations

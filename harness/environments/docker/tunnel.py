@@ -9,7 +9,7 @@ A port listens here only while it does in the container. So a dead server reject
 `fail`, as with a route. This end learns of a closed port after `relay.POLL_S` plus the engine's latency. A client
 that connects meanwhile is accepted and then reset, as if it had come just before the server died.
 
-Limits: no UDP. A paused server accepts any number of connections, not only as many as its backlog holds.
+Limitations: no UDP. A paused server accepts any number of connections, not only as many as its backlog holds.
 """
 
 from __future__ import annotations

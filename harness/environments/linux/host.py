@@ -2,7 +2,7 @@
 
 All calls block.
 
-Limits: the engine must run on this machine, and its processes must be visible here (`ContainerOnHost.is_here`).
+Limitations: the engine must run on this machine, and its processes must be visible here (`ContainerOnHost.is_here`).
 """
 
 from __future__ import annotations

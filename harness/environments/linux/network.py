@@ -7,7 +7,8 @@ belong to the node, and survive restarts of its server.
 A probe is a single datagram. The destination reports its arrival over the control connection, so a probe tests only one
 direction.
 
-Limits: a fault reaches the nodes one after another, within about 20 ms. Injected loss adds to the network's own loss.
+Limitations: a fault reaches the nodes one after another, within about 20 ms. Injected loss adds to the network's own
+loss.
 """
 
 from __future__ import annotations

@@ -8,8 +8,8 @@ differ can change, and only to the newer value. So nothing durable is undone, ho
 
 Source: Pillai et al., "All File Systems Are Not Created Equal" (OSDI 2014).
 
-Limits: a sector gets its last content, never one in between. A file that has become shorter is left as it is. If ext4
-has committed the size of an append without its data, that counts as reserved space.
+Limitations: a sector gets its last content, never one in between. A file that has become shorter is left as it is. If
+ext4 has committed the size of an append without its data, that counts as reserved space.
 """
 
 from __future__ import annotations

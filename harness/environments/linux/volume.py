@@ -15,7 +15,7 @@ written again (`torn_writes.py`).
 Another mount namespace may hold a copy of the mount. The dead file system then lives on, and would be mounted again in
 place of a new one. In that case we leave it the old image file, and the node continues with a copy.
 
-Limits: needs Linux, ext4, and root on the engine's machine. A file that is open for writing prevents a read-only
+Limitations: needs Linux, ext4, and root on the engine's machine. A file that is open for writing prevents a read-only
 remount. In that case we trigger a file system error, which makes the disk read-only until its next mount.
 """
 

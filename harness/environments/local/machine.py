@@ -4,7 +4,7 @@ No process can leave the namespace, whatever it does to its parent, session or u
 processes of its node. When the namespace's first process ends, the kernel kills all others. That process is a `cat`
 which reads a pipe from the harness, so it ends with the harness, even after a SIGKILL.
 
-Limits: needs root or a user namespace, and `unshare`. Without them, programs start as ordinary processes, and only
+Limitations: needs root or a user namespace, and `unshare`. Without them, programs start as ordinary processes, and only
 their keepers end them (`harness/environments/server.py`).
 """
 

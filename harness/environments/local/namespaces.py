@@ -8,7 +8,7 @@ The switch has its own namespace because this machine's packet filter may drop b
 Link faults work as on Docker (`docker/network.py`), with the commands running in each node's namespace. This machine
 can always reach every node. The addresses come from a range that this machine has no route to.
 
-Limits: needs root or a user namespace, `ip`, `iptables-restore` and bash, and up to 250 nodes.
+Limitations: needs root or a user namespace, `ip`, `iptables-restore` and bash, and up to 250 nodes.
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@ Each program runs under a keeper process, as on SSH machines (`harness/environme
 node share a pid namespace (`machine.py`), which ends with the harness, even if the harness is killed.
 For crash points, the keeper runs under a tracer (`file_calls.py`).
 
-Limits: Linux.
+Limitations: Linux.
 """
 
 from __future__ import annotations

@@ -10,7 +10,7 @@ hash by sequence number (`handles.py`) and network delays come from the seed, so
 
 Garbage collection runs after a fixed number of callbacks, because finalizers may schedule callbacks.
 
-Limits: one thread. Calls that would reach the real world are rejected (`rejections.py`). More than SPIN_CALLBACKS
+Limitations: one thread. Calls that would reach the real world are rejected (`rejections.py`). More than SPIN_CALLBACKS
 callbacks in one instant are an error, because a busy loop would stop the clock forever. So is a server that never
 awaits (`spinning.py`).
 """

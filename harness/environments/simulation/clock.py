@@ -10,7 +10,7 @@ rate. As with a real clock, time gained at a wrong rate remains after the rate i
     clock.set_offset_ns(-3_600_000_000_000)     # jumps an hour back
     clock.set_rate_ppm(1_000_000)               # and runs twice as fast from now on
 
-Limits: TCP retransmissions, handshakes, the harness and the clients use virtual time directly.
+Limitations: TCP retransmissions, handshakes, the harness and the clients use virtual time directly.
 """
 
 from __future__ import annotations

@@ -2,8 +2,8 @@
 
     print(compare(first.recording(), second.recording()) or "equal")
 
-Limits: nondeterminism goes unnoticed if it gives the same result twice. Runs in separate processes with other values
-of PYTHONHASHSEED reveal more.
+Limitations: nondeterminism goes unnoticed if it gives the same result twice. Runs in separate processes with other
+values of PYTHONHASHSEED reveal more.
 """
 
 from __future__ import annotations

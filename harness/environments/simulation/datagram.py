@@ -3,7 +3,8 @@
 Each datagram travels independently. A partition drops it silently, and the world or a fault may reorder or duplicate
 it. Like a kernel, the socket buffers a limited number of unread datagrams and drops the rest.
 
-Limits: IPv4 only, without broadcast or multicast. As on Linux, only connected sockets learn that a port is unreachable.
+Limitations: IPv4 only, without broadcast or multicast. As on Linux, only connected sockets learn that a port is
+unreachable.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ in between. So a file can end up empty under its new name, as on a journaling fi
 world's `survivors` and `torn` select the power-loss model. Its `names` decides whether name changes survive in order,
 as with a journal, or independently.
 
-Limits: data never decays, and reads take no time. `disk_failures.py` has the failures of a running disk.
+Limitations: data never decays, and reads take no time. `disk_failures.py` has the failures of a running disk.
 """
 
 from __future__ import annotations

@@ -9,7 +9,8 @@ the process is blocked: its sends and callbacks are held until the disk would ha
 
 The effect hook runs before and after every call, and may kill the process there.
 
-Limits: listeners do not see reads. The clock does not advance within a callback, so code cannot time its own slow call.
+Limitations: listeners do not see reads. The clock does not advance within a callback, so code cannot time its own slow
+call.
 """
 
 from __future__ import annotations

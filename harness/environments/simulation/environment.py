@@ -7,8 +7,8 @@
 A run lives on the most recent loop from `new_event_loop`. Another call starts over with the same seed, and repeats the
 run.
 
-Limits: the same seed gives the same run only with the same versions of Python, splitbrain and the system. A server or
-client that uses real time or real randomness breaks that; `guard.py` lists what is caught.
+Limitations: the same seed gives the same run only with the same versions of Python, splitbrain and the system. A server
+or client that uses real time or real randomness breaks that; `guard.py` lists what is caught.
 """
 
 from __future__ import annotations

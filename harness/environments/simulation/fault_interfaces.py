@@ -1,7 +1,7 @@
 """The fault interfaces of a simulated cluster. `splitbrain/interfaces/protocols.py` documents their methods.
 
-Limits: the simulation does not track memory, so `limit_memory` is rejected. Servers receive no signals, so `stop` kills
-the server between two callbacks.
+Limitations: the simulation does not track memory, so `limit_memory` is rejected. Servers receive no signals, so `stop`
+kills the server between two callbacks.
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ changes survive:
 The world's `torn` determines whether a write tears at a 512-byte sector boundary or at any byte. The pieces of `subset`
 are then its sectors or its halves.
 
-Limits: a file never receives another file's bytes, and synced data never decays.
+Limitations: a file never receives another file's bytes, and synced data never decays.
 """
 
 from __future__ import annotations

@@ -11,8 +11,8 @@ their caller. In a simulated process:
 A rejected call ends the run and reports the calling line. The harness, the clients and other threads get the real
 functions.
 
-Limits: the guard misses `datetime.now`, C code, and names bound by `from time import time` before the loop started. For
-the order of sets of strings, see `splitbrain/randomness/set_order.py`.
+Limitations: the guard misses `datetime.now`, C code, and names bound by `from time import time` before the loop
+started. For the order of sets of strings, see `splitbrain/randomness/set_order.py`.
 """
 
 from __future__ import annotations

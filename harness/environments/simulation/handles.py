@@ -7,7 +7,7 @@ of cancellations. Here the hash is a sequence number, which is the same in every
 `asyncio.gather` uses its own future class. While a simulated loop runs, those futures get a number when they are first
 hashed (`numbered_gathers`).
 
-Limits: a set that holds gathers must not outlive the run of the loop.
+Limitations: a set that holds gathers must not outlive the run of the loop.
 """
 
 from __future__ import annotations

@@ -9,7 +9,7 @@
 TCP hides loss and corruption: the segment is retransmitted after 0.2 s, 0.4 s, ..., and later segments wait for it.
 Only datagrams are really lost, duplicated or reordered.
 
-Limits: bandwidth counts only the payload, and the queue of a limited link is unbounded.
+Limitations: bandwidth counts only the payload, and the queue of a limited link is unbounded.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 Handshakes work as in TCP: an unanswered SYN is retransmitted after 1, 2, 4, ... seconds, a host without a listener
 rejects the connection, and a host without power stays silent.
 
-Limits: one protocol family.
+Limitations: one protocol family.
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ the sender stalls, too.
 
     quiet ──sent, unacknowledged──▶ waiting ──timeout──▶ stalled ──both ways open at a timeout──▶ quiet
 
-Limits: the sender's buffer limits are the only flow control. Acknowledgements take no time on open links.
+Limitations: the sender's buffer limits are the only flow control. Acknowledgements take no time on open links.
 """
 
 from __future__ import annotations

@@ -10,7 +10,7 @@ cluster, work that becomes ready on several machines simultaneously runs in any 
 
 Both draw from the stream "callbacks".
 
-Limits: callbacks of the same plain function share one owner. The cost grows with the number of ready callbacks.
+Limitations: callbacks of the same plain function share one owner. The cost grows with the number of ready callbacks.
 """
 
 from __future__ import annotations

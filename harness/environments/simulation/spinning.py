@@ -4,8 +4,8 @@ The cause is a loop that never awaits, or a message storm. An OS timer interrupt
 simulation every TICK_S of CPU time, and checks whose code is running. Only the servers' time counts, because
 the harness may take long to process a long history.
 
-Limits: only the main thread can handle signals, and not while it is inside C code. A server that catches BaseException
-and continues cannot be interrupted.
+Limitations: only the main thread can handle signals, and not while it is inside C code. A server that catches
+BaseException and continues cannot be interrupted.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ There is one `Link` for each ordered pair of hosts, so a partition applies equal
 and probes. A partition drops messages that are sent while it is active; those already in flight arrive. Each link has
 its own random stream, so traffic on one link does not shift the delays of another.
 
-Limits: a blocked port affects traffic to the port, but not replies from it.
+Limitations: a blocked port affects traffic to the port, but not replies from it.
 """
 
 from __future__ import annotations

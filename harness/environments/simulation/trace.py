@@ -7,7 +7,7 @@ history. Task numbers matter because two runs that cancel the same tasks in a di
 >>> trace = Trace()
 >>> trace.add(1_000, 7)
 
-Limits: the digest does not show where two runs differ; `recording.py` and `compare.py` do.
+Limitations: the digest does not show where two runs differ; `recording.py` and `compare.py` do.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 `receive` runs in the context of the owning process, so a paused or dead process reads nothing. `kernel_lost` runs
 outside of any process, because resets and timeouts hit a socket regardless; the process finds out when it runs next.
 
-Limits: `BufferedProtocol` is rejected; nothing is encrypted.
+Limitations: `BufferedProtocol` is rejected; nothing is encrypted.
 """
 
 from __future__ import annotations

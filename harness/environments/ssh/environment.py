@@ -7,7 +7,8 @@
 If a machine cannot be prepared, the others are cleaned, and the run fails with its name and the reason. An idempotent
 command is retried after a lost connection. Other commands are not, and their fault remains unverified.
 
-Limits: one run at a time on a machine; nodes find each other under the addresses by which this machine reaches them.
+Limitations: one run at a time on a machine; nodes find each other under the addresses by which this machine reaches
+them.
 """
 
 from __future__ import annotations

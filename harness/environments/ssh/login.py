@@ -3,8 +3,8 @@
 Host keys are checked strictly by default: a machine that ~/.ssh/known_hosts does not know is rejected, with the command
 that adds it. Keys are tried in this order: the ones given, the agent's, the usual files of ~/.ssh.
 
-Limits: keys with a passphrase come from an agent; passwords are not supported, so that none is ever prompted for or
-stored.
+Limitations: keys with a passphrase come from an agent; passwords are not supported, so that none is ever prompted for
+or stored.
 """
 
 from __future__ import annotations

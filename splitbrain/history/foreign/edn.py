@@ -14,7 +14,7 @@ ratios become floats if that loses nothing. Otherwise they stay strings, so that
 A value that is tagged as the `[key value]` tuple of an independent history becomes the `key` and the `value` of its
 operation. Mostly Clojure prints such a tuple like any vector; `splitbrain.history.normalize` recognises those.
 
-Limits: no metadata and no reader conditionals: no history has them.
+Limitations: no metadata and no reader conditionals: no history has them.
 Source: the EDN specification, https://github.com/edn-format/edn.
 """
 

@@ -3,7 +3,7 @@
     invoke write [0 [nil 4]]        invoke read [0 [nil nil]]        invoke cas [0 [nil [4 2]]]
     ok     write [0 [1 4]]          ok     read [0 [1 4]]            ok     cas [0 [2 [4 2]]]
 
-Limits: the versions are dropped, so only the values are checked.
+Limitations: the versions are dropped, so only the values are checked.
 Source: jepsen.etcd.register.
 """
 

@@ -4,7 +4,7 @@ The file has each operation as a client, two times and a description:
 
     put('a', 'x')        get('a') -> 'x'        append('a', 'y')        cas(1, 2) -> ok        read() -> null
 
-Limits: a model describes its operations as it likes. Only these forms are read, which are those of Porcupine's own
+Limitations: a model describes its operations as it likes. Only these forms are read, which are those of Porcupine's own
 models; any other is rejected.
 Source: visualization.go of https://github.com/anishathalye/porcupine.
 """

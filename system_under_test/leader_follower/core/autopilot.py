@@ -7,7 +7,7 @@ nodes in turn continues as three, and can lose one more.
 Safety rests on `changes.py` alone. An isolated leader may try to remove all other members, but it cannot commit the
 first removal, which blocks the rest.
 
-Limits: the cluster can shrink to a single node, where a cautious operator would stop at three.
+Limitations: the cluster can shrink to a single node, where a cautious operator would stop at three.
 """
 
 from __future__ import annotations

@@ -14,7 +14,7 @@ The node does not adopt the client's generation: only elections create generatio
 case, the cluster just elects a leader again. With `--election none`, a leader that stepped down would never come back,
 so it only rejects the write.
 
-Limits: clients are trusted. With `--fencing false` their generation is ignored.
+Limitations: clients are trusted. With `--fencing false` their generation is ignored.
 """
 
 from __future__ import annotations

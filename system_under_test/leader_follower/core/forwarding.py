@@ -5,7 +5,7 @@ After that the outcome is indeterminate, since the command may still arrive. Wit
 the generation in which it was sent, so a delayed command cannot take effect under a later leader. The leader drops
 duplicated messages by their sequence number, which starts at a random value whenever a follower restarts.
 
-Limits: reads are not forwarded. A restarted leader forgets the sequence numbers. That is safe, because the old
+Limitations: reads are not forwarded. A restarted leader forgets the sequence numbers. That is safe, because the old
 connections are closed and their generation is over.
 """
 

@@ -19,7 +19,7 @@ field says so, and only then may followers vote early.
 `wall` measures leases on wall clocks, as many systems did, to show the danger. A jump at a follower ends its promise
 early, a backward jump at the leader extends its lease, and two nodes serve reads.
 
-Limits: this assumes that no monotonic clock drifts by more than `drift_ppm`, and that it keeps running while its
+Limitations: this assumes that no monotonic clock drifts by more than `drift_ppm`, and that it keeps running while its
 process is paused. On a suspended machine it may not.
 """
 

@@ -10,7 +10,7 @@
 Indexes start at 1. Replication maintains the log matching property (Raft paper, 5.3): if two logs hold an entry with
 the same generation and index, they are identical up to that entry.
 
-Limits: the generations of entries before the base are unknown.
+Limitations: the generations of entries before the base are unknown.
 """
 
 from __future__ import annotations

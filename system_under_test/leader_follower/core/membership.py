@@ -6,7 +6,7 @@ overlaps any majority of the new ones, so the two cannot elect different leaders
 
 `changes.py` starts such changes. A snapshot stores the `membership_at` its index, and `rebuild` restores it.
 
-Limits: every node has an address from the start (`--peers`); `--members` lists the initial members.
+Limitations: every node has an address from the start (`--peers`); `--members` lists the initial members.
 """
 
 from __future__ import annotations

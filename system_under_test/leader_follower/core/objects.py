@@ -19,7 +19,7 @@ older one. Locks do not time out and are not reentrant.
 >>> apply_operation(lock, "acquire", ["alice"], 7), apply_operation(lock, "release", [7], 8)
 (7, None)
 
-Limits: an object that grows holds at most `OBJECT_BYTES_MAX`, so that a read of it fits into a frame.
+Limitations: an object that grows holds at most `OBJECT_BYTES_MAX`, so that a read of it fits into a frame.
 """
 
 from __future__ import annotations

@@ -27,7 +27,7 @@ used memberships two changes apart could have disjoint majorities.
 - A failed ballot is retried in the same generation with a larger number. The node moves to the next generation once
   the current one is known to be decided, or if it restarted in it.
 
-Limits: a leader that was decided on and died before it could begin costs one more election timeout.
+Limitations: a leader that was decided on and died before it could begin costs one more election timeout.
 """
 
 from __future__ import annotations

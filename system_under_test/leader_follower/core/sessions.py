@@ -14,7 +14,7 @@ first attempt may have succeeded.
 >>> sessions.recall(4, 1), sessions.recall(4, 2)
 (CommandResult(error=None, value=5, version=(2, 9)), None)
 
-Limits: a response above `REMEMBERED_BYTES_MAX` is not cached; a retry gets "answer-forgotten".
+Limitations: a response above `REMEMBERED_BYTES_MAX` is not cached; a retry gets "answer-forgotten".
 """
 
 from __future__ import annotations

@@ -7,7 +7,7 @@
 - A snapshot covers only committed entries, so it is normally never rolled back. In unsafe configurations it can be:
   the node then resets to the initial state and copies everything from the leader.
 
-Limits: the state is encoded in one step, between two events, and the node does not respond meanwhile.
+Limitations: the state is encoded in one step, between two events, and the node does not respond meanwhile.
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@ that our frames never have. This module builds the C encoder and scanner once, a
 >>> to_json(["write", "x", 5]), from_json('["write","x",5]')
 ('["write","x",5]', ['write', 'x', 5])
 
-Limits: circular references are not detected. Infinity and NaN are rejected in both directions.
+Limitations: circular references are not detected. Infinity and NaN are rejected in both directions.
 """
 
 from __future__ import annotations

@@ -7,7 +7,7 @@ that they are durable, and acknowledge them.
 On a full disk, the node rejects new writes and keeps retrying the pending ones. Any other disk error stops the server,
 because it is unknown what a failed sync has lost.
 
-Limits: everything is bounded (connections, buffers, frames, waiting requests); a client that does not read its
+Limitations: everything is bounded (connections, buffers, frames, waiting requests); a client that does not read its
 responses is disconnected.
 """
 

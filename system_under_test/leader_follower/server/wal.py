@@ -27,8 +27,8 @@ commit).
 >>> entries == [Entry(1, 1, None)]
 True
 
-Limits: a log that was truncated after its sync is mistaken for a torn write. An intact frame after a hole is mistaken
-for corruption; with fsync `never`, a power loss can cause that on file systems that reorder writes.
+Limitations: a log that was truncated after its sync is mistaken for a torn write. An intact frame after a hole is
+mistaken for corruption; with fsync `never`, a power loss can cause that on file systems that reorder writes.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ later moment, or never. A transaction appends its messages one by one, and later
 visible messages, and walk along the log. A group hands out messages up to its frontier, which reads and commits move.
 The search tries every order of these steps. Nothing is shared with checkers or verifiers.
 
-Limits: a message whose offset no answer tells takes up no offset.
+Limitations: a message whose offset no answer tells takes up no offset.
 """
 
 from functools import cache

@@ -4,7 +4,7 @@
 
 The file is collected with the node's logs. SSH traffic is left out, because it would drown everything else.
 
-Limits: only the first SNAP_BYTES of each packet are kept, and the capture stops at the given file size.
+Limitations: only the first SNAP_BYTES of each packet are kept, and the capture stops at the given file size.
 """
 
 from __future__ import annotations

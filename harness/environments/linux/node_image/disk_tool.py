@@ -8,7 +8,7 @@
 Prints one JSON object: {"answer": "written", "ms": 0.7}, or {"file": "log-1", "size": 900, "places": [17, 24, 801]}.
 The last number is a seed, which decides which file and where.
 
-Limits: a write that hangs is left alone, since nothing can end it before the disk works again.
+Limitations: a write that hangs is left alone, since nothing can end it before the disk works again.
 """
 
 from __future__ import annotations

@@ -8,7 +8,7 @@ The server starts with preload.c (`build_environment`), which hands its readings
 library looks the offset up in FILE at every call. preload.c also adds a thread (the "witness") that measures the offset
 inside the process when it gets a signal, and reports it in its name.
 
-Limits: a program that does not get the time from the C library is unaffected. Clocks jump, but do not drift. The
+Limitations: a program that does not get the time from the C library is unaffected. Clocks jump, but do not drift. The
 `local` environment imports this module.
 """
 

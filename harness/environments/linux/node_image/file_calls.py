@@ -19,7 +19,7 @@ A seccomp filter lets all other calls pass at full speed. So the other threads o
 clients, until they make such a call themselves. With `run` strace installs that filter, and reports every open. With
 `attach` traced.c installs it, and reports only the opens that can create or empty a file.
 
-Limits: writes to a mapped file, `msync` and io_uring are not seen.
+Limitations: writes to a mapped file, `msync` and io_uring are not seen.
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ the packet counts since the previous configuration.
 - rate_kbit: a bandwidth limit before the delay. Packets that would wait longer than BACKLOG_MAX_S are dropped.
 - hold: packets are held until this is healed, and then released in order.
 
-Limits: IPv4 only. Peers are identified by source address. Packets beyond HELD_MAX waiting ones are dropped. Lost,
+Limitations: IPv4 only. Peers are identified by source address. Packets beyond HELD_MAX waiting ones are dropped. Lost,
 corrupted and held packets are never duplicated.
 """
 

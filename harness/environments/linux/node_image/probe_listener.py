@@ -6,7 +6,7 @@ A probe is a UDP datagram of 16 hexadecimal digits. The listener creates an empt
 and the harness removes it. There is no reply, because a probe tests one direction. Other datagrams are ignored. The
 file `listening` next to the directory shows that the listener is ready.
 
-Limits: with more than FILES_MAX files left over, probes are no longer recorded.
+Limitations: with more than FILES_MAX files left over, probes are no longer recorded.
 """
 
 from __future__ import annotations

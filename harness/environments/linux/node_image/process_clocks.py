@@ -17,8 +17,8 @@ looks for new processes and patches them, too.
 A change keeps the current reading unless it sets the offset: time gained at a wrong rate remains when the rate returns
 to zero.
 
-Limits: x86-64. The server's processes are those in another control group than ours. The `local` environment imports
-this module, and names the processes itself.
+Limitations: x86-64. The server's processes are those in another control group than ours. The `local` environment
+imports this module, and names the processes itself.
 """
 
 from __future__ import annotations

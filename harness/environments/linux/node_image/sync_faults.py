@@ -10,8 +10,8 @@ STATE is a directory for this program's files, and DATA the data directory as th
 Injecting a fault returns when a call of the server was changed, which is the best evidence, or after WAIT_S without
 one. strace changes the system calls themselves, so it works for every language and every user.
 
-Limits: io_uring and writes to a mapped file are not changed. A single failure counts per thread, so until strace has
-ended, other threads may get one too.
+Limitations: io_uring and writes to a mapped file are not changed. A single failure counts per thread, so until strace
+has ended, other threads may get one too.
 """
 
 from __future__ import annotations

@@ -144,8 +144,8 @@ def test_an_element_that_nobody_read_afterwards_may_be_lost():
 
 
 def test_the_headline_names_what_was_broken():
-    assert check_busy_history(INVALID).headline == "Linearizability was broken."
-    assert check_busy_history(INVALID, OTHER_INVALID).headline == "Linearizability and durability were broken."
+    assert check_busy_history(INVALID).headline == "Linearizability was violated."
+    assert check_busy_history(INVALID, OTHER_INVALID).headline == "Linearizability and durability were violated."
     assert check_busy_history(VALID).headline == "Says held."
 
 

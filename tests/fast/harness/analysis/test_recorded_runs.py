@@ -38,7 +38,7 @@ def test_the_row_of_an_unclear_anomaly_is_inconclusive_beside_a_violation(tmp_pa
     result = analyze(copy_recording("loss-seen-before-slow-stop", tmp_path))
     rows = {row.guarantee: row.outcome for row in list_guarantee_rows(result)}
     assert rows == {"linearizability": "violation", "durability": "inconclusive"}
-    assert result.headline.startswith("Linearizability was broken")
+    assert result.headline.startswith("Linearizability was violated")
 
 
 def test_every_recording_has_a_row():

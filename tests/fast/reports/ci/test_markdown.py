@@ -18,7 +18,7 @@ def test_a_violation_says_what_broke_and_how_to_repeat_it() -> None:
     history = stale_history()
     text = render_markdown(result_of(history, [stale_anomaly(history)]))
     lines = text.splitlines()
-    assert lines[0] == "## ✗ VIOLATION · Linearizability was broken."
+    assert lines[0] == "## ✗ VIOLATION · Linearizability was violated."
     assert "1. **linearizability** key k17: p2 read 3 after p7 had read 5" in text
     assert "| ✗ violation | linearizability | 1 of 50 keys is not linearizable. The checker stops" in text
     assert "```sh\nsplitbrain run --nemesis partition,kill,pause --replication async --seed 8842\n```" in text

@@ -63,7 +63,7 @@ def test_faults_without_a_target_test_nothing(run):
 def test_a_cluster_that_is_dead_all_the_time_breaks_a_guarantee_of_availability(run):
     code, result = run(*DEAD, "--seed", "1", "--unavailable-max", "10")
     assert code == 1
-    assert result["headline"] == "Availability was broken under 1 kill."
+    assert result["headline"] == "Availability was violated under 1 kill."
 
 
 EVENTUAL = ("--workload", "set", "--replication", "async", "--read", "follower", "--nemesis", "none", "--seed", "1")

@@ -152,7 +152,7 @@ def test_the_command_simulates_with_one_order_of_sets(tmp_path):
     assert "['run', '--seed', '5']" in shown.pop()
 
 
-PROVES_NOTHING = """
+INSUFFICIENT_COVERAGE = """
 from splitbrain import simulate
 
 SMALL = {"nodes": 3, "rate": 50.0, "seeds": 1, "first_seed": 11}
@@ -174,7 +174,7 @@ def test_no_fault_was_injected(checked):
 
 def test_a_run_that_proves_nothing_does_not_pass_whatever_the_test_asserts(tmp_path, monkeypatch):
     monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent")
-    (tmp_path / "test_it.py").write_text(PROVES_NOTHING)
+    (tmp_path / "test_it.py").write_text(INSUFFICIENT_COVERAGE)
     output = run_pytest(tmp_path, ".")
     assert "2 failed, 1 error" in output
     assert "passed" not in output
