@@ -12,7 +12,7 @@ class Bitrot:
         self.processes = context.interface(Processes)
         self.disks = context.interface(BreaksDisks)
         self.random = context.random
-        self.may_hit = frozenset({"n1"})  # the damage stays, so all other nodes must keep their data
+        self.eligible_nodes = frozenset({"n1"})  # the damage stays, so all other nodes must keep their data
 
     async def inject(self, nodes: Sequence[str]) -> Evidence:
         (node,) = nodes
@@ -30,7 +30,7 @@ class Bitrot:
 
 BITROT = FaultKind(
     summary="flip one bit in a file",
-    needs={"processes", "disks", "breakages"},
+    needs={"processes", "disks", "disk-failures"},
     make=Bitrot,
     holds=True,
     effect="kills",

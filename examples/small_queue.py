@@ -91,7 +91,7 @@ MODELS = {"small-queue": SMALL_QUEUE}
 
 
 def record_offers(elements: str) -> History:
-    """Make up the history of one client that offers these elements, one after another. All are accepted."""
+    """Generate the history of one client that offers these elements, one after another. All are accepted."""
     events: list[Op] = []
     for element in elements:
         events.append(Op(index=len(events), process=0, type="invoke", f="offer", value=element))

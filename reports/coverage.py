@@ -32,7 +32,7 @@ class _Omission(NamedTuple):
     sentence: str
 
 
-def list_shown(result: Result) -> list[str]:
+def list_met_requirements(result: Result) -> list[str]:
     """Return a sentence for each coverage requirement that the run met, except those in the guarantee rows."""
     claims = [claim for claim in result.claims if claim.name not in OF_SESSIONS]
     return [sanitize(claim.shown, limit=800) for claim in claims if claim.shown]
@@ -46,7 +46,7 @@ def list_untested(result: Result) -> list[str]:
 
 def summarize_untested(result: Result) -> str:
     """List what the faults did not test, as in "failover; kill, pause; faults during an election"."""
-    has_no_failover = any(_is_plain_lack_of_failover(claim, gap) for claim in result.claims for gap in claim.gaps)
+    has_no_failover = any(_is_plain_missing_failover(claim, gap) for claim in result.claims for gap in claim.gaps)
     items = ["failover (none observed)"] if has_no_failover else []
     return "; ".join(items + [omission.item for omission in _list_omissions(result)])
 
@@ -56,15 +56,15 @@ def list_coverage_notes(result: Result) -> list[str]:
     notes = []
     for claim in result.claims:
         for gap in claim.gaps:
-            if gap.is_tolerated and not gap.guarantees and not _is_plain_lack_of_failover(claim, gap):
+            if gap.is_tolerated and not gap.guarantees and not _is_plain_missing_failover(claim, gap):
                 notes.append(sanitize(gap.detail, limit=800))
         if claim.name == "servers" and "exited" in claim.shown:  # allowed, but worth knowing
             notes.append(sanitize(claim.shown, limit=800))
     # Operations that the client does not support. The environment's other limits are implied by the absent faults.
-    return notes + [sentence for sentence in list_blind_spots(result) if " was sent" in sentence]
+    return notes + [sentence for sentence in list_undetectable_bugs(result) if " was sent" in sentence]
 
 
-def _is_plain_lack_of_failover(claim: RequirementResult, gap: CoverageGap) -> bool:
+def _is_plain_missing_failover(claim: RequirementResult, gap: CoverageGap) -> bool:
     """Whether a gap reports only that no failover was observed. One that suggests an option is printed in full."""
     return claim.name == "leader" and "--" not in gap.detail
 
@@ -75,7 +75,7 @@ def list_advice(result: Result) -> list[str]:
     return ["Let the run finish."] if advice and result.interrupted else advice
 
 
-def list_blind_spots(result: Result) -> list[str]:
+def list_undetectable_bugs(result: Result) -> list[str]:
     """Return a sentence for each class of bugs that the run's environment cannot detect."""
     return [sanitize(sentence, NOTE_LIMIT) for sentence in result.blind_spots]
 
@@ -86,9 +86,9 @@ def _list_omissions(result: Result) -> Iterator[_Omission]:
     absent = _list_absent_faults(result)
     if absent and result.plan:  # an imported history has other names for its faults
         yield _Omission(", ".join(absent), f"No {join_words(absent, 'or')} was injected.")
-    if services := _list_spared_services(result):
+    if services := _list_untargeted_services(result):
         yield _Omission(f"faults on {', '.join(services)}", f"No fault targeted {join_words(services, 'or')}.")
-    yield from _list_spared_roles(result)
+    yield from _list_untargeted_roles(result)
 
 
 def _list_absent_faults(result: Result) -> list[str]:
@@ -105,7 +105,7 @@ def _list_absent_faults(result: Result) -> list[str]:
     return families + others
 
 
-def _list_spared_services(result: Result) -> list[str]:
+def _list_untargeted_services(result: Result) -> list[str]:
     """Name the services that no fault targeted; [] if the plan has no services, or a fault's targets are unknown."""
     try:
         services = convert(result.plan.get("services"), list[Service])
@@ -113,13 +113,13 @@ def _list_spared_services(result: Result) -> list[str]:
         return []
     if not all(fault.nodes for fault in result.faults):
         return []
-    hit_nodes = {node for fault in result.faults for node in fault.nodes}
-    hit = {service.name for number, service in enumerate(services, 1) if f"n{number}" in hit_nodes}
-    spared = dict.fromkeys(sanitize(service.name, LABEL_LIMIT) for service in services if service.name not in hit)
+    affected_nodes = {node for fault in result.faults for node in fault.nodes}
+    targeted = {service.name for number, service in enumerate(services, 1) if f"n{number}" in affected_nodes}
+    spared = dict.fromkeys(sanitize(service.name, LABEL_LIMIT) for service in services if service.name not in targeted)
     return list(spared)
 
 
-def _list_spared_roles(result: Result) -> Iterator[_Omission]:
+def _list_untargeted_roles(result: Result) -> Iterator[_Omission]:
     """Yield the roles and phases that no fault targeted; nothing if the system does not report its leader."""
     hits = [cell for cell in result.coverage if cell.count]
     if not hits or result.plan.get("nodes") == 1:

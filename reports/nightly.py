@@ -227,7 +227,7 @@ class NightlySummary:
         return sanitize(f"{text} of {_list_names(sorted(systems), 'system')}; faults: {fault_names}")
 
     def list_gaps(self) -> list[str]:
-        """List the coverage gaps that have no entry of their own."""
+        """List the coverage gaps that have no separate entry."""
         untested = Counter(name for combination in self.combinations() for name in combination.untested)
         gaps = [f"{format_count(count, 'configuration')} did not test {name}." for name, count in untested.items()]
         hunts = [record.caveat for record in self.records if record.caveat]

@@ -40,15 +40,15 @@ GLYPHS: Final[dict[Outcome, Glyph]] = {
 }
 """The symbol for each outcome of a run, so that no report depends on colour."""
 
-ANSWER_GLYPHS: Final[dict[Answer, Glyph]] = {
+RESULT_GLYPHS: Final[dict[Answer, Glyph]] = {
     "valid": Glyph("✓", "+"),
     "unknown": Glyph("?", "?"),
     "invalid": Glyph("✗", "x"),
 }
 ROW_GLYPHS: Final = {
-    "valid": ANSWER_GLYPHS["valid"],
-    "violation": ANSWER_GLYPHS["invalid"],
-    "inconclusive": ANSWER_GLYPHS["unknown"],
+    "valid": RESULT_GLYPHS["valid"],
+    "violation": RESULT_GLYPHS["invalid"],
+    "inconclusive": RESULT_GLYPHS["unknown"],
     "untested": Glyph("–", "-"),
 }
 """The symbol for each outcome of a single guarantee."""
@@ -133,10 +133,10 @@ def summarize_verdict(verdict: Verdict) -> str:
     if verdict.answer == "unknown" and verdict.reason:
         return sanitize(verdict.reason, SENTENCE_LIMIT)
     summary = sanitize(verdict.summary or verdict.reason, SENTENCE_LIMIT)
-    return f"{summary} {describe_missing_recheck(verdict)}".rstrip()
+    return f"{summary} {describe_missing_verification(verdict)}".rstrip()
 
 
-def describe_missing_recheck(verdict: Verdict) -> str:
+def describe_missing_verification(verdict: Verdict) -> str:
     """Return a sentence on how much of a certificate was verified; "" if all of it was."""
     text = sanitize(verdict.not_rechecked, TITLE_LIMIT)
     return f"{text[0].upper()}{text[1:]}." if text else ""

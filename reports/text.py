@@ -72,7 +72,7 @@ def format_value(value: Any, limit: int = 60) -> str:
 
 
 def format_key(key: Any) -> str:
-    """Format a key for a sentence. A number is called "key 1", so that nobody takes it for a value."""
+    """Format a key for a sentence. A number is called "key 1", to distinguish it from a value."""
     name = format_name(key, 24)
     return f"key {name}" if isinstance(key, int | float) else name
 

@@ -26,7 +26,7 @@ SNAPSHOT_COUNT = sb.Option(
     name="snapshot_count",
     default=0,
     help="log entries between two snapshots; 0: etcd's default",
-    least=0,
+    minimum=0,
 )
 GO_PROGRAMS = {
     "etcd": "etcdmain.Main(os.Args)",
@@ -80,7 +80,7 @@ def read_status(http: HTTPConnectionPool) -> sb.Status:
     return sb.Status(
         is_leader=leader_id == own_id,
         term=int(response.get("raftTerm", 0)),
-        missing="" if leader_id else "no leader",
+        not_ready_reason="" if leader_id else "no leader",
         version=response["version"],
     )
 
@@ -94,8 +94,8 @@ class EtcdStore:
 
     lease_id = "0"
 
-    def __init__(self, node: sb.Node, serializable: bool, deadline_s: float) -> None:
-        self.http = self.open_http(node, deadline_s)
+    def __init__(self, node: sb.Node, serializable: bool, timeout_s: float) -> None:
+        self.http = self.open_http(node, timeout_s)
         self.serializable = serializable
 
     def get(self, key: str) -> tuple[str | None, int]:
@@ -161,7 +161,7 @@ class EtcdStore:
         return int(response["header"]["revision"])
 
     def encode_write(self, key: str, text: str | None) -> dict[str, Any]:
-        """Build one step of a transaction: a put, or a delete if `text` is None."""
+        """Build one operation of a transaction: a put, or a delete if `text` is None."""
         if text is None:
             return {"request_delete_range": {"key": encode(key)}}
         return {"request_put": {"key": encode(key), "value": encode(text), "lease": self.lease_id}}
@@ -222,7 +222,7 @@ class Etcd(sb.KeyValue, sb.Elastic):
 
     options: tuple[sb.Option, ...] = (READ, SNAPSHOT_COUNT)
     # By default, a short run ends before the first snapshot. A hunt therefore also tries a small interval.
-    varies = {"read": READ.choices, "snapshot_count": (50, 0)}
+    hunt_options = {"read": READ.choices, "snapshot_count": (50, 0)}
     operations = sb.KeyValue.operations | {"txn", "delete", sb.LARGE_VALUE}  # `EtcdStore` has `commit` and `delete`
     value_bytes_max = 700_000  # a request may have 1.5 MiB, and a transaction of the watch workload has two values
     applies_in_order = True
@@ -264,8 +264,8 @@ class Etcd(sb.KeyValue, sb.Elastic):
     def status(self, node: sb.Node) -> sb.Status:
         return read_status(sb.open_http(node, timeout_s=1))
 
-    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> EtcdStore:
-        return EtcdStore(node, serializable=options["read"] == "serializable", deadline_s=deadline_s)
+    def connect(self, node: sb.Node, options: Mapping[str, Any], timeout_s: float) -> EtcdStore:
+        return EtcdStore(node, serializable=options["read"] == "serializable", timeout_s=timeout_s)
 
     def read_replica(self, node: sb.Node, keys: Sequence[str], options: Mapping[str, Any]) -> dict[str, str]:
         """A member serves a transaction of serializable reads locally."""

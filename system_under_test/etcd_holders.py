@@ -32,9 +32,9 @@ FENCING = sb.Option(
 class HolderStore(EtcdStore):
     """Sends increments to the application on a node, and reads from the etcd beside it."""
 
-    def __init__(self, node: sb.Node, deadline_s: float) -> None:
-        super().__init__(node, serializable=False, deadline_s=deadline_s)
-        self.holder = sb.open_http(node, timeout_s=deadline_s, port="holder")
+    def __init__(self, node: sb.Node, timeout_s: float) -> None:
+        super().__init__(node, serializable=False, timeout_s=timeout_s)
+        self.holder = sb.open_http(node, timeout_s=timeout_s, port="holder")
 
     def increment(self, key: str, number: int) -> int:
         """Add `number` to a counter, and return the sum."""
@@ -69,7 +69,7 @@ class EtcdLock(Etcd):
     }
 
     options = (FENCING,)
-    varies = {"fencing": FENCING.choices}
+    hunt_options = {"fencing": FENCING.choices}
     operations = frozenset({"increment", "read"})
     reads_ranges = False
     has_versions = False  # the application does not report the revisions of its writes
@@ -82,7 +82,7 @@ class EtcdLock(Etcd):
     }
     guarantees = sb.GuaranteeTable(
         {"fencing": FENCING.choices},
-        sb.Break(
+        sb.AllowedViolation(
             guarantees="linearizability unique-ids",
             reason="a lease can expire before its holder notices, and etcd still accepts the holder's writes",
             faults="partition kill pause etcd-lock-pause",
@@ -116,12 +116,12 @@ class EtcdLock(Etcd):
         return sb.Status(
             is_leader=token > 0,
             term=token,
-            missing=etcd.missing,
+            not_ready_reason=etcd.not_ready_reason,
             version=f"on etcd {etcd.version}",
         )
 
-    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> EtcdStore:
-        return HolderStore(node, deadline_s)
+    def connect(self, node: sb.Node, options: Mapping[str, Any], timeout_s: float) -> EtcdStore:
+        return HolderStore(node, timeout_s)
 
 
 LOCK = EtcdLock()

@@ -82,8 +82,8 @@ class LeasingStore(EtcdStore):
 
     lease_id = LEASE_ID
 
-    def __init__(self, node: sb.Node, lease: Lease, serializable: bool, deadline_s: float) -> None:
-        super().__init__(node, serializable=serializable, deadline_s=deadline_s)
+    def __init__(self, node: sb.Node, lease: Lease, serializable: bool, timeout_s: float) -> None:
+        super().__init__(node, serializable=serializable, timeout_s=timeout_s)
         self.lease = lease
 
     def read(self, key: str, serializable: bool) -> tuple[str | None, int]:
@@ -106,8 +106,8 @@ class EtcdLeases(Etcd):
         leader_first = sorted(cluster.nodes, key=lambda node: not self.status(node).is_leader)
         self.lease = Lease(leader_first)
 
-    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> EtcdStore:
-        return LeasingStore(node, self.lease, serializable=options["read"] == "serializable", deadline_s=deadline_s)
+    def connect(self, node: sb.Node, options: Mapping[str, Any], timeout_s: float) -> EtcdStore:
+        return LeasingStore(node, self.lease, serializable=options["read"] == "serializable", timeout_s=timeout_s)
 
 
 SYSTEM = EtcdLeases()

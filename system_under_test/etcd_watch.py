@@ -114,26 +114,26 @@ class EtcdWatchingClient(WatchingClient):
         return op.ok(value=has_existed, version=parse_version(response))
 
     async def _txn(self, op: Op, store: Any) -> Op:
-        """Run steps ["put", key, value] and ["delete", key] as one revision. A delete gains whether the key existed."""
+        """Run ["put", key, value] and ["delete", key] as one revision. A delete records whether the key existed."""
         first_kind = op.value[0][0]
         if first_kind not in ("put", "delete"):  # a transaction of the txn workload
             return await super()._txn(op, store)
 
         requests = []
-        for step in op.value:
-            if step[0] == "put":
-                requests.append({"request_put": encode_put(key=step[1], value=step[2])})
+        for micro_op in op.value:
+            if micro_op[0] == "put":
+                requests.append({"request_put": encode_put(key=micro_op[1], value=micro_op[2])})
             else:
-                requests.append({"request_delete_range": {"key": encode(step[1])}})
+                requests.append({"request_delete_range": {"key": encode(micro_op[1])}})
         response = await self._send_write(store, "kv/txn", success=requests)
 
         results = []
-        for step, result in zip(op.value, response["responses"], strict=True):
-            if step[0] == "put":
-                results.append(step)
+        for micro_op, result in zip(op.value, response["responses"], strict=True):
+            if micro_op[0] == "put":
+                results.append(micro_op)
             else:
                 has_existed = "deleted" in result["response_delete_range"]
-                results.append([*step, has_existed])
+                results.append([*micro_op, has_existed])
         return op.ok(value=results, version=parse_version(response))
 
     async def _compact(self, op: Op, store: Any) -> Op:

@@ -37,7 +37,7 @@ RECOVERY_S = 60
 """How long InnoDB may take to recover after a kill."""
 SAVED_STATE = "db/grastate.dat"
 """Galera's file with the id of the cluster. It has the last commit only after a clean shutdown."""
-FOUNDER_MARK = "bootstrap"
+BOOTSTRAP_MARKER = "bootstrap"
 """A marker file in the data directory: at its next start, the node bootstraps a new primary component."""
 
 SYNC_WAIT = sb.Option(
@@ -60,12 +60,12 @@ GUARANTEES = sb.GuaranteeTable(
     },
     sb.stale_reads(route=["own"], sync_wait=["off"]),
     family.MIXED_SNAPSHOTS,
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="transactions",
         reason="nodes certify only what a transaction wrote, not what it read",
         route=["own"],
     ),
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="transactions",
         reason="locks do not reach other nodes",
         anomalies="lost-update conflicting-updates",
@@ -161,10 +161,10 @@ async def bootstrap(cluster: sb.Members) -> None:
         return position.commit
 
     commits = await asyncio.gather(*(stop(node) for node in cluster.nodes))
-    founder = cluster.nodes[commits.index(max(commits))]
-    await founder.run("touch", f"{founder.data}/{FOUNDER_MARK}", timeout_s=family.OPERATOR_S)
-    await founder.start()
-    await asyncio.gather(*(node.start() for node in cluster.nodes if node is not founder))
+    bootstrap_node = cluster.nodes[commits.index(max(commits))]
+    await bootstrap_node.run("touch", f"{bootstrap_node.data}/{BOOTSTRAP_MARKER}", timeout_s=family.OPERATOR_S)
+    await bootstrap_node.start()
+    await asyncio.gather(*(node.start() for node in cluster.nodes if node is not bootstrap_node))
 
 
 class Galera(family.MysqlClients):
@@ -192,7 +192,11 @@ class Galera(family.MysqlClients):
     }
 
     options = (family.ISOLATION, SYNC_WAIT, ROUTE)
-    varies = {"isolation": sb.Sql.varies["isolation"], "sync_wait": SYNC_WAIT.choices, "route": ("first", "own")}
+    hunt_options = {
+        "isolation": sb.Sql.hunt_options["isolation"],
+        "sync_wait": SYNC_WAIT.choices,
+        "route": ("first", "own"),
+    }
     guarantees = GUARANTEES
 
     async def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:
@@ -200,19 +204,19 @@ class Galera(family.MysqlClients):
         first = cluster.nodes[0]
         before = [["mkdir", "-p", f"{node.data}/db"]]
         position = NO_POSITION
-        is_founder = False
+        is_bootstrap_node = False
         if node.has_data:
             saved_state = await read_file(node, SAVED_STATE)
             position = await recover_position(node, saved_state)
-            is_founder = await read_file(node, FOUNDER_MARK) is not None
-            if is_founder:
-                before.append(["rm", f"{node.data}/{FOUNDER_MARK}"])
-            if is_founder and saved_state is not None:
+            is_bootstrap_node = await read_file(node, BOOTSTRAP_MARKER) is not None
+            if is_bootstrap_node:
+                before.append(["rm", f"{node.data}/{BOOTSTRAP_MARKER}"])
+            if is_bootstrap_node and saved_state is not None:
                 # Galera lets only the node that left last bootstrap a cluster. `bootstrap` has compared their commits.
                 allow = "s/^safe_to_bootstrap: 0/safe_to_bootstrap: 1/"
                 before.append(["sed", "-i", allow, f"{node.data}/{SAVED_STATE}"])
         elif not cluster.formed and node is first:
-            is_founder = True
+            is_bootstrap_node = True
             before.append(family.format_command(node, *family.MARIADB_INSTALL))
         elif not cluster.formed:
             await self.wait_for_primary(
@@ -223,7 +227,7 @@ class Galera(family.MysqlClients):
             f"--init-file={node.files}/start.sql",
             f"--wsrep-start-position={position.cluster_id}:{position.commit}",
         ]
-        if is_founder:
+        if is_bootstrap_node:
             arguments.append("--wsrep-new-cluster")
         # Each node creates its own accounts, without replicating them.
         statements = ["SET wsrep_on = OFF", *family.create_accounts(cluster.password)]
@@ -244,33 +248,33 @@ class Galera(family.MysqlClients):
             state[name] = row["Value"]
         version = family.drop_version_suffix(state["version"])
         if state["cluster_status"] != "Primary":
-            return sb.Status(is_leader=False, missing="it is outside the primary component", version=version)
+            return sb.Status(is_leader=False, not_ready_reason="it is outside the primary component", version=version)
 
-        missing = ""
+        not_ready_reason = ""
         if state["local_state_comment"] != "Synced":
-            missing = f"its state is {state['local_state_comment']}"
+            not_ready_reason = f"its state is {state['local_state_comment']}"
         elif int(state["cluster_size"]) < len(node.members.nodes):
-            missing = "not every node has joined it"
+            not_ready_reason = "not every node has joined it"
         return sb.Status(
             is_leader=state["local_index"] == "0",
             term=int(state["cluster_conf_id"]),  # grows with every change of the component's members
-            missing=missing,
+            not_ready_reason=not_ready_reason,
             version=version,
         )
 
-    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> SqlStore:
+    def connect(self, node: sb.Node, options: Mapping[str, Any], timeout_s: float) -> SqlStore:
         """Connect so that reads go where writes go: there are no replicas."""
-        return super().connect(node, {**options, "read": "primary"}, deadline_s)
+        return super().connect(node, {**options, "read": "primary"}, timeout_s)
 
     def read_replica(self, node: sb.Node, keys: Sequence[str], options: Mapping[str, Any]) -> dict[str, str]:
         """Read at this node, wherever clients are routed."""
         return super().read_replica(node, keys, {**options, "route": "own"})
 
     def open(
-        self, node: sb.Node, options: Mapping[str, Any], deadline_s: float, writable: bool
+        self, node: sb.Node, options: Mapping[str, Any], timeout_s: float, writable: bool
     ) -> family.MysqlConnection:
         server = node if options["route"] == "own" else node.members.nodes[0]
-        connection = family.MysqlConnection(server, deadline_s)
+        connection = family.MysqlConnection(server, timeout_s)
         if options["sync_wait"] == "on":
             connection.execute("SET wsrep_sync_wait = 7")  # a bit each for reads, updates and inserts
         return connection

@@ -24,7 +24,7 @@ from splitbrain.system_under_test.kafka_client import KafkaClient, add_topic, cr
 from splitbrain.system_under_test.kafka_metadata import TOPIC, broker_id, fetch_metadata
 
 PORTS = {"client": 9092, "controller": 9093, "peer": 9094}
-"""Replication has a port of its own, so that a fault can block it and leave the controllers connected."""
+"""Replication has a separate port, so that a fault can block it and leave the controllers connected."""
 REPLICAS_S = 2.0
 """How long brokers get to create their replicas of a new topic. The controller responds before they have begun."""
 LIBRARIES = "/opt/kafka/libs"
@@ -91,7 +91,7 @@ OPTIONS = (
         name="min_insync_replicas",
         default=2,
         help="with fewer replicas in sync, --acks all rejects messages",
-        least=1,
+        minimum=1,
     ),
     sb.Option(
         name="unclean_election",
@@ -111,11 +111,11 @@ OPTIONS = (
         choices=("read-committed", "read-uncommitted"),
     ),
 )
-AFTER_A_LOSS = (
+LOG_LOSS_ANOMALIES = (
     "lost-write torn-transaction inconsistent-offsets poll-skip int-poll-skip nonmonotonic-poll int-nonmonotonic-poll"
     " nonmonotonic-send int-nonmonotonic-send duplicate aborted-read offset-goes-back group-skip processed-twice"
 )
-"""What clients may see once the end of a log is lost, with its offsets and the markers that end transactions."""
+"""The anomalies that losing the tail of a log allows, including its offsets and transaction markers."""
 GUARANTEES = sb.GuaranteeTable(
     {  # the safest value of each option comes first
         "acks": ("all", "1"),
@@ -123,37 +123,37 @@ GUARANTEES = sb.GuaranteeTable(
         "idempotence": (True, False),
         "isolation": ("read-committed", "read-uncommitted"),
     },
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="log-consistency",
         reason="the leader acknowledges messages that no other replica has",
-        anomalies=AFTER_A_LOSS,
+        anomalies=LOG_LOSS_ANOMALIES,
         acks=["1"],
     ),
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="log-consistency",
         reason="a replica that lacks messages may become the leader",
-        anomalies=AFTER_A_LOSS,
+        anomalies=LOG_LOSS_ANOMALIES,
         unclean_election=[True],
     ),
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="log-consistency",
         reason="a producer's retry appends its message again",
         anomalies="duplicate nonmonotonic-send int-nonmonotonic-send",
         idempotence=[False],
     ),
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="log-consistency",
         reason="consumers see messages of aborted transactions",
         anomalies="aborted-read precommitted-read circular-read",
         isolation=["read-uncommitted"],
     ),
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="log-consistency",
         reason="messages are acknowledged before they are on disk",
         faults="power",
-        anomalies=AFTER_A_LOSS,
+        anomalies=LOG_LOSS_ANOMALIES,
     ),
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="offset-consistency",
         reason="commits are acknowledged before they are on disk",
         faults="power",
@@ -197,7 +197,7 @@ def build_recipe(version: str) -> sb.Recipe:
     # The build does a trial start: it formats a single broker, runs it until it is up, and stops it. The JVM writes
     # the archive as it exits.
     java = " ".join([*JAVA, "-cp", *CLASS_PATH, "-Dlog4j2.configurationFile=log4j2.properties"])
-    rehearsal = f"""COPY *.properties /tmp/rehearsal/
+    warm_up = f"""COPY *.properties /tmp/rehearsal/
 RUN set -ef; cd /tmp/rehearsal; {java} {" ".join(FORMAT_STORAGE)} server.properties; \\
     timeout 600 {java} -XX:ArchiveClassesAtExit={CLASS_ARCHIVE} kafka.Kafka server.properties >log 2>&1 & \\
     until grep -qs 'Kafka Server started' log; do kill -0 $! || {{ tail log; exit 1; }}; sleep 0.2; done; \\
@@ -205,7 +205,7 @@ RUN set -ef; cd /tmp/rehearsal; {java} {" ".join(FORMAT_STORAGE)} server.propert
 """
     broker = Address(name="n1", host="127.0.0.1", ports=PORTS, data="/tmp/rehearsal")  # noqa: S108 (inside the build)
     files = {name: text.encode() for name, text in format_files(broker, [broker]).items()}
-    return dataclasses.replace(jars, dockerfile=jars.dockerfile + rehearsal, files=files)
+    return dataclasses.replace(jars, dockerfile=jars.dockerfile + warm_up, files=files)
 
 
 class Kafka(sb.System):
@@ -248,7 +248,7 @@ class Kafka(sb.System):
         {"send", "txn", "poll", "assign", "subscribe", "drain", "commit", "committed", sb.LARGE_VALUE, SLOW_REQUEST}
     )
     value_bytes_max = 900_000  # a message may have 1,000,000 bytes, with its headers
-    varies = {
+    hunt_options = {
         "acks": ("all", "1"),
         "idempotence": (True, False),
         "isolation": ("read-committed", "read-uncommitted"),
@@ -294,18 +294,20 @@ class Kafka(sb.System):
 
     async def status(self, node: sb.Node) -> sb.Status:
         brokers, partitions = await fetch_metadata(node)
-        missing = ""
+        not_ready_reason = ""
         if not partitions and node.members.formed:  # `prepare` has created it
-            missing = "it does not have the topic"
+            not_ready_reason = "it does not have the topic"
         elif brokers != len(node.members.nodes):
-            missing = f"it knows only {brokers} of the brokers"
+            not_ready_reason = f"it knows only {brokers} of the brokers"
         elif any(len(partition.in_sync) < brokers for partition in partitions.values()):
-            missing = "not all replicas are in sync"
+            not_ready_reason = "not all replicas are in sync"
 
         if not partitions:
-            return sb.Status(is_leader=False, missing=missing)
+            return sb.Status(is_leader=False, not_ready_reason=not_ready_reason)
         first = partitions[0]
-        return sb.Status(is_leader=first.leader == broker_id(node.name), term=first.generation, missing=missing)
+        return sb.Status(
+            is_leader=first.leader == broker_id(node.name), term=first.generation, not_ready_reason=not_ready_reason
+        )
 
     async def identity(self, cluster: Cluster) -> dict[str, str]:
         """Add the version if the image reveals it. Kafka's protocol has no request for it."""
@@ -317,9 +319,11 @@ class Kafka(sb.System):
             identity["version"] = self.version
         return identity
 
-    def missing(self, statuses: Mapping[str, sb.Status]) -> str:
+    def explain_statuses(self, statuses: Mapping[str, sb.Status]) -> str:
         """Do not require a leader: there is none before the topic exists, and in-sync replicas have one."""
-        problems = [f"{name}: {status.missing}" for name, status in statuses.items() if status.missing]
+        problems = [
+            f"{name}: {status.not_ready_reason}" for name, status in statuses.items() if status.not_ready_reason
+        ]
         return "; ".join(problems)
 
     def prepare(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:

@@ -48,7 +48,7 @@ Records = dict[str, list[list[Any]]]
 
 
 def connection_settings(cluster: sb.Members) -> dict[str, Any]:
-    """Return what every driver needs to find the cluster, and to find a new leader soon."""
+    """Return the driver settings for finding the cluster, and for finding a new leader quickly."""
     return {
         "bootstrap.servers": ",".join(f"{node.host}:{node.ports['client']}" for node in cluster.nodes),
         "topic.metadata.refresh.interval.ms": 1000,  # refresh the leaders every second, not every five minutes
@@ -144,7 +144,7 @@ def call_or_abandon(function: Callable[[float], object], timeout_s: float) -> No
 
 
 class KafkaClient:
-    """One process: a producer and a consumer, each created on first use, on a thread of their own."""
+    """One process: a producer and a consumer, each created on first use, on a dedicated thread."""
 
     def __init__(self, cluster: sb.Members, options: Mapping[str, Any], seed: int) -> None:
         self._settings = connection_settings(cluster)
@@ -158,12 +158,12 @@ class KafkaClient:
         self._is_producer_ready = False
         self._consumer: Any = None
         self._is_subscribed = False
-        self._rebalanced: set[str] = set()  # the keys that the group gave or took during the running poll
+        self._rebalanced: set[str] = set()  # the keys that the group gave or took during the current poll
 
-        # About the running operation:
+        # About the pending operation:
         self._deadline_ns = 0
         self._may_have_happened = False
-        self._partial_result: list[Any] | None = None  # what is known of it, should it end indeterminate
+        self._partial_result: list[Any] | None = None  # its partial result, in case it is indeterminate
 
     async def invoke(self, op: Op) -> Op:
         """Run the method `_send` for the operation `send`, and so on, and classify its errors."""
@@ -191,7 +191,7 @@ class KafkaClient:
         self._thread.shutdown(wait=False)
 
     def _remaining_s(self) -> float:
-        """Return the time that the running operation has left. Raises TimeoutError if there is none."""
+        """Return the time that the pending operation has left. Raises TimeoutError if there is none."""
         remaining_s = (self._deadline_ns - monotonic_ns()) / 1e9
         if remaining_s <= 0:
             raise TimeoutError
@@ -199,16 +199,16 @@ class KafkaClient:
 
     # ── producing ────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _send(self, steps: Sequence[Any]) -> list[Any]:
+    def _send(self, micro_ops: Sequence[Any]) -> list[Any]:
         self._connect_producer(transactional=False)
         self._may_have_happened = True
-        return self._produce(steps)
+        return self._produce(micro_ops)
 
-    def _txn(self, steps: Sequence[Any]) -> list[Any]:
-        """Send messages in a transaction. If the first step is a poll, commit the offsets of its messages with them."""
+    def _txn(self, micro_ops: Sequence[Any]) -> list[Any]:
+        """Send messages in a transaction. If it starts with a poll, also commit the offsets of the polled messages."""
         self._connect_producer(transactional=True)
-        sends = [step for step in steps if step[0] == "send"]
-        if steps[0][0] != "poll":
+        sends = [micro_op for micro_op in micro_ops if micro_op[0] == "send"]
+        if micro_ops[0][0] != "poll":
             results = self._prepare(sends, {})
             self._commit_transaction()
             return results
@@ -229,7 +229,7 @@ class KafkaClient:
         return self._partial_result
 
     def _prepare(self, sends: Sequence[Any], offsets: Mapping[str, int]) -> list[Any]:
-        """Do all of a transaction but its commit. After an error, the transaction is never committed."""
+        """Run a transaction up to its commit. After an error, the transaction is never committed."""
         try:
             # With the generation in which the member polled, the broker rejects one that has lost its partitions.
             member = self._consumer.consumer_group_metadata() if offsets else None
@@ -260,16 +260,16 @@ class KafkaClient:
             self._close_producer()
             raise
 
-    def _produce(self, steps: Sequence[Any]) -> list[Any]:
-        """Send messages, wait for all acknowledgements, and return the steps with their offsets."""
+    def _produce(self, micro_ops: Sequence[Any]) -> list[Any]:
+        """Send messages, wait for all acknowledgements, and return the micro-operations with their offsets."""
         reports: list[tuple[Any, Any]] = []
 
         def note_delivery(error: Any, message: Any) -> None:
             reports.append((error, message))
 
-        for _, key, value in steps:
+        for _, key, value in micro_ops:
             self._producer.produce(self._topic, str(value), partition=find_partition(key), on_delivery=note_delivery)
-        while len(reports) < len(steps):
+        while len(reports) < len(micro_ops):
             self._producer.flush(min(POLL_S, self._remaining_s()))  # the driver calls `note_delivery` in here
 
         # Reports come in any order. Key and value identify a message.
@@ -279,7 +279,7 @@ class KafkaClient:
                 raise KafkaException(error)
             key = KAFKA_KEYS[message.partition()]
             offsets[key, parse_message(message)] = message.offset()
-        return [["send", key, [offsets[key, value], value]] for _, key, value in steps]
+        return [["send", key, [offsets[key, value], value]] for _, key, value in micro_ops]
 
     def _connect_producer(self, *, transactional: bool) -> None:
         """Initialize a producer. After a timeout, the next call continues with the same one."""
@@ -330,13 +330,13 @@ class KafkaClient:
 
         self._close_consumer()
         # A rebalance waits this long for a member that is stuck in an operation: by default, five minutes.
-        patience_ms = int(self._options["deadline_s"] * 1000) + 3000
-        self._consumer = self._open_consumer({"max.poll.interval.ms": patience_ms})
+        poll_interval_ms = int(self._options["deadline_s"] * 1000) + 3000
+        self._consumer = self._open_consumer({"max.poll.interval.ms": poll_interval_ms})
         self._consumer.subscribe([self._topic], on_assign=note_rebalance, on_revoke=note_rebalance)
         self._is_subscribed = True
         return keys
 
-    def _poll(self, _steps: Sequence[Any]) -> list[Any]:
+    def _poll(self, _micro_ops: Sequence[Any]) -> list[Any]:
         records, after_rebalance = self._take()
         if self._is_subscribed and not records and not after_rebalance:
             raise sb.Refused("empty")  # or a group that never delivers anything would pass
@@ -345,7 +345,7 @@ class KafkaClient:
         return [["poll", records]]
 
     def _take(self) -> tuple[Records, Records]:
-        """Take what the driver has fetched, before and after a rebalance. A rebalance ends the batch."""
+        """Take the fetched messages, before and after a rebalance. A rebalance ends the batch."""
         records: Records = {}
         after_rebalance: Records = {}
         self._rebalanced.clear()

@@ -18,7 +18,7 @@ from splitbrain.system_under_test.kafka import SYSTEM as KAFKA
 from splitbrain.system_under_test.kafka_metadata import PartitionState, broker_id, fetch_metadata
 from splitbrain.verdicts.fault_facts import STARTS_AGAIN, Verbs
 
-ALONE_S = 3.0
+SOLE_REPLICA_S = 3.0
 """How long the leader serves without followers."""
 NOTICE_S = 25.0
 """How long Kafka may take to notice the blocked port, and then the kill."""
@@ -38,18 +38,18 @@ class LastReplica:
         leader = nodes[0]
         leader_id = broker_id(leader)
         # Another broker reports the cluster's view, even when the leader is dead.
-        witness = next((node for node in self._nodes if node != leader), leader)
+        other_broker = next((node for node in self._nodes if node != leader), leader)
 
         await self._net.cut_port(links_of(nodes, self._nodes), self._members[leader].ports["peer"])
-        alone = await self._wait_for(witness, lambda partition: partition.in_sync == [leader_id])
+        alone = await self._wait_for(other_broker, lambda partition: partition.in_sync == [leader_id])
         if alone is None:
             return Evidence(f"{leader} never became the only in-sync replica", proven=False)
-        await asyncio.sleep(ALONE_S)
+        await asyncio.sleep(SOLE_REPLICA_S)
 
         await self._processes.kill(leader)
-        after_kill = await self._wait_for(witness, lambda partition: partition.leader != leader_id)
+        after_kill = await self._wait_for(other_broker, lambda partition: partition.leader != leader_id)
         if after_kill is None:
-            return Evidence(f"{leader} was killed, but {witness} still considers it the leader", proven=False)
+            return Evidence(f"{leader} was killed, but {other_broker} still considers it the leader", proven=False)
         successor = f"n{after_kill.leader}" if after_kill.leader > 0 else "no node"
         return Evidence(f"{leader} was killed as the only in-sync replica; the new leader is {successor}", proven=True)
 

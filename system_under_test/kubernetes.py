@@ -51,13 +51,13 @@ LEASE = sb.Option(
     choices=tuple(LEASE_TIMES),
 )
 LEASE_PATH = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-controller-manager"
-GIVING_UP = (1, 255)
+FATAL_EXIT_CODES = (1, 255)
 """The exit statuses of a program that gives up, after an error or a fatal line in its log. A panic exits with 2."""
 PROBE = "splitbrain-probe"
 """The Node that shows at the end of a run whether a manager works."""
 PROBE_S = 20.0
 """How long an API server may take to create or show that Node."""
-ASK_S = 0.8
+QUERY_TIMEOUT_S = 0.8
 """How long a program may take to respond to the harness, which itself waits for a second."""
 
 # The files of a node.
@@ -167,20 +167,20 @@ def make_signing_key(password: str) -> bytes:
 
 def fetch_etcd_status(node: sb.Node) -> sb.Status:
     """Return the status of a node's etcd."""
-    with sb.open_http(node, ASK_S, port="etcd", tls=sb.make_tls_context(node.members)) as http:
+    with sb.open_http(node, QUERY_TIMEOUT_S, port="etcd", tls=sb.make_tls_context(node.members)) as http:
         return etcd.read_status(http)
 
 
 def read_lease(node: sb.Node) -> tuple[int, str]:
     """Return the Lease's transition count and its holder. The cache serves this even without a quorum."""
-    with open_api(node, ASK_S) as api:
+    with open_api(node, QUERY_TIMEOUT_S) as api:
         lease = send_request(api, "GET", f"{LEASE_PATH}?resourceVersion=0")["spec"]
     # A manager calls itself HOSTNAME_UUID, and a container's host name is its node's name.
     holder, _, _ = lease["holderIdentity"].partition("_")
     return lease["leaseTransitions"], holder
 
 
-def find_missing(api: HTTPConnectionPool, *, is_new: bool) -> str:
+def explain_not_ready(api: HTTPConnectionPool, *, is_new: bool) -> str:
     """Return why an API server is not ready; "" if it is. A new cluster has yet to create two objects."""
     status, _ = sb.request_json(api, "GET", "/readyz")
     if status != HTTPStatus.OK:
@@ -253,16 +253,16 @@ class Kubernetes(sb.KeyValue):
         "generate",
         sb.LARGE_VALUE,
     }
-    varies = {"read": READ.choices}
+    hunt_options = {"read": READ.choices}
     guarantees = sb.GuaranteeTable(
         {"read": READ.choices},
         sb.stale_reads(read=["any"]),
-        sb.Break(
+        sb.AllowedViolation(
             guarantees="linearizability",
             reason="a cache need only be as new as what this client has seen",
             read=["not-older"],
         ),
-        sb.Break(
+        sb.AllowedViolation(
             guarantees="unique-ids",
             reason="a manager can lose the Lease before it notices, and the API server still accepts its writes",
             anomalies="duplicate-id",
@@ -281,19 +281,21 @@ class Kubernetes(sb.KeyValue):
         """
         return {
             "etcd": sb.Start(command=format_etcd_command(node, cluster), files=format_files(node, cluster)),
-            "apiserver": sb.Start(command=format_api_server_command(node), restarts=True, expected_exits=GIVING_UP),
+            "apiserver": sb.Start(
+                command=format_api_server_command(node), restarts=True, expected_exits=FATAL_EXIT_CODES
+            ),
             "manager": sb.Start(
-                command=format_manager_command(node, options["lease"]), restarts=True, expected_exits=GIVING_UP
+                command=format_manager_command(node, options["lease"]), restarts=True, expected_exits=FATAL_EXIT_CODES
             ),
         }
 
     def status(self, node: sb.Node) -> sb.Status:
         """Report whether the node's etcd is the leader, and whether Kubernetes is ready there."""
         status = fetch_etcd_status(node)
-        with open_api(node, ASK_S) as api:
+        with open_api(node, QUERY_TIMEOUT_S) as api:
             version = send_request(api, "GET", "/version")["gitVersion"].removeprefix("v")
-            missing = status.missing or find_missing(api, is_new=not node.members.formed)
-        return dataclasses.replace(status, missing=missing, version=version)
+            not_ready_reason = status.not_ready_reason or explain_not_ready(api, is_new=not node.members.formed)
+        return dataclasses.replace(status, not_ready_reason=not_ready_reason, version=version)
 
     async def find_stalled(self, cluster: Cluster) -> str:
         """Most workloads need no manager, and one that keeps exiting is restarted. So give the managers some work."""
@@ -323,8 +325,8 @@ class Kubernetes(sb.KeyValue):
     def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> KubernetesClient:
         return KubernetesClient(self, self.members_of(cluster), home, {**options, "session": ApiSession()})
 
-    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> ConfigMapStore:
-        return ConfigMapStore(open_api(node, deadline_s), read=options["read"], session=options["session"])
+    def connect(self, node: sb.Node, options: Mapping[str, Any], timeout_s: float) -> ConfigMapStore:
+        return ConfigMapStore(open_api(node, timeout_s), read=options["read"], session=options["session"])
 
 
 SYSTEM = Kubernetes()

@@ -82,7 +82,7 @@ def parse_revision(resource: Mapping[str, Any]) -> int:
 
 
 class ApiSession:
-    """What one client remembers when it moves to another API server.
+    """The state that a client retains when it switches to another API server.
 
     Attributes:
         newest: The highest resourceVersion that it has read or written.
@@ -175,7 +175,7 @@ class ConfigMapStore:
 
 
 def _build_config_map(key: str, text: str) -> dict[str, Any]:
-    # Without the nonce, writing the same value again would be skipped, and get no version of its own.
+    # Without the nonce, writing the same value again would be skipped, and get no new version.
     data = {"key": key, "text": text, "nonce": secrets.token_hex(8)}
     return {"metadata": {"name": encode_name(key)}, "data": data}
 
@@ -201,7 +201,7 @@ class KubernetesClient(WatchingClient):
         return [["put", key, parse_or_describe(resource["data"]["text"]), revision]]
 
     async def _read(self, op: Op, store: Any) -> Op:
-        """Also record how far the API server was. That distinguishes a lagging cache from a lost write."""
+        """Also record the API server's revision. That distinguishes a lagging cache from a lost write."""
         completion = await super()._read(op, store)
         if store.listed_at is None:
             return completion

@@ -55,7 +55,7 @@ class LocalEtcd:
     port: int
 
     def send_request(self, path: str, **body: Any) -> Any:
-        """Send one request on a connection of its own, and return the response."""
+        """Send one request on a new connection, and return the response."""
         with closing(HTTPConnection(self.host, self.port, timeout=REQUEST_TIMEOUT_S)) as connection:
             try:
                 connection.request("POST", f"/v3/{path}", json.dumps(body))
@@ -181,7 +181,7 @@ class Holder:
 
 
 class HolderServer(ThreadingTCPServer):
-    """Serves each connection on a thread of its own."""
+    """Serves each connection on a separate thread."""
 
     allow_reuse_address = True  # a restarted holder can listen immediately
     daemon_threads = True

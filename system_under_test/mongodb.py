@@ -71,35 +71,35 @@ GUARANTEES = sb.GuaranteeTable(
         "causal_sessions": CAUSAL_SESSIONS.choices,
         "read": ("primary", "auto", "replica"),
     },
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="durability linearizability read-your-writes transactions",
         reason="a primary acknowledges writes that only it has, and rolls them back if it is replaced",
         write_concern=["1"],
     ),
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="linearizability read-your-writes monotonic-reads",
         reason="a read may show writes that are rolled back later, or come from a deposed primary",
         read_concern=["local"],
     ),
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="linearizability",
         reason="a deposed primary serves reads until it steps down",
         read_concern=["snapshot", "majority"],
     ),
-    sb.Break(guarantees="linearizability", reason=SECONDARY_LAGS, read=["replica"]),
-    sb.Break(
+    sb.AllowedViolation(guarantees="linearizability", reason=SECONDARY_LAGS, read=["replica"]),
+    sb.AllowedViolation(
         guarantees="read-your-writes monotonic-reads",
         reason=SECONDARY_LAGS,
         causal_sessions=["off"],
         read=["auto", "replica"],
     ),
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="read-your-writes monotonic-reads",
         reason="a client may reach a deposed primary",
         causal_sessions=["off"],
         read_concern=["snapshot", "majority"],
     ),
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="transactions",
         reason="only read concern snapshot gives a transaction a single snapshot",
         read_concern=["majority", "local"],
@@ -195,18 +195,18 @@ class Mongodb(sb.KeyValue):
         "deposed": '"oldState":"PRIMARY"',
         "dropped": '"Rollback complete"',
     }
-    kept_directories = ("rollback",)
+    saved_directories = ("rollback",)
 
     options: tuple[sb.Option, ...] = (WRITE_CONCERN, READ_CONCERN, CAUSAL_SESSIONS, READ_OPTION)
     applies_in_order = True
     guarantees = GUARANTEES
     operations = sb.KeyValue.operations | {"txn", "delete", sb.LARGE_VALUE}
-    varies = {option.name: option.choices for option in options}
+    hunt_options = {option.name: option.choices for option in options}
     has_versions = False
     only_leader_answers = True
 
     def __init__(self) -> None:
-        self._operator_pools = Drivers(OPERATOR)
+        self._admin_pools = Drivers(OPERATOR)
         self._client_pools = Drivers(CLIENT)
 
     def check_plan(self, plan: Plan) -> None:
@@ -242,7 +242,7 @@ class Mongodb(sb.KeyValue):
         )
 
     def form(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:
-        """Tell the first node who the members are. It tells the others."""
+        """Initiate the replica set on the first node, which configures the others."""
         members = []
         for number, node in enumerate(cluster.nodes):
             members.append({"_id": number, "host": f"{node.host}:{node.ports['client']}"})
@@ -252,40 +252,42 @@ class Mongodb(sb.KeyValue):
             "settings": {"electionTimeoutMillis": ELECTION_TIMEOUT_MS, "heartbeatIntervalMillis": HEARTBEAT_MS},
         }
         with pymongo.timeout(OPERATOR_S):
-            self._operator_pools.get(cluster.nodes[0]).admin.command("replSetInitiate", configuration)
+            self._admin_pools.get(cluster.nodes[0]).admin.command("replSetInitiate", configuration)
 
     def prepare(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:
         """Create the clients' account and their collection on every node, and log in."""
-        everywhere = {"w": len(cluster.nodes)}
+        all_members = {"w": len(cluster.nodes)}
         with pymongo.timeout(OPERATOR_S):
             database = self._wait_for_primary(cluster)[DATABASE]
-            database.command("create", COLLECTION, writeConcern=everywhere)
+            database.command("create", COLLECTION, writeConcern=all_members)
             if cluster.password:
                 database.command(
-                    "createUser", CLIENT, pwd=cluster.password, roles=["readWrite"], writeConcern=everywhere
+                    "createUser", CLIENT, pwd=cluster.password, roles=["readWrite"], writeConcern=all_members
                 )
             for node in cluster.nodes:
                 self._client_pools.get(node).admin.command("ping")
 
     def status(self, node: sb.Node) -> sb.Status:
-        pool = self._operator_pools.get(node)
+        pool = self._admin_pools.get(node)
         with pymongo.timeout(STATUS_S):
             replica_set = pool.admin.command("replSetGetStatus")
             # A primary that has won its election catches up before it accepts writes.
-            leads = pool.admin.command("hello")["isWritablePrimary"]
+            is_primary = pool.admin.command("hello")["isWritablePrimary"]
             version = pool.server_info()["version"]
-        missing = []
+        reasons = []
         for member in replica_set["members"]:
             if member["stateStr"] not in ("PRIMARY", "SECONDARY"):
-                missing.append(f"it sees {member['name']} as {member['stateStr']}")
-        return sb.Status(is_leader=leads, term=replica_set["term"], missing=", ".join(missing), version=version)
+                reasons.append(f"it sees {member['name']} as {member['stateStr']}")
+        return sb.Status(
+            is_leader=is_primary, term=replica_set["term"], not_ready_reason=", ".join(reasons), version=version
+        )
 
     def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> KeyValueClient:
         """Give each client a session, which goes with it from node to node."""
         return super().client(cluster, home, {**options, "session": MongodbSession()}, seed)
 
-    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> MongodbStore:
-        """Behind a proxy, each client has pools of its own.
+    def connect(self, node: sb.Node, options: Mapping[str, Any], timeout_s: float) -> MongodbStore:
+        """Behind a proxy, each client has its own pools.
 
         After one broken connection, the driver stops a whole pool until it has heard from the node again. With shared
         pools, no operation would succeed during a fault between clients and servers.
@@ -296,7 +298,7 @@ class Mongodb(sb.KeyValue):
         home = servers[node.name]
         is_proxied = (home.host, home.ports["client"]) != (node.host, node.ports["client"])
         own_pools = Drivers(CLIENT) if is_proxied else None
-        return MongodbStore(self._client_pools, own_pools, servers, node, options, deadline_s)
+        return MongodbStore(self._client_pools, own_pools, servers, node, options, timeout_s)
 
     def find_servers(self, members: sb.Members) -> sb.Members:
         """Return the members at their own addresses, if these are a proxy's."""
@@ -309,13 +311,13 @@ class Mongodb(sb.KeyValue):
 
     async def close_clients(self) -> None:
         await asyncio.to_thread(self._client_pools.close)
-        await asyncio.to_thread(self._operator_pools.close)
+        await asyncio.to_thread(self._admin_pools.close)
 
     def _wait_for_primary(self, cluster: sb.Members) -> MongoClient[Any]:
         """Return the operator's pool for the node that accepts writes. The caller sets a time limit."""
         while True:
             for node in cluster.nodes:
-                pool = self._operator_pools.get(node)
+                pool = self._admin_pools.get(node)
                 if pool.admin.command("hello")["isWritablePrimary"]:
                     return pool
 

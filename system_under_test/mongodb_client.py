@@ -43,7 +43,7 @@ class Pools(Protocol):
 
 
 class MongodbSession:
-    """What a client has written or seen, as times of the cluster's logical clock.
+    """A client's causal session: its latest writes and reads, on the cluster's logical clock.
 
     A driver session belongs to one pool, and so to one node. These two times carry it over to another.
     """
@@ -77,7 +77,7 @@ class MongodbStore:
         own: Pools for this store alone, which then carry its operations; None if the shared ones do.
         home: The client's own node. Its `members` have the addresses that operations go to.
         options: The system's options, and the client's `MongodbSession` as "session".
-        deadline_s: How long a call may take.
+        timeout_s: How long a call may take.
 
     Attributes:
         served_by: The node that executed the last operation.
@@ -94,7 +94,7 @@ class MongodbStore:
         servers: sb.Members,
         home: sb.Node,
         options: Mapping[str, Any],
-        deadline_s: float,
+        timeout_s: float,
     ) -> None:
         self.served_by = home.name
         self._shared = shared
@@ -102,8 +102,8 @@ class MongodbStore:
         self._servers = servers
         self._home = home.name
         self._members = home.members
-        self._deadline_s = deadline_s
-        self._pauses = sb.Pauses(options, deadline_s)
+        self._timeout_s = timeout_s
+        self._pauses = sb.Pauses(options, timeout_s)
         self._session: MongodbSession = options["session"]
         self._write_concern = WRITE_CONCERNS[options["write_concern"]]
         self._read_concern: str = options["read_concern"]
@@ -153,15 +153,15 @@ class MongodbStore:
                     raise sb.Refused(_describe(error)) from error
                 raise
 
-    def transact(self, steps: Sequence[Any]) -> list[Any]:
-        """Run the steps as one transaction on the primary, and return them with what the reads returned."""
+    def transact(self, micro_ops: Sequence[Any]) -> list[Any]:
+        """Run the micro-operations as one transaction on the primary, and return them with their read results."""
         level = "snapshot" if self._read_concern == "linearizable" else self._read_concern
         with self._visit(self._find_primary(), is_causal=self._is_causal) as session:
             session.start_transaction(read_concern=ReadConcern(level), write_concern=self._write_concern)
             results = []
             try:
-                for f, key, argument in steps:
-                    value = _run_step(self._get_collection(session), session, f, str(key), argument)
+                for f, key, argument in micro_ops:
+                    value = _run_micro_op(self._get_collection(session), session, f, str(key), argument)
                     results.append([f, key, value])
                     self._pauses.wait()
             except errors.PyMongoError as error:  # without a commit, nothing happened
@@ -190,7 +190,7 @@ class MongodbStore:
         self.served_by = node
         pool = self._pools.get(self._members[node])
         try:
-            with pymongo.timeout(self._deadline_s), self._session.resume(pool, is_causal=is_causal) as session:
+            with pymongo.timeout(self._timeout_s), self._session.resume(pool, is_causal=is_causal) as session:
                 yield session
         except (errors.ConfigurationError, sb.Refused) as error:
             # The driver would use such a connection forever, although the member has long been serving.
@@ -225,8 +225,8 @@ def _build_update(text: str) -> dict[str, Any]:
     return {"$set": {"text": text}, "$inc": {"writes": 1}}
 
 
-def _run_step(documents: Collection[Any], session: ClientSession, f: str, key: str, argument: Any) -> Any:
-    """Run one step of a transaction ("r", "w" or an append), and return the value to record for it."""
+def _run_micro_op(documents: Collection[Any], session: ClientSession, f: str, key: str, argument: Any) -> Any:
+    """Run one micro-operation of a transaction ("r", "w" or an append), and return the value to record for it."""
     value = argument
     if f != "w":
         document = documents.find_one({"_id": key}, session=session)

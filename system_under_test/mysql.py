@@ -47,16 +47,18 @@ def list_guarantees(failover: str) -> sb.GuaranteeTable:
             "read": ("primary", "auto", "replica"),
             "isolation": ("serializable", "repeatable-read", "read-committed"),
         },
-        sb.Break(guarantees="linearizability transactions", reason=REPLICA_LAGS, read=["replica"]),
-        sb.Break(guarantees="read-your-writes monotonic-reads", reason=REPLICA_LAGS, read=["auto", "replica"]),
+        sb.AllowedViolation(guarantees="linearizability transactions", reason=REPLICA_LAGS, read=["replica"]),
+        sb.AllowedViolation(
+            guarantees="read-your-writes monotonic-reads", reason=REPLICA_LAGS, read=["auto", "replica"]
+        ),
         family.MIXED_SNAPSHOTS,
-        sb.Break(
+        sb.AllowedViolation(
             guarantees="durability linearizability transactions",
             reason="if no replica responds, the primary acknowledges unreplicated commits, which a failover loses",
             faults=failover,
             fall_back=["10s", "1s"],
         ),
-        sb.Break(
+        sb.AllowedViolation(
             guarantees="linearizability transactions read-your-writes monotonic-reads",
             reason="the old primary serves reads until it is stopped",
             faults=failover,
@@ -115,7 +117,7 @@ class SemiSynchronous(family.MysqlClients):
         "fell-back": "Timeout waiting for reply of binlog",
     }
     options = (READ_OPTION, family.ISOLATION, FALL_BACK)
-    varies = {**sb.Sql.varies, "fall_back": FALL_BACK.choices}
+    hunt_options = {**sb.Sql.hunt_options, "fall_back": FALL_BACK.choices}
 
     async def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:
         """Start read-only. Before the server accepts clients, it runs start.sql, which gives it its role."""
@@ -146,11 +148,11 @@ class SemiSynchronous(family.MysqlClients):
 
     def status(self, node: sb.Node) -> sb.Status:
         server, *sources = run_statements(node, STATUS, "SHOW REPLICA STATUS")
-        leads = not server["read_only"]
+        is_primary = not server["read_only"]
         return sb.Status(
-            is_leader=leads,
+            is_leader=is_primary,
             term=server["term"] or 0,
-            missing="" if leads else self._describe_broken_replication(sources),
+            not_ready_reason="" if is_primary else self._describe_broken_replication(sources),
             version=family.drop_version_suffix(server["version"]),
         )
 
@@ -179,7 +181,7 @@ class SemiSynchronous(family.MysqlClients):
         async with asyncio.timeout(OPERATOR_S):
             while True:
                 statuses = await self.statuses(cluster)
-                if not statuses[node.name].missing:
+                if not statuses[node.name].not_ready_reason:
                     return "rebuilt as a replica"
                 await asyncio.sleep(POLL_S)
 

@@ -1,4 +1,4 @@
-"""What MySQL, MariaDB and Galera have in common: the driver, the dialect, the accounts and the basic settings."""
+"""Shared by MySQL, MariaDB and Galera: the driver, the dialect, the accounts and the basic settings."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ MYSQL_SETTINGS = {
     "relay_log_recovery": "ON",  # after a crash, a replica fetches again what it had not applied
     "innodb_redo_log_capacity": "16M",  # the default of 100 MiB is slow to create
     "secure_file_priv": "NULL",  # no import and export of files; their default directory may not exist
-    "loose_mysqlx": "OFF",  # the X protocol would listen on a port of its own
+    "loose_mysqlx": "OFF",  # the X protocol would listen on another port
 }
 MARIADB_VERSIONS = {"10.11": sb.apt("mariadb-server", "galera-4", "rsync")}
 """One image serves both `mariadb` and `galera`. Galera copies a node's data with rsync."""
@@ -62,7 +62,7 @@ ISOLATION_LEVELS = {
     "read-committed": "monotonic-read-committed",
 }
 """The level that each value of --isolation guarantees."""
-MIXED_SNAPSHOTS = sb.Break(
+MIXED_SNAPSHOTS = sb.AllowedViolation(
     guarantees="transactions",
     reason="a transaction reads from its snapshot, but sees the newest version of the rows that it has changed",
     anomalies="non-monotonic-read",
@@ -202,9 +202,9 @@ class MysqlConnection:
         self._driver.close()
 
 
-def connect_if_primary(node: sb.Node, deadline_s: float) -> MysqlConnection | None:
+def connect_if_primary(node: sb.Node, timeout_s: float) -> MysqlConnection | None:
     """Return a client's connection to a node; None if the node is read-only. Raises if it rejects the connection."""
-    connection = MysqlConnection(node, deadline_s)
+    connection = MysqlConnection(node, timeout_s)
     with suppress(StatementError):
         [is_read_only] = connection.execute("SELECT @@read_only").fetchone()
         if not is_read_only:
@@ -222,15 +222,15 @@ class MysqlClients(sb.Sql):
     upsert = f"{INSERT} ON DUPLICATE KEY UPDATE v = %s, n = n + 1"
     append = f"{INSERT} ON DUPLICATE KEY UPDATE v = CONCAT(TRIM(TRAILING ']' FROM v), ', ', %s, ']'), n = n + 1"
 
-    def open(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float, writable: bool) -> MysqlConnection:
+    def open(self, node: sb.Node, options: Mapping[str, Any], timeout_s: float, writable: bool) -> MysqlConnection:
         """Connect. Clients try their own node first, so that some of them stay with an isolated primary."""
         if not writable:
-            return MysqlConnection(node, deadline_s)
+            return MysqlConnection(node, timeout_s)
         others = [other for other in node.members.nodes if other is not node]
         problem = ""
         for candidate in [node, *others]:
             try:
-                connection = connect_if_primary(candidate, deadline_s)
+                connection = connect_if_primary(candidate, timeout_s)
             except pymysql.Error as error:
                 problem = problem or f"; {candidate.name}: {error}"
                 continue

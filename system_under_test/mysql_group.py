@@ -52,19 +52,19 @@ GUARANTEES = sb.GuaranteeTable(
         "read": ("primary", "auto", "replica"),
         "isolation": ("serializable", "repeatable-read", "read-committed"),
     },
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="linearizability transactions read-your-writes monotonic-reads",
         reason="a member serves reads from its local state, which may lag",
         consistency=["before-on-primary-failover", "eventual"],
         read=["replica"],
     ),
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="read-your-writes monotonic-reads",
         reason="a member serves reads from its local state, which may lag",
         consistency=["before-on-primary-failover", "eventual"],
         read=["auto"],
     ),
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="linearizability transactions read-your-writes monotonic-reads",
         reason="an expelled member still serves reads",
         consistency=["after", "before-on-primary-failover", "eventual"],
@@ -80,7 +80,7 @@ def format_address(node: sb.Node) -> str:
     return f"{node.host}:{node.ports['client']}"
 
 
-async def operate(node: sb.Node, *statements: str) -> list[dict[str, Any]]:
+async def run_as_admin(node: sb.Node, *statements: str) -> list[dict[str, Any]]:
     """Run statements as the operator, and return their rows. A server that is starting gets time for that."""
     async with asyncio.timeout(JOIN_S):
         while True:
@@ -91,13 +91,13 @@ async def operate(node: sb.Node, *statements: str) -> list[dict[str, Any]]:
     return await asyncio.to_thread(family.run_statements, node, *statements, timeout_s=JOIN_S)
 
 
-async def bootstrap_group(founder: sb.Node, cluster: sb.Members) -> None:
+async def bootstrap_group(bootstrap_node: sb.Node, cluster: sb.Members) -> None:
     """Bootstrap the group on one node, and let the others join, one by one. None of them may be in a group."""
     bootstrap = "SET GLOBAL group_replication_bootstrap_group"
-    await operate(founder, f"{bootstrap} = ON", "START GROUP_REPLICATION", f"{bootstrap} = OFF")
+    await run_as_admin(bootstrap_node, f"{bootstrap} = ON", "START GROUP_REPLICATION", f"{bootstrap} = OFF")
     for node in cluster.nodes:
-        if node is not founder:
-            await operate(node, "START GROUP_REPLICATION")
+        if node is not bootstrap_node:
+            await run_as_admin(node, "START GROUP_REPLICATION")
 
 
 async def find_most_advanced(cluster: sb.Members) -> sb.Node:
@@ -105,9 +105,9 @@ async def find_most_advanced(cluster: sb.Members) -> sb.Node:
     best = cluster.nodes[0]
     best_commits = ""
     for node in cluster.nodes:
-        [received] = await operate(node, RECEIVED)
+        [received] = await run_as_admin(node, RECEIVED)
         commits = received["commits"]
-        [comparison] = await operate(node, f"SELECT GTID_SUBSET('{commits}', '{best_commits}') AS is_behind")
+        [comparison] = await run_as_admin(node, f"SELECT GTID_SUBSET('{commits}', '{best_commits}') AS is_behind")
         if not comparison["is_behind"]:
             best = node
             best_commits = commits
@@ -140,7 +140,7 @@ class MysqlGroup(family.MysqlClients):
     }
 
     options = (READ_OPTION, family.ISOLATION, CONSISTENCY)
-    varies = {**sb.Sql.varies, "consistency": CONSISTENCY.choices}
+    hunt_options = {**sb.Sql.hunt_options, "consistency": CONSISTENCY.choices}
     guarantees = GUARANTEES
 
     def __init__(self) -> None:
@@ -206,24 +206,28 @@ class MysqlGroup(family.MysqlClients):
         version = family.drop_version_suffix(server["version"])
         own = next((member for member in members if member["is_self"]), None)
         if own is None or own["state"] not in ("ONLINE", "RECOVERING"):
-            return sb.Status(is_leader=False, missing="it is in no group", version=version)
+            return sb.Status(is_leader=False, not_ready_reason="it is in no group", version=version)
 
-        leads = own["role"] == "PRIMARY" and not server["read_only"]
+        is_primary = own["role"] == "PRIMARY" and not server["read_only"]
         reachable = [member for member in members if member["state"] != "UNREACHABLE"]
         if 2 * len(reachable) <= len(members):
-            return sb.Status(is_leader=leads, missing="it reaches no majority of its group", version=version)
+            return sb.Status(
+                is_leader=is_primary, not_ready_reason="it reaches no majority of its group", version=version
+            )
 
         online = [member for member in members if member["state"] == "ONLINE"]
-        missing = ""
+        not_ready_reason = ""
         if len(online) < len(node.members.nodes):
-            missing = f"it sees only {len(online)} of the members online"
+            not_ready_reason = f"it sees only {len(online)} of the members online"
         _, _, view_number = (own["view_id"] or "").rpartition(":")  # such as "17982674581234567:3"
-        return sb.Status(is_leader=leads, term=int(view_number or 1), missing=missing, version=version)
+        return sb.Status(
+            is_leader=is_primary, term=int(view_number or 1), not_ready_reason=not_ready_reason, version=version
+        )
 
     def open(
-        self, node: sb.Node, options: Mapping[str, Any], deadline_s: float, writable: bool
+        self, node: sb.Node, options: Mapping[str, Any], timeout_s: float, writable: bool
     ) -> family.MysqlConnection:
-        connection = super().open(node, options, deadline_s, writable)
+        connection = super().open(node, options, timeout_s, writable)
         level = options["consistency"].replace("-", "_")
         try:
             connection.execute("SET group_replication_consistency = %s", [level])
@@ -262,11 +266,11 @@ class MysqlGroup(family.MysqlClients):
         self._staying_out.update(node.name for node in outside)
         await asyncio.gather(*(node.restart() for node in outside))
         if len(outside) == len(cluster.nodes):
-            founder = await find_most_advanced(cluster)
-            await bootstrap_group(founder, cluster)
+            bootstrap_node = await find_most_advanced(cluster)
+            await bootstrap_group(bootstrap_node, cluster)
             return
         for node in outside:
-            await operate(node, "START GROUP_REPLICATION")
+            await run_as_admin(node, "START GROUP_REPLICATION")
 
 
 SYSTEM = MysqlGroup()

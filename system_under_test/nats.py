@@ -48,14 +48,14 @@ FSYNC = sb.Option(
 )
 GUARANTEES = sb.GuaranteeTable(
     {"read": READ.choices, "fsync": FSYNC.choices},
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="durability linearizability read-your-writes monotonic-reads",
         reason="writes are acknowledged before they are on disk",
         faults="power",
         fsync=["2m"],
     ),
     sb.stale_reads(read=["direct"]),
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="linearizability read-your-writes monotonic-reads",
         reason="a leader serves reads without confirming its leadership",
         faults="partition pause nats-step-down",
@@ -144,12 +144,12 @@ class NatsStore:
         direct: Whether any replica may serve a read, instead of the leader alone.
     """
 
-    def __init__(self, connection: Any, direct: bool, deadline_s: float, bucket: str = BUCKET) -> None:
+    def __init__(self, connection: Any, direct: bool, timeout_s: float, bucket: str = BUCKET) -> None:
         # JetStream derives these two from the name of the bucket.
         self.stream = f"KV_{bucket}"
         self.subject_prefix = f"$KV.{bucket}."
         self.connection = connection
-        self.jetstream = connection.jetstream(timeout=deadline_s)
+        self.jetstream = connection.jetstream(timeout=timeout_s)
         self.direct = direct
 
     async def get(self, key: str) -> tuple[str | None, int]:
@@ -224,7 +224,7 @@ class Nats(sb.KeyValue):
     events = {"elected": "JetStream cluster new stream leader"}
 
     options: tuple[sb.Option, ...] = (READ, FSYNC)
-    varies = {"read": READ.choices, "fsync": FSYNC.choices}
+    hunt_options = {"read": READ.choices, "fsync": FSYNC.choices}
     operations = sb.KeyValue.operations | {"delete", "send", "assign", "poll", "drain", sb.LARGE_VALUE}
     value_bytes_max = 750_000  # a message may have 1 MiB, and the leader returns it in Base64
     applies_in_order = True
@@ -263,7 +263,7 @@ class Nats(sb.KeyValue):
             # An isolated leader keeps claiming leadership for a long time. The report has no term, but a successor has
             # more writes.
             term=find_stream(jetstream).get("state", {}).get("last_seq", 0),
-            missing=health.get("error", ""),
+            not_ready_reason=health.get("error", ""),
             version=server["version"],
         )
 
@@ -291,7 +291,7 @@ class Nats(sb.KeyValue):
     async def read_replica(self, node: sb.Node, keys: Sequence[str], options: Mapping[str, Any]) -> dict[str, Any]:
         """Read from the leader, which `make_leader` has made this node."""
         async with await dial(node) as connection:
-            store = NatsStore(connection, direct=False, deadline_s=2)
+            store = NatsStore(connection, direct=False, timeout_s=2)
             results = await asyncio.gather(*map(store.get_latest, keys))
             stream = await store.jetstream.stream_info(STREAM)
         if stream.cluster.leader != node.name:
@@ -303,11 +303,9 @@ class Nats(sb.KeyValue):
         await create_bucket(cluster)
         await asyncio.gather(*(sync_data(node) for node in cluster.nodes))
 
-    async def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> NatsStore:
+    async def connect(self, node: sb.Node, options: Mapping[str, Any], timeout_s: float) -> NatsStore:
         connection = await dial(node)
-        return NatsStore(
-            connection, direct=options["read"] == "direct", deadline_s=deadline_s, bucket=node.members.name
-        )
+        return NatsStore(connection, direct=options["read"] == "direct", timeout_s=timeout_s, bucket=node.members.name)
 
     async def step_down(self, cluster: sb.Members, node: sb.Node) -> str:
         """Ask the stream's leader to hand over to another replica.

@@ -49,14 +49,14 @@ GUARANTEES = sb.GuaranteeTable(
         "read": ("primary", "auto", "replica"),
         "isolation": ("serializable", "repeatable-read", "read-committed"),
     },
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="durability linearizability transactions read-your-writes monotonic-reads",
         reason="the primary acknowledges unreplicated commits, which are lost when a standby takes over",
         faults="partition kill pause",
         replication=["async"],
     ),
-    sb.Break(guarantees="linearizability transactions", reason=STANDBY_LAGS, read=["replica"]),
-    sb.Break(guarantees="read-your-writes monotonic-reads", reason=STANDBY_LAGS, read=["auto", "replica"]),
+    sb.AllowedViolation(guarantees="linearizability transactions", reason=STANDBY_LAGS, read=["replica"]),
+    sb.AllowedViolation(guarantees="read-your-writes monotonic-reads", reason=STANDBY_LAGS, read=["auto", "replica"]),
     isolation=ISOLATION_LEVELS,
 )
 
@@ -176,7 +176,7 @@ class Patroni(PostgresClients):
     }
 
     options = (*sb.Sql.options, REPLICATION, ETCD_API)
-    varies = {**sb.Sql.varies, "replication": ("sync", "async"), "etcd_api": ("v3", "v2")}
+    hunt_options = {**sb.Sql.hunt_options, "replication": ("sync", "async"), "etcd_api": ("v3", "v2")}
     guarantees = GUARANTEES
 
     def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> dict[str, sb.Start]:
@@ -199,25 +199,25 @@ class Patroni(PostgresClients):
     def status(self, node: sb.Node) -> sb.Status:
         """Query Patroni's REST API."""
         _, response = sb.request_json(sb.open_http(node, timeout_s=1, port="rest"), "GET", "/patroni")
-        leads = response["role"] in ("master", "primary")  # Patroni 4 says "primary"
+        is_primary = response["role"] in ("master", "primary")  # Patroni 4 says "primary"
         followers = response.get("replication", ())
 
-        missing = ""
-        if leads and len(followers) < len(node.members.nodes) - 1:
-            missing = "not every standby follows"
-        elif leads and not node.members.formed and lacks_synchronous_standby(node):
-            missing = "no standby is synchronous yet"
+        not_ready_reason = ""
+        if is_primary and len(followers) < len(node.members.nodes) - 1:
+            not_ready_reason = "not every standby follows"
+        elif is_primary and not node.members.formed and is_synchronous_standby_missing(node):
+            not_ready_reason = "no standby is synchronous yet"
         elif response["state"] != "running":
-            missing = f"PostgreSQL is {response['state']}"
+            not_ready_reason = f"PostgreSQL is {response['state']}"
         return sb.Status(
-            is_leader=leads,
+            is_leader=is_primary,
             term=int(response.get("timeline", 0)),
-            missing=missing,
+            not_ready_reason=not_ready_reason,
             version=response["patroni"]["version"],
         )
 
 
-def lacks_synchronous_standby(leader: sb.Node) -> bool:
+def is_synchronous_standby_missing(leader: sb.Node) -> bool:
     """Whether Patroni is in synchronous mode, and has not chosen its standby yet. Until then it cannot fail over."""
     http = sb.open_http(leader, timeout_s=1, port="rest")
     _, settings = sb.request_json(http, "GET", "/config")

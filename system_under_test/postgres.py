@@ -94,56 +94,56 @@ GUARANTEES = sb.GuaranteeTable(
         "read": ("primary", "auto", "replica"),
         "isolation": ("serializable", "repeatable-read", "read-committed"),
     },
-    sb.Break(guarantees="linearizability", reason=STANDBY_LAGS, read=["replica"]),
-    sb.Break(
+    sb.AllowedViolation(guarantees="linearizability", reason=STANDBY_LAGS, read=["replica"]),
+    sb.AllowedViolation(
         guarantees="read-your-writes monotonic-reads",
         reason="a commit does not wait until standbys have applied it",
         read=["auto", "replica"],
         replication=["async", "quorum"],
     ),
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="monotonic-reads",
         reason="one standby applies a commit before another does",
         read=["auto", "replica"],
     ),
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="durability linearizability transactions read-your-writes monotonic-reads",
         reason="a commit does not wait until it is in the log on disk, and a killed server loses the last ones",
         faults="kill power postgres-failover",
         synchronous_commit=["off"],
     ),
-    sb.Break(guarantees="transactions", reason=STANDBY_LAGS, read=["replica"]),
-    sb.Break(
+    sb.AllowedViolation(guarantees="transactions", reason=STANDBY_LAGS, read=["replica"]),
+    sb.AllowedViolation(
         guarantees="durability linearizability transactions",
         reason="the primary acknowledges unreplicated commits, which are lost when a standby is promoted",
         faults="postgres-failover",
         replication=["async"],
     ),
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="durability linearizability transactions",
         reason="a commit that is cancelled while it waits for standbys succeeds without them",
         faults="postgres-failover",
         slow_statement=["cancel"],
     ),
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="read-your-writes",
         reason=STANDBY_LAGS,
         read=["auto", "replica"],
         slow_statement=["cancel"],
     ),
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="read-your-writes",
         reason=STANDBY_LAGS,
         read=["auto", "replica"],
         synchronous_commit=["off", "mixed"],
     ),
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="durability linearizability transactions",
         reason="some commits do not wait for standbys",
         faults="postgres-failover",
         synchronous_commit=["mixed"],
     ),
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="linearizability transactions",
         reason="the old primary serves reads until it is stopped",
         faults="postgres-failover",
@@ -228,7 +228,7 @@ class PostgresClients(sb.Sql):
 
     applies_in_order = True
 
-    def open(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float, writable: bool) -> Any:
+    def open(self, node: sb.Node, options: Mapping[str, Any], timeout_s: float, writable: bool) -> Any:
         """Connect. Clients try their own node first, so that some of them stay with an isolated primary."""
         candidates = [node]
         if writable:
@@ -240,7 +240,7 @@ class PostgresClients(sb.Sql):
             candidates,
             target_session_attrs="read-write" if writable else "any",  # with "read-write", libpq skips standbys
             connect_timeout=2,  # for each node; libpq allows no less
-            tcp_user_timeout=int(deadline_s * 1000),
+            tcp_user_timeout=int(timeout_s * 1000),
             application_name="client",
             options=session_settings,
         )
@@ -347,8 +347,8 @@ class Postgres(PostgresClients):
     }
 
     options = (*sb.Sql.options, REPLICATION, SYNCHRONOUS_COMMIT, SLOW_STATEMENT)
-    varies = {
-        **sb.Sql.varies,
+    hunt_options = {
+        **sb.Sql.hunt_options,
         "replication": ("remote-apply", "quorum", "async"),
         "synchronous_commit": ("on", "mixed", "off"),
         "slow_statement": SLOW_STATEMENT.choices,
@@ -420,13 +420,13 @@ class Postgres(PostgresClients):
 
     def status(self, node: sb.Node) -> sb.Status:
         is_standby, version, state, timeline = run_query(node, STATUS)
-        missing = ""
+        not_ready_reason = ""
         if is_standby and state != "streaming":
-            missing = "it does not follow a primary"
+            not_ready_reason = "it does not follow a primary"
         return sb.Status(
             is_leader=not is_standby,
             term=int(timeline, 16),
-            missing=missing,
+            not_ready_reason=not_ready_reason,
             version=version.split()[0],  # "17.2 (Debian 17.2-1)"
         )
 
@@ -473,7 +473,7 @@ class Postgres(PostgresClients):
 
 
 def count_received_bytes(standby: sb.Node) -> int:
-    """Ask a standby how far it has received the primary's log."""
+    """Query how far a standby has received the primary's log."""
     [received] = run_query(standby, RECEIVED_BYTES)
     return int(received)
 

@@ -24,7 +24,7 @@ STATUS_S = 1
 """How long a program may take to report its status."""
 WAIT_MS = 1000
 """How long a write waits for replicas, with `--replication wait`."""
-SET_IF_SAME = """
+COMPARE_AND_SET = """
 if (redis.call('get', KEYS[1]) or '') ~= ARGV[2] then return false end
 return redis.call('set', KEYS[1], ARGV[1])
 """
@@ -56,23 +56,23 @@ FSYNC = sb.Option(
     help="when the log is synced to disk (appendfsync)",
     choices=("always", "everysec", "no"),
 )
-BROKEN_BY_LOST_WRITES = "durability linearizability read-your-writes monotonic-reads"
+VIOLATED_BY_LOST_WRITES = "durability linearizability read-your-writes monotonic-reads"
 GUARANTEES = sb.GuaranteeTable(
     {"replication": REPLICATION.choices, "fsync": FSYNC.choices},
-    sb.Break(
-        guarantees=BROKEN_BY_LOST_WRITES,
+    sb.AllowedViolation(
+        guarantees=VIOLATED_BY_LOST_WRITES,
         reason="writes are acknowledged before they are on disk",
         faults="power",
         fsync=["everysec", "no"],
     ),
-    sb.Break(
-        guarantees=BROKEN_BY_LOST_WRITES,
+    sb.AllowedViolation(
+        guarantees=VIOLATED_BY_LOST_WRITES,
         reason="a deposed primary keeps serving, and Sentinel may promote a replica that lacks writes, even with WAIT",
         faults="partition kill pause power",
         needs_replicas=True,
     ),
-    sb.Break(
-        guarantees=BROKEN_BY_LOST_WRITES,
+    sb.AllowedViolation(
+        guarantees=VIOLATED_BY_LOST_WRITES,
         reason="while the log is being synced, writes are acknowledged before they are in the file",
         faults="kill",
         fsync=["everysec"],
@@ -112,10 +112,10 @@ class RedisStore:
         served_by: The node that executed the last operation.
     """
 
-    def __init__(self, node: sb.Node, replicas: int, deadline_s: float) -> None:
+    def __init__(self, node: sb.Node, replicas: int, timeout_s: float) -> None:
         self.node = node
         self.replicas = replicas
-        self.deadline_s = deadline_s
+        self.timeout_s = timeout_s
         self.served_by = node.name
         self.connections: dict[tuple[str, str], Any] = {}  # by the names of node and port
 
@@ -130,7 +130,7 @@ class RedisStore:
             primary, is_written = self.send(name, lambda server: server.set(name, text))
         else:
             number_of_keys = 1
-            arguments = (SET_IF_SAME, number_of_keys, name, text, version)
+            arguments = (COMPARE_AND_SET, number_of_keys, name, text, version)
             primary, is_written = self.send(name, lambda server: server.eval(*arguments))
         if not is_written:
             return None
@@ -200,7 +200,7 @@ class RedisStore:
     def connect(self, node: sb.Node, port: str) -> Any:
         """Return the connection to the named port of a node, and open it if there is none."""
         if (node.name, port) not in self.connections:
-            self.connections[node.name, port] = dial(node, port, self.deadline_s)
+            self.connections[node.name, port] = dial(node, port, self.timeout_s)
         return self.connections[node.name, port]
 
 
@@ -274,7 +274,7 @@ class Redis(sb.KeyValue):
     }
 
     options = (REPLICATION, FSYNC)
-    varies = {"replication": REPLICATION.choices, "fsync": FSYNC.choices}
+    hunt_options = {"replication": REPLICATION.choices, "fsync": FSYNC.choices}
     operations = sb.KeyValue.operations | {"delete", sb.LARGE_VALUE}
     has_versions = False
     only_leader_answers = True
@@ -314,7 +314,7 @@ class Redis(sb.KeyValue):
         with dial(node, "client", STATUS_S) as server, dial(node, "sentinel", STATUS_S) as sentinel:
             info = server.info()
             group = sentinel.sentinel_master(GROUP)
-        leads = info["role"] == "master"
+        is_primary = info["role"] == "master"
         version = info["redis_version"]
 
         # A replica reports the primary that it follows. A primary lacks these fields, so its own address is used.
@@ -322,22 +322,26 @@ class Redis(sb.KeyValue):
         known_port = info.get("master_port", node.ports["client"])
         if (group["ip"], group["port"]) != (known_host, known_port):
             # Term 0 ranks a deposed primary below its successor.
-            return sb.Status(is_leader=leads, term=0, missing="its Sentinel names another primary", version=version)
+            return sb.Status(
+                is_leader=is_primary, term=0, not_ready_reason="its Sentinel names another primary", version=version
+            )
 
-        missing = ""
-        if not leads and info["master_link_status"] != "up":
-            missing = "it does not follow the primary"
+        not_ready_reason = ""
+        if not is_primary and info["master_link_status"] != "up":
+            not_ready_reason = "it does not follow the primary"
         elif group["flags"] != "master":
-            missing = f"its Sentinel flags the primary as {group['flags']}"
+            not_ready_reason = f"its Sentinel flags the primary as {group['flags']}"
         elif group["num-other-sentinels"] < len(node.members.nodes) - 1:
-            missing = "its Sentinel does not know all others"
-        return sb.Status(is_leader=leads, term=group["config-epoch"], missing=missing, version=version)
+            not_ready_reason = "its Sentinel does not know all others"
+        return sb.Status(
+            is_leader=is_primary, term=group["config-epoch"], not_ready_reason=not_ready_reason, version=version
+        )
 
-    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> RedisStore:
+    def connect(self, node: sb.Node, options: Mapping[str, Any], timeout_s: float) -> RedisStore:
         replicas = 0
         if options["replication"] == "wait":
             replicas = len(node.members.nodes) // 2  # with the primary, these are a majority
-        return RedisStore(node, replicas=replicas, deadline_s=deadline_s)
+        return RedisStore(node, replicas=replicas, timeout_s=timeout_s)
 
     def read_replica(self, node: sb.Node, keys: Sequence[str], options: Mapping[str, Any]) -> dict[str, Any]:
         with dial(node, "client", STATUS_S) as server:

@@ -24,7 +24,7 @@ READ = sb.Option(
 )
 """A custom option. It becomes the flag --read, and is passed to `start` and `connect` as `options["read"]`."""
 
-WRITE_IF_SAME = """
+COMPARE_AND_SET = """
 if (redis.call('get', KEYS[1]) or '') ~= ARGV[2] then return 0 end
 redis.call('set', KEYS[1], ARGV[1])
 return 1
@@ -112,7 +112,7 @@ class SkeletonStore:
             self.send_command(self.primary, "SET", key, text)
             return True
         response = self.send_command(
-            self.primary, "EVAL", WRITE_IF_SAME, "1", key, text, version
+            self.primary, "EVAL", COMPARE_AND_SET, "1", key, text, version
         )  # "1": the number of keys
         if response == "1":
             return True
@@ -183,22 +183,22 @@ class Skeleton(sb.KeyValue):
         """Return the node's role and readiness. An exception means that the node is not responding."""
         with closing(SkeletonConnection(node, timeout_s=1.0)) as connection:
             info = connection.send_command("INFO") or ""
-        facts = {}
+        fields = {}
         for line in info.splitlines():  # such as "role:master"
             name, _, value = line.partition(":")
-            facts[name] = value
+            fields[name] = value
 
-        leads = facts["role"] == "master"
-        missing = ""  # why the node is not ready; the test starts once this is empty on all nodes
-        if not leads and facts["master_link_status"] != "up":
-            missing = "it does not follow the primary"
-        return sb.Status(is_leader=leads, missing=missing, version=facts["redis_version"])
+        is_primary = fields["role"] == "master"
+        not_ready_reason = ""  # why the node is not ready; the test starts once this is empty on all nodes
+        if not is_primary and fields["master_link_status"] != "up":
+            not_ready_reason = "it does not follow the primary"
+        return sb.Status(is_leader=is_primary, not_ready_reason=not_ready_reason, version=fields["redis_version"])
 
-    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> SkeletonStore:
+    def connect(self, node: sb.Node, options: Mapping[str, Any], timeout_s: float) -> SkeletonStore:
         """Create the store for a client that is assigned to `node`. With `--read replica`, it reads from that node."""
         primary = node.members.nodes[0]
         reader = node if options["read"] == "replica" else primary
-        return SkeletonStore(reader=reader, primary=primary, timeout_s=deadline_s)
+        return SkeletonStore(reader=reader, primary=primary, timeout_s=timeout_s)
 
 
 SYSTEM = Skeleton()

@@ -68,7 +68,7 @@ SNAPSHOT_COUNT = sb.Option(
     name="snapshot_count",
     default=100_000,
     help="transactions between two snapshots, at most",
-    least=2,
+    minimum=2,
 )
 READ = sb.Option(
     name="read",
@@ -79,7 +79,7 @@ READ = sb.Option(
 GUARANTEES = sb.GuaranteeTable(
     {"read": READ.choices},
     sb.stale_reads(read=["local"]),
-    sb.Break(
+    sb.AllowedViolation(
         guarantees="linearizability read-your-writes monotonic-reads",
         reason="sync is not a quorum operation, so a deposed leader may still serve reads",
         faults="partition pause",
@@ -91,10 +91,10 @@ GUARANTEES = sb.GuaranteeTable(
 class ZooKeeperStore:
     """A session with one node. A key's version is its znode's plus one, so that 0 can mean that there is none."""
 
-    def __init__(self, session: Any, read: str, deadline_s: float) -> None:
+    def __init__(self, session: Any, read: str, timeout_s: float) -> None:
         self.session = session
         self.read = read
-        self.deadline_s = deadline_s
+        self.timeout_s = timeout_s
 
     def get(self, key: str) -> tuple[str | None, int]:
         """Read in the mode that `--read` selects."""
@@ -160,7 +160,7 @@ class ZooKeeperStore:
 
     def wait(self, request: Any) -> Any:
         """Return the response to a request. Only the driver's asynchronous calls can have a timeout."""
-        return request.get(timeout=self.deadline_s)
+        return request.get(timeout=self.timeout_s)
 
     def close(self) -> None:
         self.session.stop()
@@ -174,7 +174,7 @@ def parse_status(response: str) -> sb.Status:
         name, _, value = line.partition(": ")
         facts[name] = value
     if "Mode" not in facts:
-        return sb.Status(is_leader=False, missing="it is not part of a quorum")
+        return sb.Status(is_leader=False, not_ready_reason="it is not part of a quorum")
     version, _, _build = facts["Zookeeper version"].partition("-")
     return sb.Status(
         is_leader=facts["Mode"] in ("leader", "standalone"),
@@ -233,7 +233,7 @@ class ZooKeeper(sb.KeyValue):
     }
 
     options: tuple[sb.Option, ...] = (READ, SNAPSHOT_COUNT)
-    varies = {"read": READ.choices, "snapshot_count": (100, 100_000)}
+    hunt_options = {"read": READ.choices, "snapshot_count": (100, 100_000)}
     operations = sb.KeyValue.operations | {"delete", sb.LARGE_VALUE}
     value_bytes_max = 250_000  # it allows 1 MiB, but keeps all values and many copies of them in our small heap
     has_versions = False  # each znode counts its own versions, so they do not order writes to different keys
@@ -276,16 +276,16 @@ class ZooKeeper(sb.KeyValue):
             with connection.makefile(encoding="utf-8") as response:
                 return parse_status(response.read())
 
-    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> ZooKeeperStore:
+    def connect(self, node: sb.Node, options: Mapping[str, Any], timeout_s: float) -> ZooKeeperStore:
         address = f"{node.host}:{node.ports['client']}"
         session = KazooClient(address, **node.members.login)  # it reconnects, but never repeats a request
-        session.start(timeout=deadline_s / 2)  # a session that came after the deadline would never be closed
-        return ZooKeeperStore(session, read=options["read"], deadline_s=deadline_s)
+        session.start(timeout=timeout_s / 2)  # a session that came after the deadline would never be closed
+        return ZooKeeperStore(session, read=options["read"], timeout_s=timeout_s)
 
     def read_replica(self, node: sb.Node, keys: Sequence[str], options: Mapping[str, Any]) -> dict[str, str]:
         """A server serves reads from its own copy."""
         texts = {}
-        with closing(self.connect(node, options, deadline_s=2)) as store:
+        with closing(self.connect(node, options, timeout_s=2)) as store:
             requests = {key: store.session.get_async(f"/{key}") for key in keys}
             for key, request in requests.items():
                 with suppress(NoNodeError):

@@ -1,4 +1,4 @@
-"""Marks for what a test needs beyond Python, and the settings that all tests share.
+"""Marks for the resources that a test needs, and the settings that all tests share.
 
 A test marked `docker` needs a Docker engine, one marked `browser` needs Chromium, and so on; README.md lists the marks.
 If the resource is missing, the test is skipped with the reason. With `SPLITBRAIN_NO_SKIPS=1`, as in `.ci/run`, it fails
@@ -8,11 +8,11 @@ include the histories that others recorded. A resource is looked for only when a
 A test marked `torture` takes minutes. Only `make torture` runs it; other sessions list it in their summary.
 
 A test has TEST_S seconds, including set-up and tear-down (LONG_TEST_S with the mark `torture`). So a test that hangs
-fails with a traceback, and nobody has to end the job.
+fails with a traceback, and does not stall the job.
 
 A busy machine must not fail a test. So the budgets of checkers count CPU time in this process, unless the test is
-marked `real_time`, and property tests have no deadline. They draw the same cases every time, except that `make torture`
-draws new ones for as long as its time allows (support/torture.py).
+marked `real_time`, and property tests have no deadline. They generate the same cases every time, except that `make
+torture` generates new ones for as long as its time allows (support/torture.py).
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ sys.meta_path.insert(0, RejectsOldNames())
 def docker_missing() -> str | None:
     """Why no Docker engine can be used, or None.
 
-    A child process asks: if no engine answers, the SDK leaks a socket, and that would be an error in this process.
+    A child process checks: if no engine responds, the SDK leaks a socket, and that would be an error in this process.
     """
     program = f"import docker; docker.from_env(timeout={ENGINE_ANSWER_S}).ping()"
     timeout_s = 3 * ENGINE_ANSWER_S
@@ -116,7 +116,7 @@ def browser_missing() -> str | None:
 
 @functools.cache
 def namespaces_missing() -> str | None:
-    """Why no network namespace can be made, or None."""
+    """Why no network namespace can be created, or None."""
     from splitbrain.harness.environments.local.namespaces import why_no_namespaces
 
     return why_no_namespaces() or None
@@ -124,7 +124,7 @@ def namespaces_missing() -> str | None:
 
 @functools.cache
 def user_namespaces_missing() -> str | None:
-    """Why no user namespace can be made, or None."""
+    """Why no user namespace can be created, or None."""
     from splitbrain.harness.environments.local.namespaces import can_enter_user_namespace
 
     return None if can_enter_user_namespace() else "this kernel allows no user namespaces"
@@ -189,7 +189,7 @@ def corpus_missing() -> str | None:
 for name in ("SPLITBRAIN_STORE", "SPLITBRAIN_SEED", "COLUMNS", "NO_COLOR", "FORCE_COLOR"):
     os.environ.pop(name, None)
 
-# A test that calls make is no part of the make that started the tests.
+# A test that calls make is not part of the make that started the tests.
 for name in ("MAKEFLAGS", "MAKELEVEL", "SIDE_BY_SIDE"):
     os.environ.pop(name, None)
 
@@ -239,14 +239,14 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_auto_num_workers() -> int:
-    """One worker for each core that this process may use. By itself, xdist counts the machine's physical cores."""
+    """One worker for each core that this process may use. By default, xdist counts the machine's physical cores."""
     if hasattr(os, "sched_getaffinity"):
         return min(len(os.sched_getaffinity(0)), WORKERS_MAX)
     return min(os.cpu_count() or 1, WORKERS_MAX)
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Leave out the `torture` tests unless they are asked for, and order the rest."""
+    """Leave out the `torture` tests unless they are selected, and order the rest."""
     left_out = [item for item in items if not TORTURE and item.get_closest_marker("torture") is not None]
     LEFT_OUT.update(item.nodeid.partition("[")[0] for item in left_out)
     config.hook.pytest_deselected(items=left_out)
@@ -267,7 +267,7 @@ def needs_browser(item: pytest.Item) -> bool:
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Name what was left out."""
+    """List the omitted tests."""
     if LEFT_OUT:
         terminalreporter.section("left out: takes minutes, `make torture` runs it")
     for name, cases in LEFT_OUT.items():

@@ -10,9 +10,9 @@ The record covers:
 - simulated hunts and a small nightly run, with every run that they keep;
 - the histories in ../shared/corpus and ../shared/cases.
 
-A run must write the same history, byte for byte, tell the same counterexample, and call the same anomalies guaranteed.
-Runs and checks must give the same outcome, the same answer of each checker, and the same anomalies. Sentences may
-change.
+A run must write the same history, byte for byte, produce the same counterexample, and call the same anomalies
+guaranteed. Runs and checks must give the same outcome, the same result of each checker, and the same anomalies. Wording
+may change.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ DEFAULT_RUNS = (
     "--bug ack-before-fsync --nodes 3",
     "--bug no-fencing",
 )
-"""Options of runs that name no fault, and so draw the default scenarios."""
+"""Options of runs that name no fault, and so sample the default scenarios."""
 STOPPED_RUNS = (
     "",
     "--replication async",
@@ -140,13 +140,13 @@ def read_json(path: Path) -> dict[str, Any]:
 
 
 def observe_result(result: dict[str, Any]) -> dict[str, Any]:
-    """Return what must stay the same of a verdict.json."""
+    """Return the stable part of a verdict.json."""
     verdicts = [summarize(verdict) for verdict in result.get("verdicts", [])]
     return {"outcome": result.get("outcome"), "verdicts": verdicts}
 
 
 def observe_run(run: Path) -> dict[str, Any]:
-    """Return what must stay the same of a stored run."""
+    """Return the stable part of a stored run."""
     findings = read_json(run / "record.jsonl").get("findings", [])
     return {
         "history": hash_history(run),
@@ -157,7 +157,7 @@ def observe_run(run: Path) -> dict[str, Any]:
 
 
 def observe_campaign(store: Path) -> dict[str, Any]:
-    """Return the outcome of every run of a campaign, and what must stay the same of the runs that it kept."""
+    """Return the outcome of every run of a campaign, and the stable part of the runs that it kept."""
     index = [json.loads(line) for line in (store / "index.jsonl").read_text().splitlines()]
     outcomes = sorted([record["seed"], record["outcome"]] for record in index)
     kept = [observe_run(plan.parent) for plan in store.rglob("plan.json")]
@@ -165,7 +165,7 @@ def observe_campaign(store: Path) -> dict[str, Any]:
 
 
 def observe(command: str) -> dict[str, Any]:
-    """Run a command in this process, and return what must stay the same."""
+    """Run a command in this process, and return the stable part of its result."""
     name, *arguments = shlex.split(command)
     with tempfile.TemporaryDirectory() as store, tempfile.TemporaryFile("w+") as output:
         if name == "check":

@@ -1,4 +1,4 @@
-"""Copies ../shared/cases, which uses former flags and plan fields, and replaces them with the current ones.
+"""Copies ../shared/cases, which uses former flags, plan fields and messages, and replaces them with the current ones.
 
     python tests/renamed_cases.py /tmp/cases
     python3 /tmp/cases/run.py .venv/bin/splitbrain
@@ -23,11 +23,17 @@ REPLACEMENTS = {
     r"\bown_faults\b": "custom_faults",
     r'lift(?= =|":)': "heal",
     r"\bpromises(?= ?=)": "check",
+    # Output that the scripts search for.
+    "With --read follower": "Expected with --read follower",
+    "failed write was read": "Aborted read",
+    "itself failed": "Internal error in splitbrain",
+    "said that it was at": "reported version",
+    "has pages": "is paginated",
 }
 
 
 def rename(text: str) -> str:
-    """Replace the former flags and plan fields in a command line, a script or a plan."""
+    """Replace the former flags, plan fields and messages in a command line, a script or a plan."""
     text = re.sub(r"(?<![\w-])--[a-z-]+", lambda flag: RENAMED_FLAGS.get(flag[0], flag[0]), text)
     for old, new in REPLACEMENTS.items():
         text = re.sub(old, new, text)

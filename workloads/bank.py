@@ -3,9 +3,9 @@
     {"f": "transfer", "key": "bank", "value": {"from": "a1", "to": "a2", "amount": 7}}
     {"f": "read", "key": "bank", "value": ["a1", "a2"]}     →     {"a1": 93, "a2": 107}
 
-An account that was never written holds `OPENING_BALANCE`, so a bank needs no set-up. A transfer reads both balances and
-writes both in one transaction, and fails if it would overdraw. Snapshot isolation keeps the total, and read committed
-does not.
+An account that was never written holds `OPENING_BALANCE`, so a bank needs no setup. A transfer reads both balances and
+writes both in one transaction, and fails if it would overdraw. Snapshot isolation preserves the total, and read
+committed does not.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ from splitbrain.workloads.read_back import read_from_every_node
 
 KEY: Final = "bank"
 AMOUNT_MAX: Final = 20
-READ_SHARE: Final = 0.5
-ACCOUNTS: Final = Option("accounts", 8, "how many accounts the bank has", least=2, most=100)
+READ_FRACTION: Final = 0.5
+ACCOUNTS: Final = Option("accounts", 8, "how many accounts the bank has", minimum=2, maximum=100)
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class BankOps:
         if thread is None:
             return BUSY, self
         process = ctx.process(thread)
-        if ctx.random.random() < READ_SHARE:
+        if ctx.random.random() < READ_FRACTION:
             return Op(process=process, time=ctx.time_ns, f="read", key=KEY, value=list(self.accounts)), self
         source = ctx.random.choice(self.accounts)
         destination = ctx.random.choice([account for account in self.accounts if account != source])
@@ -64,7 +64,7 @@ class BankWorkload(Workload):
     operations: frozenset[str] = frozenset({"transfer", "read"})
     options: tuple[Option, ...] = (ACCOUNTS,)
     allows_further_writes = True
-    varies = {"accounts": (8, 2)}
+    hunt_options = {"accounts": (8, 2)}
 
     def header(self, plan: Plan) -> Header:
         balances = dict.fromkeys(_list_accounts(plan), OPENING_BALANCE)

@@ -19,7 +19,7 @@ from msgspec import UNSET
 
 SHOWN_KEY: Final = "k1"
 KEY: Final = "$key"
-"""Stands for the example's key inside a value, as in the steps of a transaction."""
+"""Stands for the example's key inside a value, as in the micro-operations of a transaction."""
 
 
 @dataclass(frozen=True)
@@ -66,7 +66,7 @@ class Example:
     """A rule, and the exchanges on one new key that show it.
 
     Attributes:
-        rule: One sentence. It also begins the message about a program that breaks the rule.
+        rule: One sentence. It also begins the message about a program that violates the rule.
         is_sent: Whether the check sends it. It must not if the workload could see its data, as by a scan.
         must_succeed: Whether it is an error to reject it while other requests succeed.
         unless: An option of the workload with which it sends no such requests, so that the check does not either.

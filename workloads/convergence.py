@@ -21,15 +21,15 @@ from splitbrain.workloads.read_back import read_from_every_node
 
 CONVERGE_S: Final = 30.0
 """How long the reads are repeated, unless the plan sets a limit for a recovery."""
-PAUSE_SHARE: Final = 0.25
-"""A pause lasts this fraction of the time that has passed, so that a real loss costs few reads."""
+BACKOFF_FRACTION: Final = 0.25
+"""The backoff is this fraction of the elapsed time, so that a real loss costs few reads."""
 PAUSE_MIN_NS: Final = 250_000_000
 
 Contents = frozenset[bytes] | float
 """The JSON of each element of a set, or the value of a counter."""
 
 
-def find_patience_s(plan: Plan) -> float:
+def find_convergence_timeout_s(plan: Plan) -> float:
     """Return how long incomplete final reads are repeated; 0 if the plan does not check eventual consistency."""
     if EVENTUAL not in plan.check:
         return 0.0
@@ -42,9 +42,9 @@ class ConvergingReads:
 
     Attributes:
         reads: The current round.
-        required: By key, the least that a read of this round must show.
-        answers: By key and the queried node, the latest result.
-        asked: By process, the node that it queried last.
+        required: By key, the minimum contents that a read of this round must return.
+        responses: By key and the queried node, the latest result.
+        queried_nodes: By process, the node that it queried last.
         due_ns: When the current round begins.
         began_ns: When the first round began; None before that.
     """
@@ -52,8 +52,8 @@ class ConvergingReads:
     plan: Plan
     reads: Generator
     required: Mapping[Any, Contents]
-    answers: Mapping[tuple[Any, str | None], Any] = field(default_factory=dict)
-    asked: Mapping[int | str, str | None] = field(default_factory=dict)
+    responses: Mapping[tuple[Any, str | None], Any] = field(default_factory=dict)
+    queried_nodes: Mapping[int | str, str | None] = field(default_factory=dict)
     due_ns: int = 0
     began_ns: int | None = None
 
@@ -66,27 +66,31 @@ class ConvergingReads:
         if step is not None:
             return step[0], replace(self, reads=step[1])
 
-        end_ns = self.began_ns + round(find_patience_s(self.plan) * 1e9)
-        lacking = {key for (key, _), answer in self.answers.items() if _lacks(answer, self.required.get(key))}
-        if not lacking or self.due_ns >= end_ns:
+        end_ns = self.began_ns + round(find_convergence_timeout_s(self.plan) * 1e9)
+        incomplete = {
+            key for (key, _), response in self.responses.items() if _is_incomplete(response, self.required.get(key))
+        }
+        if not incomplete or self.due_ns >= end_ns:
             return None
-        pause_ns = max(PAUSE_MIN_NS, round(PAUSE_SHARE * (ctx.time_ns - self.began_ns)))
-        return self._begin_round(lacking, due_ns=min(ctx.time_ns + pause_ns, end_ns)).op(ctx)
+        pause_ns = max(PAUSE_MIN_NS, round(BACKOFF_FRACTION * (ctx.time_ns - self.began_ns)))
+        return self._begin_round(incomplete, due_ns=min(ctx.time_ns + pause_ns, end_ns)).op(ctx)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         after = replace(self, reads=apply_event(self.reads, ctx, event))
         if event.type == "invoke":
-            return replace(after, asked={**self.asked, event.process: event.node})
+            return replace(after, queried_nodes={**self.queried_nodes, event.process: event.node})
         if event.type == "ok":
-            return replace(after, answers={**self.answers, (event.key, self.asked.get(event.process)): event.value})
+            return replace(
+                after, responses={**self.responses, (event.key, self.queried_nodes.get(event.process)): event.value}
+            )
         return after
 
     def _begin_round(self, keys: set[Any], due_ns: int) -> ConvergingReads:
-        """What the reads so far have shown of these keys must now be on every node."""
+        """Start a round on these keys. Every element that was read so far must now be on every node."""
         required = dict(self.required)
-        for (key, _), answer in self.answers.items():
+        for (key, _), response in self.responses.items():
             if key in keys and isinstance(elements := required[key], frozenset):
-                required[key] = elements | _to_elements(answer)
+                required[key] = elements | _to_elements(response)
         reads = read_from_every_node(self.plan, [Op(f="read", key=key) for key in required if key in keys])
         return replace(self, reads=reads, required=required, due_ns=due_ns)
 
@@ -113,13 +117,13 @@ def _find_required(events: Sequence[Op]) -> dict[Any, Contents]:
     return {key: frozenset(shown) for key, shown in elements.items()} | sums
 
 
-def _to_elements(answer: Any) -> frozenset[bytes]:
-    return frozenset(map(encode_canonical, answer)) if isinstance(answer, list | tuple) else frozenset()
+def _to_elements(response: Any) -> frozenset[bytes]:
+    return frozenset(map(encode_canonical, response)) if isinstance(response, list | tuple) else frozenset()
 
 
-def _lacks(answer: Any, required: Contents | None) -> bool:
+def _is_incomplete(response: Any, required: Contents | None) -> bool:
     if required is None:
         return False
     if isinstance(required, frozenset):
-        return not required <= _to_elements(answer)
-    return not isinstance(answer, int | float) or answer < required
+        return not required <= _to_elements(response)
+    return not isinstance(response, int | float) or response < required

@@ -1,7 +1,7 @@
 """Half of the clients send unique messages to four logs, and the others poll them. At the end, every log is drained.
 
 A consumer first gets its logs: it assigns two to itself and reads them from the beginning, or it subscribes to all and
-lets its group decide. Now and then it starts over, which makes a group rebalance. Members of a group commit what they
+lets its group decide. Occasionally it starts over, which makes a group rebalance. Members of a group commit what they
 have read. With transactions, they poll, send and commit in one transaction, which Kafka guarantees to apply exactly
 once.
 """
@@ -31,18 +31,18 @@ from splitbrain.workloads.data import (
     SLOW_TIMES_MS,
     VALUE_BYTES,
     VALUE_SIZES,
-    find_awake_thread,
+    find_active_thread,
 )
 from splitbrain.workloads.protocol import Workload
 from splitbrain.workloads.read_back import once_per_node
 
-STEPS_MAX: Final = 4
-"""The most messages that one transaction sends."""
+MICRO_OPS_MAX: Final = 4
+"""The maximum number of messages that one transaction sends."""
 LOGS_ASSIGNED: Final = 2
-NEW_CONSUMER_SHARE: Final = 0.002
-"""The chance that a consumer starts over instead of polling."""
-COMMIT_SHARE: Final = 0.3
-"""The chance that a member of a group commits, if it has uncommitted offsets."""
+RESUBSCRIBE_PROBABILITY: Final = 0.002
+"""The probability that a consumer starts over instead of polling."""
+COMMIT_PROBABILITY: Final = 0.3
+"""The probability that a member of a group commits, if it has uncommitted offsets."""
 DRAIN_S: Final = 45.0
 RETRY_PAUSE_S: Final = 0.5
 
@@ -57,7 +57,7 @@ class LogOps:
         slow: The consumers that pause.
         reading: The processes that have been assigned logs, or have subscribed.
         uncommitted: For each member, the offsets that it would commit.
-        next_value: The value of the next message. Every operation reserves STEPS_MAX values, so that all differ.
+        next_value: The value of the next message. Every operation reserves MICRO_OPS_MAX values, so that all differ.
     """
 
     consumers: range
@@ -69,7 +69,7 @@ class LogOps:
     next_value: int = 0
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator]:
-        thread = find_awake_thread(ctx, self.slow)
+        thread = find_active_thread(ctx, self.slow)
         if isinstance(thread, Pending):
             return thread, self
         process = ctx.process(thread)
@@ -78,7 +78,7 @@ class LogOps:
         else:
             f, value = self._choose_producer_op(ctx.random)
         op = Op(process=process, time=ctx.time_ns, f=f, value=value)
-        return op, replace(self, next_value=self.next_value + STEPS_MAX)
+        return op, replace(self, next_value=self.next_value + MICRO_OPS_MAX)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         process = event.process
@@ -99,19 +99,19 @@ class LogOps:
     def _choose_producer_op(self, random: Random) -> tuple[str, Any]:
         """Return (f, value)."""
         if self.in_transactions:
-            return "txn", self._sample_sends(random.randint(1, STEPS_MAX), random)
+            return "txn", self._sample_sends(random.randint(1, MICRO_OPS_MAX), random)
         return "send", self._sample_sends(1, random)
 
     def _choose_consumer_op(self, process: int | str, random: Random) -> tuple[str, Any]:
         """Return (f, value). The value of "subscribe" and "assign" maps each log to the offset to start from."""
-        if process not in self.reading or random.random() < NEW_CONSUMER_SHARE:
+        if process not in self.reading or random.random() < RESUBSCRIBE_PROBABILITY:
             if self.in_group:
                 return "subscribe", dict.fromkeys(KAFKA_KEYS, 0)
             logs = sorted(random.sample(KAFKA_KEYS, LOGS_ASSIGNED))
             return "assign", dict.fromkeys(logs, 0)
         if self.in_group and self.in_transactions:
             return "txn", [["poll"], *self._sample_sends(1, random), ["commit"]]
-        if self.uncommitted.get(process) and random.random() < COMMIT_SHARE:
+        if self.uncommitted.get(process) and random.random() < COMMIT_PROBABILITY:
             return "commit", self.uncommitted[process]
         return "poll", [["poll"]]
 
@@ -119,10 +119,10 @@ class LogOps:
         return [["send", random.choice(KAFKA_KEYS), self.next_value + number] for number in range(count)]
 
 
-def _advance_offsets(offsets: Mapping[str, int], steps: Sequence[Any]) -> dict[str, int]:
+def _advance_offsets(offsets: Mapping[str, int], micro_ops: Sequence[Any]) -> dict[str, int]:
     """Apply the result of a poll. Returns the next offset in each log that the member has read and still owns."""
     advanced = dict(offsets)
-    for kind, logs in steps:
+    for kind, logs in micro_ops:
         if kind == "rebalance":
             for log in logs:
                 advanced.pop(log, None)
@@ -151,8 +151,8 @@ class KafkaWorkload(Workload):
         SLOW_MS,
         SLOW_CONSUMERS,
     )
-    option_needs = {VALUE_BYTES.name: LARGE_VALUE, SLOW_MS.name: SLOW_REQUEST}
-    varies = {
+    operation_by_option = {VALUE_BYTES.name: LARGE_VALUE, SLOW_MS.name: SLOW_REQUEST}
+    hunt_options = {
         "transactions": (False, True),
         "consumer_group": (False, True),
         VALUE_BYTES.name: VALUE_SIZES,

@@ -25,13 +25,13 @@ from splitbrain.workloads.keys import list_keys
 from splitbrain.workloads.protocol import Workload
 from splitbrain.workloads.read_back import once_per_node
 
-OWN_LOCK_SHARE: Final = 0.7
-"""The chance that a worker which holds a lock turns to that one, instead of a random one."""
+HELD_LOCK_PROBABILITY: Final = 0.7
+"""The probability that a worker which holds a lock picks that lock instead of a random one."""
 
 
 @dataclass(frozen=True, slots=True)
 class LiveLock:
-    """What the generator knows of a lock that is in use.
+    """The generator's view of a lock that is in use.
 
     Attributes:
         holder, token: The process that holds it, if any, and the token of the latest acquire.
@@ -52,13 +52,13 @@ class LockOps:
     Attributes:
         limit: How many operations a new lock gets.
         created: How many locks were created so far.
-        intruders: The fraction of operations that try to release with a stale token.
+        stale_release_fraction: The fraction of operations that try to release with a stale token.
     """
 
     locks: tuple[LiveLock, ...]
     limit: int
     created: int
-    intruders: float
+    stale_release_fraction: float
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator]:
         thread = ctx.free_thread()
@@ -67,15 +67,15 @@ class LockOps:
         process = ctx.process(thread)
 
         # One random number decides both: low values choose the worker's own lock, and high ones a stale release.
-        draw = ctx.random.random()
+        sample = ctx.random.random()
         own_locks = [lock for lock in self.locks if lock.holder == process]
-        if own_locks and draw < OWN_LOCK_SHARE:
+        if own_locks and sample < HELD_LOCK_PROBABILITY:
             lock = own_locks[0]
         else:
             lock = self.locks[ctx.random.randrange(len(self.locks))]
-        intrudes = draw >= 1 - self.intruders
+        is_stale_release = sample >= 1 - self.stale_release_fraction
 
-        if intrudes and lock.stale_token is not None:
+        if is_stale_release and lock.stale_token is not None:
             op = Op(process=process, time=ctx.time_ns, f="release", key=lock.key, value=lock.stale_token)
         elif lock.holder == process:
             op = Op(process=process, time=ctx.time_ns, f="release", key=lock.key, value=lock.token)
@@ -125,11 +125,11 @@ class LockWorkload(Workload):
     summary: str = "locks acquired and released with fencing tokens; checked for mutual exclusion"
     operations: frozenset[str] = frozenset({"acquire", "release"})
     options: tuple[Option, ...] = (
-        Option("keys", 3, "how many locks are in use at a time", most=1000),
+        Option("keys", 3, "how many locks are in use at a time", maximum=1000),
         Option("ops-per-key", 200, "operations after which a lock is replaced by a fresh one"),
         Option("intruders", 0.1, "fraction of releases with a stale token"),
     )
-    varies = {"keys": (3, 1), "ops-per-key": (200, 10), "intruders": (0.1, 0.5)}
+    hunt_options = {"keys": (3, 1), "ops-per-key": (200, 10), "intruders": (0.1, 0.5)}
     allows_further_writes = True
 
     def header(self, plan: Plan) -> Header:
@@ -139,7 +139,7 @@ class LockWorkload(Workload):
         count = int(plan.options["keys"])
         limit = int(plan.options["ops-per-key"])
         locks = tuple(LiveLock(key=f"k{number}", operations_left=limit) for number in range(count))
-        return LockOps(locks=locks, limit=limit, created=count, intruders=float(plan.options["intruders"]))
+        return LockOps(locks=locks, limit=limit, created=count, stale_release_fraction=float(plan.options["intruders"]))
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Try to acquire every lock at every node. At most one of these attempts may succeed."""

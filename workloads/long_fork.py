@@ -48,12 +48,12 @@ class GroupOps:
         keys = [f"g{self.group}-{number}" for number in range(self.size)]
         # Write with probability (writes left) / (operations left), which shuffles the group's writes and reads.
         if ctx.random.randrange(writes_left + reads_left) < writes_left:
-            steps = [["w", keys[self.writes], 1]]
+            micro_ops = [["w", keys[self.writes], 1]]
             after = replace(self, writes=self.writes + 1)
         else:
-            steps = [["r", key, None] for key in keys]
+            micro_ops = [["r", key, None] for key in keys]
             after = replace(self, reads=self.reads + 1)
-        return Op(process=ctx.process(thread), time=ctx.time_ns, f="txn", value=steps), after
+        return Op(process=ctx.process(thread), time=ctx.time_ns, f="txn", value=micro_ops), after
 
     def update(self, ctx: Context, event: Op) -> Generator:
         return self
@@ -65,11 +65,11 @@ class LongForkWorkload(Workload):
 
     name: str = "long-fork"
     examples = messages.WRITES_IN_TRANSACTIONS
-    is_audited = True
+    compares_replicas = True
     summary: str = "writes to groups of keys and reads of a group; checked for reads that see writes in opposite orders"
     operations: frozenset[str] = frozenset({"txn"})
-    options: tuple[Option, ...] = (Option("group", 8, "how many keys are read together", least=1, most=100),)
-    varies = {"group": (8, 2)}
+    options: tuple[Option, ...] = (Option("group", 8, "how many keys are read together", minimum=1, maximum=100),)
+    hunt_options = {"group": (8, 2)}
 
     def header(self, plan: Plan) -> Header:
         return Header(splitbrain=1, model="long-fork", workload=self.name, plan=plan.digest())
@@ -80,7 +80,7 @@ class LongForkWorkload(Workload):
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Repeat the last read of a group at every node."""
         transactions = [op for op in events if op.f == "txn" and op.type == "invoke"]
-        reads = [op for op in transactions if op.value[0][0] == "r"]  # a step is [f, key, value]
+        reads = [op for op in transactions if op.value[0][0] == "r"]  # a micro-op is [f, key, value]
         return read_from_every_node(plan, [Op(f="txn", value=read.value) for read in reads[-1:]])
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:

@@ -11,9 +11,9 @@ from splitbrain.history.functions import OPENING_BALANCE
 from splitbrain.workloads.client_examples import KEY, Example, Exchange
 
 
-def transaction(steps: list[Any], result: list[Any] | None = None, *also: list[Any]) -> Exchange:
-    """Declare a `txn`. Its response repeats the steps, unless another is given."""
-    return Exchange("txn", value=steps, result=result or steps, also=also, has_key=False)
+def transaction(micro_ops: list[Any], result: list[Any] | None = None, *also: list[Any]) -> Exchange:
+    """Declare a `txn`. Its response repeats the micro-operations, unless another is given."""
+    return Exchange("txn", value=micro_ops, result=result or micro_ops, also=also, has_key=False)
 
 
 def _without_key(f: str, value: Any = None, **result: Any) -> Exchange:

@@ -1,4 +1,4 @@
-"""What the workloads on counters, lists, sets and queues share: one operation changes an object, another reads it."""
+"""The base of the counter, list, set and queue workloads: one operation changes an object, another reads it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from splitbrain.history.op import Op
 from splitbrain.interfaces.protocols import Option
 from splitbrain.plan import Plan, Setting
 from splitbrain.workloads.client_examples import Example
-from splitbrain.workloads.convergence import find_patience_s, read_until_complete
+from splitbrain.workloads.convergence import find_convergence_timeout_s, read_until_complete
 from splitbrain.workloads.keys import RotatingKeys, list_reads
 from splitbrain.workloads.protocol import Workload
 from splitbrain.workloads.read_back import read_from_every_node
@@ -62,7 +62,7 @@ def object_options(noun: str, *, ops_per_key: int, reads: Option) -> tuple[Optio
         reads: The option for the fraction of reads, whose name varies.
     """
     return (
-        Option("keys", 2, f"how many {noun}s are in use at a time", most=1000),
+        Option("keys", 2, f"how many {noun}s are in use at a time", maximum=1000),
         Option("ops-per-key", ops_per_key, f"operations after which a {noun} is replaced by a fresh one"),
         reads,
     )
@@ -92,11 +92,11 @@ class ObjectWorkload(Workload):
     examples: Sequence[Example] = ()
 
     @property
-    def operations(self) -> frozenset[str]:  # type: ignore[override]  # nobody assigns it
+    def operations(self) -> frozenset[str]:  # type: ignore[override]  # it is never assigned
         return frozenset({self.change, self.read})
 
     @property
-    def varies(self) -> Mapping[str, Sequence[Setting]]:  # type: ignore[override]  # nobody assigns it
+    def hunt_options(self) -> Mapping[str, Sequence[Setting]]:  # type: ignore[override]  # it is never assigned
         keys, ops_per_key, reads = self.options
         return {
             keys.name: (keys.default, 1, 16),
@@ -105,7 +105,7 @@ class ObjectWorkload(Workload):
         }
 
     @property
-    def is_audited(self) -> bool:  # type: ignore[override]  # nobody assigns it
+    def compares_replicas(self) -> bool:  # type: ignore[override]  # it is never assigned
         return self.read in READ_ONLY
 
     def header(self, plan: Plan) -> Header:
@@ -127,7 +127,7 @@ class ObjectWorkload(Workload):
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         reads = list_reads(events, (self.change,))
-        if find_patience_s(plan):
+        if find_convergence_timeout_s(plan):
             return read_until_complete(plan, reads, events)
         return read_from_every_node(plan, reads)
 

@@ -3,8 +3,8 @@
     7  →  "7:9f86d081884c7d65…"  →  7
 
 The number and the run's seed decide the text, so every client can check every byte that it reads. A string that is
-truncated, corrupt, or spliced from two writes is recorded as a short description. Nobody wrote that, so the checkers
-report it.
+truncated, corrupt, or spliced from two writes is recorded as a short description. No client wrote that value, so the
+checkers report it.
 
 Sizes are spread evenly over the orders of magnitude. If that would fill disks and memories, fewer values are large.
 """
@@ -24,9 +24,9 @@ from splitbrain.history.op import Op
 from splitbrain.interfaces.protocols import Client
 
 BYTES_PER_S: Final = 1_000_000
-"""What the large values add up to on average, if every operation writes one."""
+"""The mean throughput of large values, if every operation writes one."""
 SMALL_BYTES: Final = 256
-"""The most that the other values have."""
+"""The maximum size of the other values."""
 PLAIN_BYTES_MAX: Final = 40
 """A longer string in a response cannot be a key or a protocol keyword."""
 _PADDED: Final = re.compile(r"(\d{1,18}):")
@@ -47,7 +47,7 @@ class Padding:
     seed: int
 
     def pad(self, value: Any) -> Any:
-        """Return the text for a whole number. Other values, and numbers whose sampled size is tiny, are unchanged."""
+        """Return the text for a non-negative integer. Other values, and tiny sampled sizes, get no padding."""
         if type(value) is not int or value < 0:
             return value
         head = f"{value}:"
@@ -59,7 +59,7 @@ class Padding:
         return head + filler[:filler_size]
 
     def strip(self, response: Any) -> Any:
-        """Replace each padded string in a response, at any depth, by its number, or by what is wrong with it."""
+        """Replace each padded string in a response, at any depth, by its number, or by an error description."""
         if isinstance(response, list | tuple):
             return [self.strip(part) for part in response]
         if isinstance(response, dict):
@@ -75,17 +75,17 @@ class Padding:
         written = str(self.pad(number))
         if response == written:
             return number
-        right_count = sum(takewhile(bool, map(str.__eq__, response, written)))
-        return f"damaged {number}: wrong from byte {right_count} of {len(written)}"
+        matching_length = sum(takewhile(bool, map(str.__eq__, response, written)))
+        return f"damaged {number}: wrong from byte {matching_length} of {len(written)}"
 
     def _choose_size(self, number: int) -> int:
         digest = hashlib.shake_128(f"size {self.seed} {number}".encode()).digest(8)
-        class_draw = int.from_bytes(digest[:4]) / 2**32
-        size_draw = int.from_bytes(digest[4:]) / 2**32
+        class_sample = int.from_bytes(digest[:4]) / 2**32
+        size_sample = int.from_bytes(digest[4:]) / 2**32
         mean_bytes = self.bytes_max / math.log(self.bytes_max + 1)
-        is_large = class_draw * mean_bytes * self.rate < BYTES_PER_S
+        is_large = class_sample * mean_bytes * self.rate < BYTES_PER_S
         largest = self.bytes_max if is_large else min(self.bytes_max, SMALL_BYTES)
-        return int((largest + 1) ** size_draw)
+        return int((largest + 1) ** size_sample)
 
 
 class PaddedValues:
@@ -108,11 +108,11 @@ class PaddedValues:
         if op.f == "cas":
             return [self._padding.pad(value) for value in op.value]
         if op.f in ("txn", "send"):
-            return [self._pad_step(step) for step in op.value]
+            return [self._pad_micro_op(micro_op) for micro_op in op.value]
         return op.value
 
-    def _pad_step(self, step: list[Any]) -> list[Any]:
-        if step[0] not in ("put", "send"):
-            return step
-        f, key, value = step
+    def _pad_micro_op(self, micro_op: list[Any]) -> list[Any]:
+        if micro_op[0] not in ("put", "send"):
+            return micro_op
+        f, key, value = micro_op
         return [f, key, self._padding.pad(value)]

@@ -69,7 +69,7 @@ class PodNetworksWorkload(Workload):
     summary: str = "new Nodes of Kubernetes; checked for duplicate pod networks"
     operations: frozenset[str] = frozenset({GENERATE})
     options: tuple[Option, ...] = ()
-    sets_pace: bool = True
+    limits_own_rate: bool = True
 
     def header(self, plan: Plan) -> Header:
         return Header(splitbrain=1, model="unique-ids", workload=self.name, plan=plan.digest())
@@ -81,7 +81,7 @@ class PodNetworksWorkload(Workload):
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Request the Nodes that may exist but whose network is unknown. Then create a Node at every API server."""
         lookups = [Op(f=GENERATE, key=op.key) for op in events if op.f == GENERATE and op.type == "info"]
-        creations = [Op(f=GENERATE, key=f"last-{node}", node=node) for node in plan.called_nodes()]
+        creations = [Op(f=GENERATE, key=f"last-{node}", node=node) for node in plan.client_facing_nodes()]
         return time_limit(READ_BACK_S, [*lookups, *creations])
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:

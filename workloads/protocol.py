@@ -32,20 +32,21 @@ class Workload:
         operations: The `f` values that it can send.
         optional_operations: The operations that it omits if a system does not support them; the run's report notes
             this. A system that does not support the other operations is rejected.
-        option_needs: By option, an operation without which only its default has effect. If a plan sets the option,
-            this is one more optional operation.
-        repeating_options: The options that make it write a value twice. Hunts avoid them with checkers that need unique
-            writes.
+        operation_by_option: By option, the operation that non-default values require. If a plan sets the
+            option, this is one more optional operation.
+        repeated_value_options: The options that make it write a value twice. Hunts avoid them with checkers that need
+            unique writes.
         examples: Its messages, with the expected responses. They document it, and client programs are checked with
             them.
-        left_out: The optional operations that its generators must not send; set by `without`.
+        omitted_operations: The optional operations that its generators must not send; set by `without`.
         options: Its command-line options.
-        varies: The values that `splitbrain hunt` tries for some of these options, by name; the most usual first.
-        contended: The values among these under which its clients race most. Hunts on real nodes try them together.
-        sets_pace: Whether its generator limits itself to the plan's rate.
-        hops: Whether its sessions read from nodes that it chooses, in order to test replicas.
-        is_audited: Whether the replicas are compared on the keys that it changes. Each change must name its key, a
-            read of that key must change nothing, and a change of an unused key must be harmless.
+        hunt_options: The values that `splitbrain hunt` tries for some of these options, by name; the most usual first.
+        contention_options: The option values that maximize contention. Hunts on real nodes try them
+            together.
+        limits_own_rate: Whether its generator limits itself to the plan's rate.
+        switches_nodes: Whether its sessions read from nodes that it chooses, in order to test replicas.
+        compares_replicas: Whether the replicas are compared on the keys that it changes. Each change must name its key,
+            a read of that key must change nothing, and a change of an unused key must be harmless.
         reads_ranges: Whether its transactions read ranges of keys, so that the system must support that.
     """
 
@@ -53,22 +54,22 @@ class Workload:
     summary: str
     operations: frozenset[str]
     options: tuple[Option, ...]
-    varies: Mapping[str, Sequence[Setting]] = MappingProxyType({})
-    contended: Mapping[str, Setting] = MappingProxyType({})
+    hunt_options: Mapping[str, Sequence[Setting]] = MappingProxyType({})
+    contention_options: Mapping[str, Setting] = MappingProxyType({})
     optional_operations: frozenset[str] = frozenset()
-    option_needs: Mapping[str, str] = MappingProxyType({})
-    repeating_options: frozenset[str] = frozenset()
+    operation_by_option: Mapping[str, str] = MappingProxyType({})
+    repeated_value_options: frozenset[str] = frozenset()
     examples: Sequence[Example] = ()
-    left_out: frozenset[str] = frozenset()
-    sets_pace: bool = False
-    hops: bool = False
-    is_audited: bool = False
+    omitted_operations: frozenset[str] = frozenset()
+    limits_own_rate: bool = False
+    switches_nodes: bool = False
+    compares_replicas: bool = False
     reads_ranges: bool = False
 
     @property
     def allows_further_writes(self) -> bool:
         """Whether its writes may be sent again after the final reads, by a new client, to see if they work."""
-        return self.is_audited
+        return self.compares_replicas
 
     def find_needed(self, plan: Plan) -> frozenset[str]:
         """Find the operations that a system must have to run this plan."""
@@ -76,7 +77,7 @@ class Workload:
 
     def find_optional(self, plan: Plan) -> frozenset[str]:
         """Find the operations that this plan uses if the system has them."""
-        wanted = [operation for option, operation in self.option_needs.items() if plan.options.get(option)]
+        wanted = [operation for option, operation in self.operation_by_option.items() if plan.options.get(option)]
         return self.optional_operations.union(wanted)
 
     def wrap_client(self, client: Client, plan: Plan, value_bytes_max: int) -> Client:
@@ -86,14 +87,14 @@ class Workload:
             value_bytes_max: The largest value that the system accepts, in bytes.
         """
         bytes_max = min(int(plan.options.get(VALUE_BYTES.name, 0)), value_bytes_max)
-        if bytes_max <= 0 or LARGE_VALUE in self.left_out:
+        if bytes_max <= 0 or LARGE_VALUE in self.omitted_operations:
             return client
         return PaddedValues(client, Padding(bytes_max=bytes_max, rate=plan.rate, seed=plan.seed))
 
     def without(self, operations: frozenset[str]) -> Self:
         """Return a copy that sends none of these optional operations."""
         changed = copy.copy(self)
-        vars(changed)["left_out"] = operations  # most workloads are frozen
+        vars(changed)["omitted_operations"] = operations  # most workloads are frozen
         return changed
 
     def header(self, plan: Plan) -> Header:
@@ -111,7 +112,7 @@ class Workload:
     def paced(self, plan: Plan) -> Generator:
         """Run `generator` at the plan's rate. The result also receives the events of the nemesis."""
         work = self.generator(plan)
-        if not self.sets_pace:
+        if not self.limits_own_rate:
             work = stagger(1.0 / plan.rate, work)
         return clients(work)
 

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from splitbrain.checkers.core.advisory import Extra
+from splitbrain.checkers.core.advisory import Advisory
 from splitbrain.checkers.datatypes import ExactlyOnce
 from splitbrain.checkers.datatypes.total_queue import DRAINED_AFTER_NS
 from splitbrain.checkers.linearizability import Linearizability
@@ -26,14 +26,14 @@ from splitbrain.workloads.keys import list_keys
 from splitbrain.workloads.objects import ObjectWorkload, object_options
 from splitbrain.workloads.read_back import once_per_node
 
-PATIENCE: Final = 50
+FAILED_DEQUEUES_MAX: Final = 50
 """Give up draining a queue after this many failed dequeues in a row."""
 REDELIVERY_NS: Final = 35 * 10**9
 """How long missing elements are waited for. SQS and NATS deliver an element again after 30 s by default."""
 PAUSE_NS: Final = 10**9
 """The longest pause between two drains of the queues with missing elements."""
 PAUSE_MIN_NS: Final = 10**6
-PAUSE_SHARE: Final = 0.25
+BACKOFF_FRACTION: Final = 0.25
 """Between these two, a pause is this fraction of the time since a missing element was last dequeued."""
 DELIVERIES_MAX: Final = 10
 """A drain of a queue that may deliver again ends after this many deliveries for each element."""
@@ -48,7 +48,7 @@ class Drain:
 
     Attributes:
         keys: The queues that are not empty yet. The first is being drained.
-        enqueued: For each queue, the most elements that can have been put in.
+        enqueued: For each queue, the maximum number of elements that can have been enqueued.
         taken: How many elements were dequeued from the first queue.
         failures: How many of its dequeues in a row got no response.
     """
@@ -76,24 +76,24 @@ class Drain:
         else:
             after = replace(self, failures=self.failures + 1)
             is_empty = event.type == "ok" or event.error == "empty"
-            done = is_empty or after.failures == PATIENCE
+            done = is_empty or after.failures == FAILED_DEQUEUES_MAX
         if done:
             return Drain(keys=self.keys[1:], enqueued=self.enqueued)
         return after
 
 
 @dataclass(frozen=True, slots=True)
-class PatientDrain:
+class RetryingDrain:
     """Generator of drains, until every acknowledged element has been dequeued or `REDELIVERY_NS` have passed.
 
     A queue may look empty although it is not, as with the short polling of SQS. So the drains follow each other
-    quickly as long as they yield something, and go on for `DRAINED_AFTER_NS` after that.
+    quickly as long as they yield something, and continue for `DRAINED_AFTER_NS` after that.
 
     Attributes:
         drain: The current one.
         missing: The acknowledged elements that have not been dequeued, each as (queue, JSON of the element).
         due_ns: When the current drain begins.
-        end_ns: No drain begins after this, unless elements still come; None before the first.
+        end_ns: No drain begins after this, unless elements are still arriving; None before the first.
         progress_ns: When a missing element was last dequeued, or else the first drain began.
     """
 
@@ -116,10 +116,10 @@ class PatientDrain:
         waited_ns = ctx.time_ns - self.progress_ns
         if not self.missing or (ctx.time_ns >= self.end_ns and waited_ns >= DRAINED_AFTER_NS):
             return None
-        lacking = {key for key, _ in self.missing}
-        again = Drain(keys=tuple(key for key in self.drain.enqueued if key in lacking), enqueued=self.drain.enqueued)
-        pause_ns = min(PAUSE_NS, max(PAUSE_MIN_NS, int(PAUSE_SHARE * waited_ns)))
-        return replace(self, drain=again, due_ns=ctx.time_ns + pause_ns).op(ctx)
+        incomplete = {key for key, _ in self.missing}
+        retry = Drain(keys=tuple(key for key in self.drain.enqueued if key in incomplete), enqueued=self.drain.enqueued)
+        pause_ns = min(PAUSE_NS, max(PAUSE_MIN_NS, int(BACKOFF_FRACTION * waited_ns)))
+        return replace(self, drain=retry, due_ns=ctx.time_ns + pause_ns).op(ctx)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         missing = self.missing
@@ -130,7 +130,7 @@ class PatientDrain:
 
 
 def _find_missing(events: Sequence[Op]) -> frozenset[tuple[Any, bytes]]:
-    """Find the acknowledged elements that no dequeue returned, as in `PatientDrain`."""
+    """Find the acknowledged elements that no dequeue returned, as in `RetryingDrain`."""
     sent = {}  # the latest element of each process
     acknowledged = set()
     received = set()
@@ -158,7 +158,7 @@ class QueueWorkload(ObjectWorkload):
         drain: Generator = Drain(keys=tuple(keys), enqueued=enqueued)
         if AT_LEAST_ONCE in plan.check:
             deliveries_max = {key: DELIVERIES_MAX * count for key, count in enqueued.items()}
-            drain = PatientDrain(Drain(keys=tuple(keys), enqueued=deliveries_max), _find_missing(events))
+            drain = RetryingDrain(Drain(keys=tuple(keys), enqueued=deliveries_max), _find_missing(events))
         dequeues = [Op(f="dequeue", key=key) for key in keys]
         return phases(drain, once_per_node(plan, dequeues))
 
@@ -176,5 +176,5 @@ WORKLOAD = QueueWorkload(
         reads=Option("dequeues", 0.45, "fraction of dequeues; with fewer than half, queues grow"),
     ),
     # The order of a queue is checked where that needs no search, which can take longer than the run.
-    create_checkers=lambda: (ExactlyOnce(), Extra(Linearizability("queue", may_search=False))),
+    create_checkers=lambda: (ExactlyOnce(), Advisory(Linearizability("queue", may_search=False))),
 )

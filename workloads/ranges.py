@@ -38,14 +38,14 @@ class RangeOps:
         thread = ctx.free_thread()
         if thread is None:
             return BUSY, self
-        step_count = 1 + ctx.random.randrange(self.steps)
-        steps = [self._sample_step(ctx.random) for _ in range(step_count)]
-        return Op(process=ctx.process(thread), time=ctx.time_ns, f="txn", value=steps), self
+        micro_op_count = 1 + ctx.random.randrange(self.steps)
+        micro_ops = [self._sample_micro_op(ctx.random) for _ in range(micro_op_count)]
+        return Op(process=ctx.process(thread), time=ctx.time_ns, f="txn", value=micro_ops), self
 
     def update(self, ctx: Context, event: Op) -> Generator:
         return self
 
-    def _sample_step(self, random: Random) -> list[Any]:
+    def _sample_micro_op(self, random: Random) -> list[Any]:
         if random.random() >= self.reads:
             is_delete = random.random() < self.deletes
             value = None if is_delete else 1 + random.randrange(self.values)
@@ -70,16 +70,16 @@ class RangesWorkload(TxnWorkload):
     summary: str = "transactions that read ranges and predicates, insert and delete; finds phantoms"
     reads_ranges: bool = True
     options: tuple[Option, ...] = (
-        Option("keys", 8, "how many keys are in use at a time", least=1, most=100),
-        Option("steps", 3, "maximum number of steps in a transaction", least=1),
+        Option("keys", 8, "how many keys are in use at a time", minimum=1, maximum=100),
+        Option("steps", 3, "maximum number of steps in a transaction", minimum=1),
         Option("reads", 0.5, "fraction of reads"),
         Option("predicates", 0.3, "fraction of reads that use a predicate instead of a range"),
         Option("deletes", 0.3, "fraction of writes that delete their key"),
-        Option("values", 100, "how many different values are written", least=1),
+        Option("values", 100, "how many different values are written", minimum=1),
         SLOW_MS,
     )
-    option_needs = {SLOW_MS.name: SLOW_REQUEST}
-    varies = {
+    operation_by_option = {SLOW_MS.name: SLOW_REQUEST}
+    hunt_options = {
         "keys": (8, 3, 30),
         "steps": (3, 6),
         "reads": (0.5, 0.2),

@@ -1,6 +1,6 @@
 """The final reads of a workload: in parallel, from every node, and in bounded time.
 
-    read_back(plan, [Question(Op(f="read", key="k1")), Question(Op(f="read", key="w7"), expected=7)])
+    read_back(plan, [FinalRead(Op(f="read", key="k1")), FinalRead(Op(f="read", key="w7"), expected=7)])
 
 Each worker takes the next read and sends it to one node after another. A read without an expected value goes to every
 node. One with an expected value ends at the first node that returns it: a write-once key usually costs one read.
@@ -20,7 +20,7 @@ from typing import Any, Final
 import msgspec
 
 from splitbrain.generator import BUSY, Context, Generator, Pending
-from splitbrain.history.op import NEMESIS, READS_CUT, Op
+from splitbrain.history.op import FINAL_READS_TIMED_OUT, NEMESIS, Op
 from splitbrain.plan import Plan
 from splitbrain.workloads.keys import list_reads
 
@@ -37,7 +37,7 @@ NO_RESPONSE_MAX: Final = 10
 """After this many consecutive reads without a response from any node, the cluster counts as dead."""
 
 Thread = int | str
-Place = str | None
+TargetNode = str | None
 """The node to read from; None lets the client choose."""
 
 
@@ -60,14 +60,14 @@ class PendingRead:
     """The read that one worker has in progress.
 
     Attributes:
-        places: The nodes left to try in this round. The first is in progress.
+        targets: The nodes left to try in this round. The first is in progress.
         failed: The nodes that failed in this round.
         has_response: Whether any node has responded so far.
         due_ns: The end of the pause before this round.
     """
 
     final_read: FinalRead
-    places: tuple[Place, ...]
+    targets: tuple[TargetNode, ...]
     failed: tuple[str, ...] = ()
     has_response: bool = False
     round: int = 1
@@ -81,7 +81,7 @@ class ReadBack:
     Attributes:
         begun: How many of the reads have started.
         in_progress: By thread, its current read.
-        silent: The nodes that kept failing while others responded.
+        unresponsive: The nodes that kept failing while others responded.
         preferred_nodes: By thread, the node that returned the last expected value. It is tried first.
         no_response_count: The number of consecutive reads without a response from any node.
         end_ns: When the time is up; None before the first operation.
@@ -91,8 +91,8 @@ class ReadBack:
     nodes: tuple[str, ...]
     begun: int = 0
     in_progress: Mapping[Thread, PendingRead] = field(default_factory=dict)
-    silent: frozenset[str] = frozenset()
-    preferred_nodes: Mapping[Thread, Place] = field(default_factory=dict)
+    unresponsive: frozenset[str] = frozenset()
+    preferred_nodes: Mapping[Thread, TargetNode] = field(default_factory=dict)
     no_response_count: int = 0
     end_ns: int | None = None
 
@@ -106,7 +106,7 @@ class ReadBack:
         if may_begin and ctx.time_ns >= self.end_ns:
             # Drop the remaining reads, and record that in the history for the checkers.
             reason = f"{remaining:,} of {len(self.final_reads):,} were not begun within {READ_BACK_S:g} s"
-            marker = Op(process=NEMESIS, time=ctx.time_ns, type="info", f=READS_CUT, value=reason)
+            marker = Op(process=NEMESIS, time=ctx.time_ns, type="info", f=FINAL_READS_TIMED_OUT, value=reason)
             return marker, replace(self, begun=len(self.final_reads))
 
         pause_ends_ns = []
@@ -130,53 +130,53 @@ class ReadBack:
         read = self.in_progress.get(thread)
         if read is None or event.type == "invoke":
             return self
-        place = read.places[0]
-        read = replace(read, places=read.places[1:])
+        target = read.targets[0]
+        read = replace(read, targets=read.targets[1:])
         after = self
         if event.type == "ok":
             expected = read.final_read.expected
             if read.final_read.accepts_any_value or (expected is not None and event.value == expected):
-                preferred_nodes = {**self.preferred_nodes, thread: place}
+                preferred_nodes = {**self.preferred_nodes, thread: target}
                 return replace(self._end_read(thread), preferred_nodes=preferred_nodes, no_response_count=0)
             read = replace(read, has_response=True)
-            after = replace(self, silent=self.silent - {place}, no_response_count=0)
-        elif place is not None:
-            read = replace(read, failed=(*read.failed, place))
-        if read.places:
+            after = replace(self, unresponsive=self.unresponsive - {target}, no_response_count=0)
+        elif target is not None:
+            read = replace(read, failed=(*read.failed, target))
+        if read.targets:
             return after._with_read(thread, read)
         return after._end_round(thread, read, ctx.time_ns)
 
     def _build_op(self, ctx: Context, thread: Thread) -> Op:
         read = self.in_progress[thread]
         process = ctx.process(thread)
-        return msgspec.structs.replace(read.final_read.op, process=process, time=ctx.time_ns, node=read.places[0])
+        return msgspec.structs.replace(read.final_read.op, process=process, time=ctx.time_ns, node=read.targets[0])
 
     def _begin_read(self, thread: Thread) -> ReadBack:
         final_read = self.final_reads[self.begun]
         first = self.begun % len(self.nodes)  # so that the workers don't all read from the same node
         nodes = self.nodes[first:] + self.nodes[:first]
-        places: list[Place] = [node for node in nodes if node not in self.silent]
-        if not places:
-            places = list(nodes)
+        targets: list[TargetNode] = [node for node in nodes if node not in self.unresponsive]
+        if not targets:
+            targets = list(nodes)
         if final_read.expected is not None:
-            favourite = self.preferred_nodes.get(thread)
-            others = [place for place in places if place != favourite]
-            places = [favourite, *others]
-        read = PendingRead(final_read=final_read, places=tuple(places))
+            preferred = self.preferred_nodes.get(thread)
+            others = [target for target in targets if target != preferred]
+            targets = [preferred, *others]
+        read = PendingRead(final_read=final_read, targets=tuple(targets))
         return replace(self._with_read(thread, read), begun=self.begun + 1)
 
     def _end_round(self, thread: Thread, read: PendingRead, now_ns: int) -> ReadBack:
         """Retry the nodes that failed after a pause, or give up on them."""
         if read.has_response:
-            to_retry = tuple(node for node in read.failed if node not in self.silent)
+            to_retry = tuple(node for node in read.failed if node not in self.unresponsive)
             if not to_retry or read.round >= ROUNDS_IF_RESPONDED:
-                return replace(self._end_read(thread), silent=self.silent | set(to_retry))
+                return replace(self._end_read(thread), unresponsive=self.unresponsive | set(to_retry))
         else:
-            to_retry = self.nodes  # a silent node may have become the leader
+            to_retry = self.nodes  # an unresponsive node may have become the leader
             if read.round >= ROUNDS_MAX:
                 return replace(self._end_read(thread), no_response_count=self.no_response_count + 1)
         due_ns = now_ns + round(PAUSE_S * 1e9)
-        next_round = replace(read, places=to_retry, failed=(), round=read.round + 1, due_ns=due_ns)
+        next_round = replace(read, targets=to_retry, failed=(), round=read.round + 1, due_ns=due_ns)
         return self._with_read(thread, next_round)
 
     def _with_read(self, thread: Thread, read: PendingRead) -> ReadBack:
@@ -190,7 +190,7 @@ class ReadBack:
 
 def read_back(plan: Plan, final_reads: Iterable[FinalRead]) -> Generator:
     """Send these reads to the plan's nodes, in order."""
-    return ReadBack(final_reads=tuple(final_reads), nodes=plan.called_nodes())
+    return ReadBack(final_reads=tuple(final_reads), nodes=plan.client_facing_nodes())
 
 
 def list_final_reads(events: Sequence[Op], nodes: int) -> Iterator[FinalRead]:
@@ -235,4 +235,4 @@ def read_from_every_node(plan: Plan, reads: Iterable[Op]) -> Generator:
 
 def once_per_node(plan: Plan, ops: Iterable[Op]) -> Sequence[Op]:
     """Address each operation to every node, without retries: for operations that write or may be rejected."""
-    return [msgspec.structs.replace(op, node=node) for op in ops for node in plan.called_nodes()]
+    return [msgspec.structs.replace(op, node=node) for op in ops for node in plan.client_facing_nodes()]

@@ -10,8 +10,8 @@ snapshots would repair the damage:
     fault                ├──────────┤
     reader of each node             └ w4 w3 w2, a sample of w1 … w90, and a few older ones
 
-A write that is acknowledged late is read back immediately: it probably spanned a leader change. While clients
-rush at a fault, the generator's clock runs fast (`rush_at_faults`), so the writes in that period count as late too.
+A write that is acknowledged late is read back immediately: it probably spanned a leader change. While clients burst
+around a fault, the generator's clock runs fast (`rush_at_faults`), so the writes in that period count as late too.
 
 A node that does not respond is read at the usual rate. Its read-back waits until it responds: a follower that serves no
 reads is checked once it becomes the leader.
@@ -31,7 +31,7 @@ from splitbrain.generator.lift import Next, apply_event, next_op
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.plan import Plan
 
-OLD_SHARE: Final = 0.2
+OLD_KEY_FRACTION: Final = 0.2
 """The fraction of a reader's paced reads that read a random write-once key."""
 LAST_WRITES: Final = 3
 """How many of the last writes before a fault are read back. If the end of a log is lost, these are."""
@@ -42,13 +42,13 @@ LATE_NS: Final = 200_000_000
 """A write that takes this long is read back immediately."""
 BACKLOG_MAX: Final = 60
 REMEMBERED_MAX: Final = 256
-"""The most keys in each list of `WrittenKeys`."""
+"""The maximum number of keys in each list of `WrittenKeys`."""
 
 Keys = tuple[Any, ...]
 
 
 class WrittenKeys(msgspec.Struct, frozen=True):
-    """What the readers remember of the acknowledged writes.
+    """The keys of acknowledged writes, for the readers.
 
     Attributes:
         latest: The key of the latest write; None before the first.
@@ -133,7 +133,7 @@ class WithReaders(msgspec.Struct, frozen=True):
 
     def _choose_key(self, ctx: Context) -> Any:
         candidates = self.written.old or self.written.recent
-        if candidates and ctx.random.random() < OLD_SHARE:
+        if candidates and ctx.random.random() < OLD_KEY_FRACTION:
             return candidates[ctx.random.randrange(len(candidates))]
         return self.written.latest
 
@@ -146,7 +146,7 @@ class WithReaders(msgspec.Struct, frozen=True):
         written = replace(self.written, latest=event.key)
         if not is_write_once:
             return replace(self, written=written)
-        written = replace(written, recent=_thin_out((*written.recent, event.key)))
+        written = replace(written, recent=_downsample((*written.recent, event.key)))
         if now_ns - self.begun_ns[worker] < LATE_NS:
             return replace(self, written=written)
         return replace(self, written=written, backlogs=self._put_first((event.key,)))
@@ -178,7 +178,7 @@ class WithReaders(msgspec.Struct, frozen=True):
         if event.type in ("invoke", "fail"):
             return self
         if event.f.startswith("start-"):
-            before_faults = _thin_out(written.before_faults + written.recent[-LAST_WRITES:])
+            before_faults = _downsample(written.before_faults + written.recent[-LAST_WRITES:])
             return replace(self, written=replace(written, before_faults=before_faults))
         if not event.f.startswith("stop-"):
             return self
@@ -187,14 +187,14 @@ class WithReaders(msgspec.Struct, frozen=True):
         keys = [*reversed(written.before_faults), *_sample_evenly(written.recent, RECENT_WRITES)]
         for _ in range(min(OLD_WRITES, len(written.old))):
             keys.append(written.old[ctx.random.randrange(len(written.old))])
-        written = WrittenKeys(latest=written.latest, old=_thin_out(written.old + written.recent))
+        written = WrittenKeys(latest=written.latest, old=_downsample(written.old + written.recent))
         return replace(self, written=written, backlogs=self._put_first(tuple(keys)), reading_back=frozenset())
 
 
 def with_readers(
     plan: Plan, work: Generator, readers: Mapping[int, str], is_write_once: Callable[[Any], bool]
 ) -> Generator:
-    """Run `work` on the other workers. Together they keep to the plan's rate, apart from the read-back.
+    """Run `work` on the other workers. Together they run at the plan's rate, apart from the read-back.
 
     The result must receive the events of the nemesis, too.
     """
@@ -207,7 +207,7 @@ def with_readers(
     )
 
 
-def _thin_out(keys: Keys) -> Keys:
+def _downsample(keys: Keys) -> Keys:
     """Bound the memory: of too many keys, drop every other one from the older half."""
     while len(keys) > REMEMBERED_MAX:
         half = len(keys) // 2

@@ -43,11 +43,11 @@ if TYPE_CHECKING:  # `splitbrain run --help` loads this workload, and should not
 DELETED_ONCE: Final = "d"
 """The prefix of keys that are written once and deleted once."""
 TO_DELETE_MAX: Final = 40
-"""The most such keys that wait for their deletion. The more wait, the likelier the next operation deletes one."""
+"""The maximum number of such keys that await deletion. The probability of a delete grows with their number."""
 REPEATED_BYTES_MAX: Final = 4096
-"""The size of values that repeat. If one of a few values were larger, so would be a good part of all writes."""
-READS: Final = 0.5
-READS_BESIDE_READERS: Final = 0.25
+"""The maximum size of repeated values. With few distinct values, one large value would dominate the writes."""
+READ_FRACTION: Final = 0.5
+READ_FRACTION_WITH_READERS: Final = 0.25
 """The fraction of reads: without dedicated readers, and in the operations of the other clients if there are some."""
 FAILED_WRITES_MAX: Final = 50
 """How many failed writes are read back."""
@@ -86,8 +86,8 @@ class RegisterOps:
             return BUSY, self
         process = ctx.process(thread)
         key, keys = self.keys.take(ctx.random)
-        draw = ctx.random.random()
-        if draw < self.reads:
+        sample = ctx.random.random()
+        if sample < self.reads:
             return Op(process=process, time=ctx.time_ns, f="read", key=key), replace(self, keys=keys)
 
         unique = self.next_value
@@ -100,7 +100,7 @@ class RegisterOps:
             return replace(self, keys=keys)._write_or_delete_once(ctx, process)
         if is_write_once:
             op = Op(process=process, time=ctx.time_ns, f="write", key=f"{WRITE_ONCE}{unique}", value=unique)
-        elif draw < self.reads + self.writes:
+        elif sample < self.reads + self.writes:
             is_delete = is_deletable and ctx.random.random() < self.deletes
             op = Op(process=process, time=ctx.time_ns, f="write", key=key, value=None if is_delete else new)
         else:
@@ -177,23 +177,25 @@ class RegisterWorkload(Workload):
 
     name: str = "register"
     examples = messages.REGISTER
-    is_audited = True
+    compares_replicas = True
     summary: str = "reads, writes and compare-and-sets on independent registers; checked for linearizability"
     operations: frozenset[str] = frozenset({"read", "write", "cas"})
     optional_operations: frozenset[str] = frozenset({"cas"})
     options: tuple[Option, ...] = (
-        Option("keys", 4, "how many keys are in use at a time", most=1000),
+        Option("keys", 4, "how many keys are in use at a time", maximum=1000),
         Option("ops-per-key", 400, "operations after which a key is replaced by a fresh one"),
         Option("values", 0, "sample written values from 0..N-1; 0 writes a new value each time"),
         Option("cas", True, "include compare-and-sets"),
-        Option("write-once", 0.3, "fraction of writes that go to a fresh key, read back at the end", least=0, most=1),
-        Option("deletes", 0.0, "fraction of deletes, on the keys that get any", least=0, most=1, is_implicit=True),
+        Option(
+            "write-once", 0.3, "fraction of writes that go to a fresh key, read back at the end", minimum=0, maximum=1
+        ),
+        Option("deletes", 0.0, "fraction of deletes, on the keys that get any", minimum=0, maximum=1, is_implicit=True),
         VALUE_BYTES,
         SLOW_MS,
     )
-    repeating_options = frozenset({"values", "deletes"})  # a deleted key is null again
-    option_needs = {"cas": "cas", "deletes": "delete", VALUE_BYTES.name: LARGE_VALUE, SLOW_MS.name: SLOW_REQUEST}
-    varies = {
+    repeated_value_options = frozenset({"values", "deletes"})  # a deleted key is null again
+    operation_by_option = {"cas": "cas", "deletes": "delete", VALUE_BYTES.name: LARGE_VALUE, SLOW_MS.name: SLOW_REQUEST}
+    hunt_options = {
         "keys": (4, 1, 32),
         "ops-per-key": (400, 10),
         "values": (0, 5),
@@ -211,9 +213,9 @@ class RegisterWorkload(Workload):
     def generator(self, plan: Plan) -> Generator:
         """Operations other than reads are split evenly between writes and compare-and-sets."""
         options = plan.options
-        reads = READS_BESIDE_READERS if self.roles(plan).readers else READS
+        reads = READ_FRACTION_WITH_READERS if self.roles(plan).readers else READ_FRACTION
         writes = 1 - reads
-        if options["cas"] and "cas" not in self.left_out:
+        if options["cas"] and "cas" not in self.omitted_operations:
             writes /= 2
         return RegisterOps(
             keys=RotatingKeys.of(int(options["keys"]), int(options["ops-per-key"])),
@@ -225,7 +227,7 @@ class RegisterWorkload(Workload):
         )
 
     def _find_deletes(self, plan: Plan) -> float:
-        if "delete" in self.left_out:
+        if "delete" in self.omitted_operations:
             return 0.0
         return float(plan.options.get("deletes", 0.0))
 
@@ -250,7 +252,7 @@ class RegisterWorkload(Workload):
         return with_readers(plan, self.generator(plan), readers, _is_fresh)
 
     def find_latest_write(self, events: Sequence[Op]) -> FinalRead | None:
-        """Only a write-once key will do: a compare-and-set may have replaced any other value."""
+        """Use only write-once keys: a compare-and-set may have replaced any other value."""
         return read_latest_write(op for op in events if _is_write_once(op.key))
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
@@ -259,7 +261,7 @@ class RegisterWorkload(Workload):
         On a real cluster, also look for writes that were reported as failed. The simulation skips this: over its many
         runs, such writes are detected on hot keys.
         """
-        reads = list(list_final_reads(events, len(plan.called_nodes())))
+        reads = list(list_final_reads(events, len(plan.client_facing_nodes())))
         if not environment_traits(plan.on).is_simulated:
             reads += _list_failed_writes(events)
         return read_back(plan, reads)

@@ -1,4 +1,4 @@
-"""Divides the workers into patient clients, impatient clients and readers. Each finds what the others miss.
+"""Divides the workers into patient clients, impatient clients and readers. Each role finds different bugs.
 
     10 workers, 3 nodes:    0 1 2 3 patient     4 5 6 impatient     7 8 9 readers, one for each node
 
@@ -40,7 +40,7 @@ def assign_roles(plan: Plan, *, with_readers: bool) -> Roles:
     >>> assign_roles(Plan(nodes=3, concurrency=7), with_readers=True).readers
     {4: 'n2', 5: 'n3', 6: 'n1'}
     """
-    nodes = plan.called_nodes()
+    nodes = plan.client_facing_nodes()
     if plan.concurrency < len(nodes) + WRITERS_MIN:
         return Roles()
     reader_count = len(nodes) if with_readers else 0

@@ -1,15 +1,15 @@
 """Sessions that write and read while hopping between nodes: the workload for read-your-writes and monotonic reads.
 
-Every process is a session. It makes short visits: it writes a new value to one of a few shared keys, or reads it, and
-then reads the key again from other nodes. A session guarantee can only be violated while replicas lag behind. So within
-a visit each operation begins as soon as the one before it has ended, whatever the rate. The rate determines how often
-visits begin.
+Every process is a session. It runs short sequences called *visits*: it writes a new value to one of a few shared keys,
+or reads it, and then reads the key again from other nodes. A session guarantee can only be violated while replicas lag
+behind. So within a visit each operation begins as soon as the one before it has ended, whatever the rate. The rate
+determines how often visits begin.
 
-    p3  write 17 |----|                    the leader takes it
+    p3  write 17 |----|                    the leader accepts it
     p3  read from n2  |--|                 has n2 applied it?
     p3  read from n5     |--|              and n5?
 
-On a shared key, the next write hides a lost one. So if the plan names durability, some visits use a write-once key.
+On a shared key, the next write hides a lost one. So if the plan checks durability, some visits use a write-once key.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from splitbrain.checkers.core.advisory import Extra
+from splitbrain.checkers.core.advisory import Advisory
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.durability.checker import Durability
 from splitbrain.checkers.sessions import Sessions, Token
@@ -38,7 +38,7 @@ from splitbrain.workloads.read_back import WRITE_ONCE, FinalRead, list_final_rea
 from splitbrain.workloads.roles import Roles, assign_roles
 
 GUARANTEES: Final = (RYW, MR)
-WRITING_VISITS: Final = 0.75
+WRITE_FRACTION: Final = 0.75
 """The fraction of visits that begin with a write."""
 WRITE_ONCE_EVERY: Final = 3
 READS_MAX: Final = 3
@@ -106,7 +106,7 @@ class SessionOps:
         visit = Visit(process=process, key=key, reads_left=1 + ctx.random.randrange(READS_MAX))
         next_ns = ctx.time_ns + int(ctx.random.random() * 2 * self.gap_ns)
         after = replace(self._with_visit(thread, visit), keys=keys, next_ns=next_ns)
-        if ctx.random.random() < WRITING_VISITS:
+        if ctx.random.random() < WRITE_FRACTION:
             if self.has_write_once_keys and self.next_value % WRITE_ONCE_EVERY == 0:
                 key = f"{WRITE_ONCE}{self.next_value}"
                 after = after._with_visit(thread, replace(visit, key=key))
@@ -133,18 +133,18 @@ class SessionWorkload(Workload):
 
     name: str = "session"
     examples = messages.READ_AND_WRITE
-    sets_pace: bool = True
-    hops: bool = True
-    is_audited = True
+    limits_own_rate: bool = True
+    switches_nodes: bool = True
+    compares_replicas = True
     summary: str = "sessions that write and read while hopping between nodes; checked for the session guarantees"
     operations: frozenset[str] = frozenset({"read", "write"})
     options: tuple[Option, ...] = (
-        Option("keys", 3, "how many keys are in use at a time", most=1000),
+        Option("keys", 3, "how many keys are in use at a time", maximum=1000),
         Option("ops-per-key", 400, "operations after which a key is replaced by a fresh one"),
         VALUE_BYTES,
     )
-    option_needs = {VALUE_BYTES.name: LARGE_VALUE}
-    varies = {"keys": (3, 1), "ops-per-key": (400, 10), VALUE_BYTES.name: VALUE_SIZES}
+    operation_by_option = {VALUE_BYTES.name: LARGE_VALUE}
+    hunt_options = {"keys": (3, 1), "ops-per-key": (400, 10), VALUE_BYTES.name: VALUE_SIZES}
 
     def header(self, plan: Plan) -> Header:
         return Header(splitbrain=1, model="register", workload=self.name, plan=plan.digest())
@@ -156,7 +156,7 @@ class SessionWorkload(Workload):
         operations_per_visit = 1 + mean_reads
         return SessionOps(
             keys=keys,
-            nodes=plan.called_nodes(),
+            nodes=plan.client_facing_nodes(),
             gap_ns=operations_per_visit / plan.rate * 1e9,
             has_write_once_keys="durability" in plan.check,
         )
@@ -170,10 +170,10 @@ class SessionWorkload(Workload):
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Read every shared key from every node, and every acknowledged write-once key until a node returns it."""
-        return read_back(plan, list(list_final_reads(events, len(plan.called_nodes()))))
+        return read_back(plan, list(list_final_reads(events, len(plan.client_facing_nodes()))))
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
-        return (Sessions(GUARANTEES), Durability(), Extra(Token()), Extra(Staleness()))
+        return (Sessions(GUARANTEES), Durability(), Advisory(Token()), Advisory(Staleness()))
 
 
 WORKLOAD = SessionWorkload()

@@ -49,7 +49,7 @@ class SetRemoveWorkload(ObjectWorkload):
     """Ends by looking up every element that was changed."""
 
     @property
-    def operations(self) -> frozenset[str]:  # type: ignore[override]  # nobody assigns it
+    def operations(self) -> frozenset[str]:  # type: ignore[override]  # it is never assigned
         return frozenset({*CHANGES, "contains"})
 
     def generator(self, plan: Plan) -> Generator:

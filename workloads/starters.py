@@ -33,7 +33,7 @@ class Language:
     Attributes:
         program: Has `$introduction`, `$functions` and `$table`.
         function, entry: One operation's function, and its line in the table. They have `$f` and `$name`.
-        comment: What begins a comment.
+        comment: The comment prefix.
     """
 
     program: str
@@ -85,13 +85,13 @@ for line in sys.stdin:
     op = json.loads(line)
     if op["f"] == "open":
         session = op
-        answer = {"type": "ok", "operations": list(OPERATIONS)}
+        response = {"type": "ok", "operations": list(OPERATIONS)}
     elif op["f"] in OPERATIONS:
         node = op.get("node", session["node"])
-        answer = {"node": node, **perform(op, session["addresses"][node])}
+        response = {"node": node, **perform(op, session["addresses"][node])}
     else:  # "setup" comes once, before all operations: create tables here
-        answer = {"type": "fail", "error": "unsupported"}
-    print(json.dumps({"id": op["id"], **answer}), flush=True)
+        response = {"type": "fail", "error": "unsupported"}
+    print(json.dumps({"id": op["id"], **response}), flush=True)
 ''',
 )
 JAVASCRIPT: Final = Language(
@@ -138,23 +138,23 @@ async function perform(op, address) {
 let session
 for await (const line of createInterface({ input: process.stdin })) {
   const op = JSON.parse(line)
-  let answer = { type: 'fail', error: 'unsupported' } // 'setup' comes once, before all operations: create tables then
+  let response = { type: 'fail', error: 'unsupported' } // 'setup' comes once, before all operations: create tables then
   if (op.f === 'open') {
     session = op
-    answer = { type: 'ok', operations: Object.keys(OPERATIONS) }
+    response = { type: 'ok', operations: Object.keys(OPERATIONS) }
   } else if (op.f in OPERATIONS) {
     const node = op.node ?? session.node
-    answer = { node, ...(await perform(op, session.addresses[node])) }
+    response = { node, ...(await perform(op, session.addresses[node])) }
   }
-  console.log(JSON.stringify({ id: op.id, ...answer }))
+  console.log(JSON.stringify({ id: op.id, ...response }))
 }
 """,
 )
 GO: Final = Language(
     comment="//",
     entry='\t"$f": $name,',
-    function="""func $name(connection net.Conn, op Op) (Answer, error) {
-\treturn Answer{"type": "fail", "error": "unsupported: $name is not written yet"}, nil
+    function="""func $name(connection net.Conn, op Op) (Response, error) {
+\treturn Response{"type": "fail", "error": "unsupported: $name is not written yet"}, nil
 }
 """,
     program="""$introduction
@@ -177,7 +177,7 @@ type Op struct {
 \tTimeoutMs int `json:"timeout_ms"`
 }
 
-type Answer map[string]any
+type Response map[string]any
 
 // connect returns a connection of your driver, with this timeout and without retries.
 func connect(address string, timeout time.Duration) (net.Conn, error) {
@@ -189,25 +189,25 @@ func connect(address string, timeout time.Duration) (net.Conn, error) {
 }
 
 $functions
-var operations = map[string]func(net.Conn, Op) (Answer, error){
+var operations = map[string]func(net.Conn, Op) (Response, error){
 $table
 }
 
-func perform(op Op, address string) Answer {
+func perform(op Op, address string) Response {
 \tconnection, err := connect(address, time.Duration(op.TimeoutMs)*time.Millisecond)
 \tif err != nil {
-\t\treturn Answer{"type": "fail", "error": "refused: " + err.Error()}
+\t\treturn Response{"type": "fail", "error": "refused: " + err.Error()}
 \t}
 \tdefer connection.Close()
 \tanswer, err := operations[op.F](connection, op)
 \tif err != nil {
-\t\treturn Answer{"type": "info", "error": "unclear: " + err.Error()}
+\t\treturn Response{"type": "info", "error": "unclear: " + err.Error()}
 \t}
-\treturn answer
+\treturn response
 }
 
 func main() {
-\trequests, answers := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
+\trequests, responses := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
 \tvar session Op
 \tfor {
 \t\top := Op{Node: session.Node}
@@ -215,20 +215,20 @@ func main() {
 \t\t\treturn
 \t\t}
 \t\t// "setup" comes once, before all operations: create tables then.
-\t\tanswer := Answer{"type": "fail", "error": "unsupported"}
+\t\tanswer := Response{"type": "fail", "error": "unsupported"}
 \t\tif op.F == "open" {
 \t\t\tsession = op
 \t\t\tnames := []string{}
 \t\t\tfor name := range operations {
 \t\t\t\tnames = append(names, name)
 \t\t\t}
-\t\t\tanswer = Answer{"type": "ok", "operations": names}
+\t\t\tanswer = Response{"type": "ok", "operations": names}
 \t\t} else if operations[op.F] != nil {
 \t\t\tanswer = perform(op, session.Addresses[op.Node])
 \t\t\tanswer["node"] = op.Node
 \t\t}
 \t\tanswer["id"] = op.ID
-\t\tanswers.Encode(answer)
+\t\tanswers.Encode(response)
 \t}
 }
 """,

@@ -7,7 +7,7 @@ long run inconclusive. With `--updates 1` a transaction reads each register befo
 
 With `--ops-per-key 6` keys are replaced so soon that most transactions race to insert one.
 
-With `--values 5` all keys are registers, and clients write the numbers 1 to 5 again and again, as applications do.
+With `--values 5` all keys are registers, and clients write the numbers 1 to 5 repeatedly, as applications do.
 """
 
 from __future__ import annotations
@@ -42,9 +42,9 @@ class TxnOps:
     """Generates transactions over rotating keys.
 
     Attributes:
-        steps: The maximum number of steps in a transaction.
-        reads: The fraction of steps that read.
-        writes: The fraction of steps that use a register instead of a list.
+        steps: The maximum number of micro-ops in a transaction.
+        reads: The fraction of micro-ops that read.
+        writes: The fraction of micro-ops that use a register instead of a list.
         updates: The fraction of register writes that read the key first. These reads don't count towards `steps`.
         values: How many different values are written; 0 makes every value unique.
         next_value: The next unique value.
@@ -63,15 +63,15 @@ class TxnOps:
         if thread is None:
             return BUSY, self
         after = self
-        steps: list[list[Any]] = []
-        step_count = 1 + ctx.random.randrange(self.steps)
-        for _ in range(step_count):
-            new_steps, after = after._sample_steps(ctx)
-            steps += new_steps
-        return Op(process=ctx.process(thread), time=ctx.time_ns, f="txn", value=steps), after
+        micro_ops: list[list[Any]] = []
+        micro_op_count = 1 + ctx.random.randrange(self.steps)
+        for _ in range(micro_op_count):
+            new_micro_ops, after = after._sample_micro_ops(ctx)
+            micro_ops += new_micro_ops
+        return Op(process=ctx.process(thread), time=ctx.time_ns, f="txn", value=micro_ops), after
 
-    def _sample_steps(self, ctx: Context) -> tuple[list[list[Any]], TxnOps]:
-        """Sample one step, or the two of an update. Returns them and the generator after them."""
+    def _sample_micro_ops(self, ctx: Context) -> tuple[list[list[Any]], TxnOps]:
+        """Sample one micro-op, or the two of an update. Returns them and the generator after them."""
         key, keys = self.keys.take(ctx.random)
         is_register = ctx.random.random() < self.writes
         if is_register:
@@ -82,14 +82,14 @@ class TxnOps:
         value = self.next_value
         if self.values:
             value = 1 + ctx.random.randrange(self.values)
-        steps: list[list[Any]]
+        micro_ops: list[list[Any]]
         if not is_register:
-            steps = [["append", key, value]]
+            micro_ops = [["append", key, value]]
         elif self.updates and ctx.random.random() < self.updates:
-            steps = [["r", key, None], ["w", key, value]]
+            micro_ops = [["r", key, None], ["w", key, value]]
         else:
-            steps = [["w", key, value]]
-        return steps, replace(self, keys=keys, next_value=self.next_value + 1)
+            micro_ops = [["w", key, value]]
+        return micro_ops, replace(self, keys=keys, next_value=self.next_value + 1)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         return self
@@ -105,13 +105,13 @@ class TxnWorkload(Workload):
 
     name: str = "txn"
     examples = messages.APPENDS_IN_TRANSACTIONS
-    is_audited = True
+    compares_replicas = True
     summary: str = "transactions of reads and appends on several lists; checked against an isolation level"
     operations: frozenset[str] = frozenset({"txn"})
     options: tuple[Option, ...] = (
-        Option("keys", 3, "how many keys are in use at a time", least=1, most=1000),
+        Option("keys", 3, "how many keys are in use at a time", minimum=1, maximum=1000),
         Option("ops-per-key", 100, "steps after which a key is replaced by a fresh one"),
-        Option("steps", 4, "maximum number of steps in a transaction", least=1),
+        Option("steps", 4, "maximum number of steps in a transaction", minimum=1),
         Option("reads", 0.5, "fraction of reads"),
         Option("writes", 0.0, "fraction of steps on registers instead of lists", applies=when_option("values", 0)),
         Option(
@@ -120,11 +120,13 @@ class TxnWorkload(Workload):
             "fraction of writes to registers that read them before",
             applies=Condition("--writes or --values", _has_registers, option="writes"),
         ),
-        Option("values", 0, "how many different values are written, all to registers (0: every value is new)", least=0),
+        Option(
+            "values", 0, "how many different values are written, all to registers (0: every value is new)", minimum=0
+        ),
         SLOW_MS,
     )
-    option_needs = {SLOW_MS.name: SLOW_REQUEST}
-    varies = {
+    operation_by_option = {SLOW_MS.name: SLOW_REQUEST}
+    hunt_options = {
         "keys": (3, 1, 10),
         "ops-per-key": (100, 6, 16),
         "steps": (4, 2, 12),
@@ -134,7 +136,10 @@ class TxnWorkload(Workload):
         "values": (0, 5),
         SLOW_MS.name: SLOW_TIMES_MS,
     }
-    contended = {"ops-per-key": 6, SLOW_MS.name: 20}  # others insert and update a key while a transaction is open
+    contention_options = {
+        "ops-per-key": 6,
+        SLOW_MS.name: 20,
+    }  # others insert and update a key while a transaction is open
 
     def header(self, plan: Plan) -> Header:
         return Header(splitbrain=1, model="transactions", level=plan.level, workload=self.name, plan=plan.digest())
@@ -142,12 +147,12 @@ class TxnWorkload(Workload):
     def generator(self, plan: Plan) -> Generator:
         options = plan.options
         values = int(options["values"])
-        register_share = 1.0 if values else float(options["writes"])  # the elements of a list must be unique
+        register_fraction = 1.0 if values else float(options["writes"])  # the elements of a list must be unique
         return TxnOps(
             keys=RotatingKeys.of(int(options["keys"]), int(options["ops-per-key"])),
             steps=int(options["steps"]),
             reads=float(options["reads"]),
-            writes=register_share,
+            writes=register_fraction,
             updates=float(options["updates"]),
             values=values,
         )
@@ -162,7 +167,9 @@ class TxnWorkload(Workload):
         written_keys: set[str] = set()
         for op in events:
             if op.process != NEMESIS and op.type == "invoke" and op.f == "txn":
-                written_keys.update(step[1] for step in op.value if step[0] in WRITES)  # a step is [f, key, value]
+                written_keys.update(
+                    micro_op[1] for micro_op in op.value if micro_op[0] in WRITES
+                )  # a micro-op is [f, key, value]
         reads = [Op(f="txn", value=[["r", key, None]]) for key in sort_naturally(written_keys)]
         older_count = len(reads) - KEYS_ON_EVERY_NODE
         final_reads = [FinalRead(read, accepts_any_value=number < older_count) for number, read in enumerate(reads)]

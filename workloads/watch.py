@@ -1,6 +1,6 @@
 """Half of the clients change keys and compact the store; the others watch, and resume their streams when they end.
 
-Now and then a watcher opens a new stream, on one key or on all, from the present or from the past. At the end, every
+Occasionally a watcher opens a new stream, on one key or on all, from the present or from the past. At the end, every
 watcher keeps reading until it has caught up.
 
 A client fails `events` with "timeout" if its stream is merely silent. Any other error ends the stream, and
@@ -29,24 +29,24 @@ from splitbrain.workloads.data import (
     SLOW_CONSUMERS,
     VALUE_BYTES,
     VALUE_SIZES,
-    find_awake_thread,
+    find_active_thread,
 )
 from splitbrain.workloads.protocol import Workload
 
 KEYS: Final = tuple(f"k{number}" for number in range(10))
 CATCH_UP_S: Final = 30.0
 CATCH_UP_PAUSE_S: Final = 0.01
-NEW_STREAM_SHARE: Final = 0.02
-"""The chance that a watcher opens a new stream instead of continuing the current one."""
-ONE_KEY_SHARE: Final = 0.2
+NEW_STREAM_PROBABILITY: Final = 0.02
+"""The probability that a watcher opens a new stream instead of continuing the current one."""
+SINGLE_KEY_FRACTION: Final = 0.2
 """The fraction of new streams that watch one key instead of all."""
 PAST_REVISIONS: Final = 50
 FUTURE_REVISIONS: Final = 100
 """How far a new stream may start before, or after, the position of the old one."""
 COMPACT_EVERY: Final = 60
-"""The least number of revisions between two compactions."""
-COMPACT_TURN: Final = 10
-"""Only every tenth write may be a compaction, so that the writers don't all compact at once."""
+"""The minimum number of revisions between two compactions."""
+WRITES_PER_COMPACTION_MIN: Final = 10
+"""Only every tenth write may be a compaction, so that the writers don't compact concurrently."""
 STARTS: Final = Option(
     "starts",
     "usual",
@@ -54,7 +54,12 @@ STARTS: Final = Option(
     ("usual", "compactions", "edges"),
 )
 OLD_READS: Final = Option(
-    "old-reads", 0.0, "fraction of the writers' operations that read an old revision", least=0, most=1, is_implicit=True
+    "old-reads",
+    0.0,
+    "fraction of the writers' operations that read an old revision",
+    minimum=0,
+    maximum=1,
+    is_implicit=True,
 )
 
 
@@ -91,7 +96,7 @@ class WatchOps:
         streams: The stream of each worker that watches.
         slow: The watchers that pause.
         old_reads: The fraction of the writers' operations that read an old revision.
-        left_out: The operations that the system does not support.
+        omitted_operations: The operations that the system does not support.
         latest: By key, the highest revision that any client has seen.
         compactable, compacted: The revision of the next compaction, and of the last.
         writes: How many writes were sent. It is also the next value, so that all differ.
@@ -103,7 +108,7 @@ class WatchOps:
     streams: Mapping[Any, WatcherStream]
     slow: range = range(0)
     old_reads: float = 0.0
-    left_out: frozenset[str] = frozenset()
+    omitted_operations: frozenset[str] = frozenset()
     latest: Mapping[str, int] = field(default_factory=dict)
     compactable: int = 0
     compacted: int = 0
@@ -117,7 +122,7 @@ class WatchOps:
                 return None
             thread = next((thread for thread in ctx.free if thread in behind), BUSY)
         else:
-            thread = find_awake_thread(ctx, self.slow)
+            thread = find_active_thread(ctx, self.slow)
         if isinstance(thread, Pending):
             return thread, self
 
@@ -133,7 +138,7 @@ class WatchOps:
         return msgspec.structs.replace(op, process=ctx.process(thread), time=ctx.time_ns), after
 
     def _choose_watcher_op(self, stream: WatcherStream, random: Random) -> Op:
-        opens_new_stream = stream.is_open and not self.is_final and random.random() < NEW_STREAM_SHARE
+        opens_new_stream = stream.is_open and not self.is_final and random.random() < NEW_STREAM_PROBABILITY
         if not opens_new_stream:
             return stream.next_op()
 
@@ -143,7 +148,7 @@ class WatchOps:
             starts += [self.compacted, self.compacted, self._choose_old_revision(random)]
         elif self.starts == "edges":
             starts += [self.compacted, stream.position + FUTURE_REVISIONS]
-        key = random.choice(KEYS) if random.random() < ONE_KEY_SHARE else None
+        key = random.choice(KEYS) if random.random() < SINGLE_KEY_FRACTION else None
         return _build_watch(key, random.choice(starts))
 
     def _choose_old_revision(self, random: Random) -> int:
@@ -155,16 +160,16 @@ class WatchOps:
         return min(newest, max(1, revision))
 
     def _choose_write(self, random: Random) -> Op:
-        may_compact = self.writes % COMPACT_TURN == 0 and "compact" not in self.left_out
+        may_compact = self.writes % WRITES_PER_COMPACTION_MIN == 0 and "compact" not in self.omitted_operations
         if may_compact and self.compactable > self.compacted + COMPACT_EVERY:
             return Op(f="compact", value=self.compactable)
         first, second, third = random.sample(KEYS, 3)
-        steps = [["put", first, self.writes], ["delete", second], ["put", third, self.writes]]
-        if "delete" in self.left_out:
-            del steps[1]
+        micro_ops = [["put", first, self.writes], ["delete", second], ["put", third, self.writes]]
+        if "delete" in self.omitted_operations:
+            del micro_ops[1]
         put = Op(f="put", key=first, value=self.writes)
-        candidates = [put, put, Op(f="delete", key=first), Op(f="txn", value=steps)]
-        return random.choice([op for op in candidates if op.f not in self.left_out])
+        candidates = [put, put, Op(f="delete", key=first), Op(f="txn", value=micro_ops)]
+        return random.choice([op for op in candidates if op.f not in self.omitted_operations])
 
     def _is_behind(self, worker: int) -> bool:
         """Whether a watcher has yet to receive a revision that some client has seen."""
@@ -196,7 +201,7 @@ class WatchOps:
         _, revision = event.version
         keys = [event.key]
         if event.f == "txn":
-            keys = [step[1] for step in event.value if step[-1] is not False]
+            keys = [micro_op[1] for micro_op in event.value if micro_op[-1] is not False]
         after = self._with_changes([(key, revision) for key in keys])
         compact_at = "put" if self.starts == "usual" else "delete"
         if event.f == compact_at:
@@ -253,8 +258,8 @@ class WatchWorkload(Workload):
     operations: frozenset[str] = frozenset({"put", "delete", "txn", "compact", "watch", "events"})
     optional_operations: frozenset[str] = frozenset({"delete", "txn", "compact"})
     options: tuple[Option, ...] = (STARTS, OLD_READS, VALUE_BYTES, SLOW_CONSUMERS)
-    option_needs = {OLD_READS.name: "read-at", VALUE_BYTES.name: LARGE_VALUE}
-    varies = {
+    operation_by_option = {OLD_READS.name: "read-at", VALUE_BYTES.name: LARGE_VALUE}
+    hunt_options = {
         STARTS.name: STARTS.choices,
         OLD_READS.name: (0.0, 0.3),
         VALUE_BYTES.name: VALUE_SIZES,
@@ -271,14 +276,14 @@ class WatchWorkload(Workload):
             starts=str(plan.options["starts"]),
             streams=dict.fromkeys(watchers, WatcherStream()),
             slow=watchers[: int(plan.options.get(SLOW_CONSUMERS.name, 0))],
-            old_reads=0.0 if "read-at" in self.left_out else float(plan.options.get(OLD_READS.name, 0.0)),
-            left_out=self.left_out,
+            old_reads=0.0 if "read-at" in self.omitted_operations else float(plan.options.get(OLD_READS.name, 0.0)),
+            omitted_operations=self.omitted_operations,
         )
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Let the watchers catch up, and put a key at every node: its revision shows whether that node is behind."""
         writer = frozenset({plan.concurrency - 1})
-        puts = [Op(f="put", key=KEYS[0], value=f"final {node}", node=node) for node in plan.called_nodes()]
+        puts = [Op(f="put", key=KEYS[0], value=f"final {node}", node=node) for node in plan.client_facing_nodes()]
         state = self.generator(plan)
         for event in events:
             state = state.after(event)

@@ -1,4 +1,4 @@
-"""The bugs of released/bugs.toml, and how to tell that a finding is one of them."""
+"""The bugs of released/bugs.toml, and how to match a finding to one of them."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Finding:
 
 @dataclass(frozen=True)
 class ReleasedBug:
-    """An entry of bugs.toml, whose head explains the fields."""
+    """An entry of bugs.toml, whose header explains the fields."""
 
     name: str
     summary: str
@@ -44,11 +44,11 @@ class ReleasedBug:
 
     @property
     def plan(self) -> Path:
-        """Its hand-made plan."""
+        """Its hand-written plan."""
         return DIRECTORY / "plans" / f"{self.name}.toml"
 
     def is_shown_by(self, finding: Finding) -> bool:
-        """Whether a finding has all the signs of this bug."""
+        """Whether a finding has the full signature of this bug."""
         kind, _, _cause = finding.anomaly.partition(":")
         if not re.fullmatch(self.anomalies, kind):
             return False
@@ -61,7 +61,7 @@ class ReleasedBug:
         return any(re.search(self.log, log.read_text(encoding="utf-8", errors="replace")) for log in logs)
 
     def find_first(self, findings: Sequence[Finding]) -> Finding | None:
-        """Return the first finding that has the signs of this bug."""
+        """Return the first finding that has the signature of this bug."""
         return next(filter(self.is_shown_by, findings), None)
 
 

@@ -1,8 +1,8 @@
-"""Measure how soon splitbrain finds bugs that it knows nothing about: see README.md beside this file.
+"""Measure how soon splitbrain finds bugs without any hints: see README.md beside this file.
 
     python benchmarks/bugs/measure.py hunt       for each bug: the time to the first finding
     python benchmarks/bugs/measure.py run        for each bug: one default run
-    python benchmarks/bugs/measure.py plans      for each bug of the store: its hand-made plan
+    python benchmarks/bugs/measure.py plans      for each bug of the store: its hand-written plan
     python benchmarks/bugs/measure.py correct    hunt the correct store, in each of its modes, for false positives
 
     python benchmarks/bugs/measure.py released-plans    for each bug of released/: its plan, on both releases
@@ -41,7 +41,7 @@ VIOLATION = 1
 VERDICTS = (0, 1, 2)
 """The exit codes of splitbrain that come with a result."""
 KEPT = "Saved in "
-"""A hunt begins a line so when a run has a new finding."""
+"""The prefix of the line that a hunt prints for a new finding."""
 RELEASED_MODES = ("released-plans", "released-hunt")
 Named = TypeVar("Named", "Subject", ReleasedBug)
 INTERRUPTED = threading.Event()
@@ -73,14 +73,14 @@ CORRECT = (
 
 @dataclass(frozen=True)
 class Result:
-    """What one command of splitbrain said. `document` is its JSON, and empty if it failed."""
+    """The result of one splitbrain command. `document` is its JSON, and empty if it failed."""
 
     is_violation: bool
     document: dict[str, Any]
     log: Path
 
     def describe(self) -> str:
-        """The outcome in a word, or where to read why there is none."""
+        """The outcome, or the path of the log that explains why there is none."""
         if not self.document:
             return f"ERROR, see {self.log}"
         if self.is_violation:
@@ -116,7 +116,7 @@ class Row:
 
 
 def build(subjects: Sequence[Subject]) -> None:
-    """Compile the store, and install each version of PySyncObj into a directory of its own."""
+    """Compile the store, and install each version of PySyncObj into a separate directory."""
     if all(subject.product for subject in subjects):
         return
     if not shutil.which("go"):
@@ -132,7 +132,7 @@ def build(subjects: Sequence[Subject]) -> None:
 
 
 def format_system(subject: Subject, *, may_choose: bool) -> list[str]:
-    """Return all that splitbrain knows about a subject: a server, a client, and what they guarantee.
+    """Return the options that describe a subject: a server, a client, and what they guarantee.
 
     With `may_choose`, the options leave settings and faults for a hunt to choose from.
     """
@@ -159,7 +159,7 @@ def format_system(subject: Subject, *, may_choose: bool) -> list[str]:
     data = "--data {data} " if subject.has_disk else ""
     options = ["--server", f"{RAFTSTORE} serve {switches} {data}{{node}} {{peers}}"]
     options += ["--client", f"{RAFTSTORE} client {switches}"]
-    options += ["--recovery-limit", "75"]  # without a limit, a server that stays away is no finding
+    options += ["--recovery-limit", "75"]  # without a limit, a server that stays down is not a finding
     if subject.reads == "session":
         options += ["--check", "read-your-writes,monotonic-reads"]
     return options
@@ -216,7 +216,7 @@ def measure(subject: Subject, options: argparse.Namespace) -> Row:
 
 
 def format_heading(mode: str) -> str:
-    """Format the head of the table. It is Markdown, so that it can be pasted."""
+    """Format the header of the table. It is Markdown, so that it can be pasted."""
     columns = {
         "hunt": ["bug", "hunt", "runs", "what the hunt found", "by which means"],
         "run": ["bug", "default run", "what it found"],
@@ -254,7 +254,7 @@ def format_row(row: Row) -> str:
 
 
 def summarize(rows: Sequence[Row]) -> list[str]:
-    """Sum up the store's mistakes. In the median, one that was not found counts as slower than all others."""
+    """Summarize the store's bugs. In the median, one that was not found counts as slower than all others."""
     mistakes = [row for row in rows if not row.subject.pysyncobj and not row.subject.is_correct]
     hunts = [row.hunt for row in mistakes if row.hunt]
     lines = []
@@ -291,7 +291,7 @@ def make_subject(release: str) -> Subject:
 
 
 def hunt_release(release: str, awaited: Sequence[ReleasedBug], options: argparse.Namespace) -> Trial:
-    """Hunt on after a finding: a release has other bugs too, and the hunt is not told which ones we wait for."""
+    """Keep hunting after a finding: a release has other bugs too, and the hunt is not told which ones we wait for."""
     words = ["hunt", "--time-limit", options.time_limit, "--keep-going", "--no-shrink"]
     result = call_splitbrain(make_subject(release), words, options, awaited)
     return Trial(result, read_hunt(result.document) if result.document else [])
@@ -306,7 +306,7 @@ def run_plan(bug: ReleasedBug, release: str, options: argparse.Namespace) -> Tri
 
 
 def describe_trial(bug: ReleasedBug, trial: Trial, *, is_fixed: bool) -> str:
-    """Say whether a trial showed this bug, and name what else it found."""
+    """Say whether a trial showed this bug, and list its other findings."""
     document = trial.result.document
     if not document:
         return trial.result.describe()

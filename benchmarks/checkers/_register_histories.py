@@ -1,4 +1,4 @@
-"""Long random histories of one correct cas-register, and a way to spoil one read in them."""
+"""Long random histories of one correct cas-register, and a way to corrupt one read in them."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from typing import Any
 READS = 0.5
 COMPARE_AND_SETS = 0.25
 INFORMED_COMPARES = 0.6
-"""The share of compare-and-sets that expect the value that the register has when they are invoked."""
+"""The fraction of compare-and-sets that expect the value that the register has when they are invoked."""
 LATE_EFFECT_CHANCE = 0.02
 """The chance, at each step, that an indeterminate call takes effect after its completion."""
 SPOILED_AT = 0.9
-"""How far into the history the spoiled read lies."""
+"""How far into the history the corrupted read lies."""
 READS_TRIED = 400
 
 
@@ -34,7 +34,7 @@ class Call:
 
 
 class Simulation:
-    """Clients call a register. At each step, one of them invokes a call, has it take effect, or gets its answer."""
+    """Clients call a register. At each step, one of them invokes a call, has it take effect, or gets its response."""
 
     def __init__(self, clients: int, values: int | None, indeterminate: float, seed: int = 1) -> None:
         """`values` is the number of distinct values, or None if each write has a new one."""
@@ -166,7 +166,7 @@ def _find_overwritten_values(read: Call, writes: list[Call]) -> list[int]:
     finished = [write for write in writes if write.end is not None and write.end < read.begin]
     if len(finished) < 2:
         return []
-    # The read sees the finished write that began last, or one that can have taken effect after that began.
+    # The read sees the acknowledged write that began last, or one that can have taken effect after that began.
     last_begin = max(write.begin for write in finished)
     possible = {read.value}
     for write in writes:

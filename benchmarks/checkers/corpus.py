@@ -2,7 +2,7 @@
 
     python benchmarks/checkers/corpus.py                       those in examples/histories, two at a time
     python benchmarks/checkers/corpus.py DIRECTORY --jobs 1       the .jsonl files of a directory
-    python benchmarks/checkers/corpus.py --verify all          include the re-check of certificates
+    python benchmarks/checkers/corpus.py --verify all          include the verification of certificates
 
 If the directory has a `manifest.csv`, the last line lists the verdicts that differ from it.
 docs/contributing/corpus-differences.md explains the differences for histories from other projects.

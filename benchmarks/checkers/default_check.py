@@ -3,7 +3,7 @@
     python benchmarks/checkers/default_check.py                 10,000, 100,000 and 300,000 transactions
     python benchmarks/checkers/default_check.py 50000 200000    these lengths
 
-The default may cost more only if it re-checks the verdict. The program exits with 1 if it costs more than WASTE_MAX
+The default may cost more only if it verifies the verdict. The program exits with 1 if it costs more than WASTE_MAX
 times the CPU time or the peak memory, and still says "Not verified". The histories are those of
 `transactions.py`.
 """
@@ -26,7 +26,7 @@ COMMAND = Path(sys.executable).with_name("splitbrain")
 
 
 class Cost(NamedTuple):
-    """What one command used, and whether it re-checked its verdict."""
+    """The resource usage of one command, and whether it verified its verdict."""
 
     cpu_s: float
     peak_mb: int
@@ -50,7 +50,7 @@ def measure(path: Path, verify: str) -> Cost:
 
 
 def is_wasteful(default: Cost, unverified: Cost) -> bool:
-    """Whether the default check paid for a re-check that it did not finish."""
+    """Whether the default check paid for a verification that it did not finish."""
     is_slower = default.cpu_s > WASTE_MAX * unverified.cpu_s
     is_larger = default.peak_mb > WASTE_MAX * unverified.peak_mb
     return (is_slower or is_larger) and not default.is_rechecked

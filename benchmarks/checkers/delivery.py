@@ -4,8 +4,8 @@
     python benchmarks/checkers/delivery.py 100000     with that many records
 
 A record is a message in a send, poll or drain, or an event in a stream. Each message is sent, polled by two consumers
-and drained. Each change is a put that five streams deliver. A wrong history lacks one record in the middle. Times are
-seconds of CPU time.
+and drained. Each change is a put that five streams deliver. An invalid history is missing one record in the middle.
+Times are seconds of CPU time.
 """
 
 from __future__ import annotations

@@ -29,7 +29,7 @@ COLUMNS = ("operations", "clients", "indeterminate", "values", "corrupted")
 COLUMNS += ("import s", "read s", "check s", "re-check s", "MB", "growth", "answer")
 GRACE_S = 60.0
 RECHECK_LENGTH = 100_000
-"""Longer histories are not re-checked, because that would take most of the time."""
+"""Longer histories are not verified, because that would take most of the time."""
 WORKER = """
 import json, resource, sys, time
 from pathlib import Path
@@ -99,7 +99,7 @@ class Measurement:
 
     @property
     def is_wrong(self) -> bool:
-        """Whether the answer is the opposite of the expected one."""
+        """Whether the result is the opposite of the expected one."""
         if self.expects_valid is None:
             return False
         wrong_answer = "invalid" if self.expects_valid else "valid"
@@ -107,7 +107,7 @@ class Measurement:
 
     @property
     def is_failure(self) -> bool:
-        """Whether the check crashed, was wrong or failed its re-check."""
+        """Whether the check crashed, was wrong or failed its verification."""
         return self.answer == "failed" or self.is_wrong or bool(self.problems)
 
 
@@ -188,7 +188,7 @@ def format_seconds(seconds: float) -> str:
 
 
 def format_heading(columns: Sequence[str]) -> str:
-    """Format the head of a Markdown table. All columns but the last are aligned to the right."""
+    """Format the header of a Markdown table. All columns but the last are aligned to the right."""
     return format_cells(columns) + "\n|" + "---:|" * (len(columns) - 1) + "---|"
 
 
@@ -223,7 +223,7 @@ def parse_arguments() -> argparse.Namespace:
 
 
 def main() -> int:
-    """Print the table. Return 1 if a check crashed, was wrong or failed its re-check."""
+    """Print the table. Return 1 if a check crashed, was wrong or failed its verification."""
     options = parse_arguments()
     if not options.brief:
         print(format_heading(COLUMNS), flush=True)

@@ -6,8 +6,8 @@
     python benchmarks/checkers/long_history.py --where here --keep history.jsonl    keep the file
 
 Ten clients read, write and compare-and-set 10,000 keys. One write in a thousand times out, and a partition comes and
-goes. The check has its default budget and `--verify quick`. The peak is the greatest sum of the resident memory of the
-command and all its child processes, sampled every 20 ms; Dask's own processes are not among them. It needs Linux.
+goes. The check has its default time limit and `--verify quick`. The peak is the greatest sum of the resident memory of
+the command and all its child processes, sampled every 20 ms; Dask's own processes are not among them. It needs Linux.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ class Store:
         self.newest_value = 0
 
     def invoke(self, process: int) -> Op:
-        """Draw the next operation of a client."""
+        """Sample the next operation of a client."""
         key = f"k{self.random.randrange(self.keys)}"
         share = self.random.random()
         if share < 0.5:
@@ -97,7 +97,7 @@ def generate(operations: int, keys: int, is_broken: bool) -> Iterator[Op]:
 
 
 def generate_stale_read(process: int) -> Iterator[Op]:
-    """Yield two writes to a key of their own, and a read of the first."""
+    """Yield two writes to a fresh key, and a read of the first."""
     for value in (-1, -2):
         write = Op(process=process, f="write", key="stale", value=value)
         yield from (write, write.ok())

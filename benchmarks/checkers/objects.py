@@ -3,7 +3,7 @@
     python benchmarks/checkers/objects.py [--operations 200000] [--clients 10] [--only queue]
 
 Concurrent clients call a correct object, and their history is written to a file. A new process then measures "read"
-(parsing the file), "check" (the checker) and "verify" (the re-check of the certificate), in CPU seconds. "ops/s"
+(parsing the file), "check" (the checker) and "verify" (the verification of the certificate), in CPU seconds. "ops/s"
 covers reading and checking, and "MB" is the peak memory. In a "wrong" history, two late operations have swapped their
 results. The "staleness" rows use the registers with versions from `benchmarks/checkers/sessions.py`.
 """
@@ -45,14 +45,14 @@ SWAP_DISTANCE_MIN = 400
 
 
 class Request(NamedTuple):
-    """What a client asks of an object."""
+    """A client's request to an object."""
 
     f: str
     argument: Any = None
 
 
 class Response(NamedTuple):
-    """How an object answers. A failure repeats the argument as its value."""
+    """An object's response. A failure repeats the argument as its value."""
 
     type: Literal["ok", "fail"]
     value: Any
@@ -64,7 +64,7 @@ class ReferenceObject(ABC):
 
     @abstractmethod
     def draw_request(self, random: Random) -> Request:
-        """Choose what the next client asks."""
+        """Choose the next request."""
 
     @abstractmethod
     def apply(self, request: Request) -> Response:
@@ -233,7 +233,7 @@ class Recording:
         self.running: dict[int, Request] = {}  # by process
 
     def run_clients(self, operations: int, clients: int) -> None:
-        """Record twice as many events as `operations`. A few calls stay open at the end."""
+        """Record twice as many events as `operations`. A few calls are still pending at the end."""
         random = Random(1)
         for step in range(2 * operations):
             # At first every client invokes a call, and then they take turns at random.
@@ -274,8 +274,8 @@ class Case:
     """How to generate and check one history.
 
     Attributes:
-        share: The history's length, as a share of `--operations`.
-        finish: What one more process does after the clients have stopped.
+        share: The history's length, as a fraction of `--operations`.
+        finish: The final operations of one more process, after the clients have stopped.
     """
 
     model: str

@@ -3,8 +3,8 @@
     python benchmarks/checkers/repeated_values.py            the table of docs/explanation/performance.md
     python benchmarks/checkers/repeated_values.py 10000      nothing longer than that
 
-The histories come from a correct store. Sessions take turns at random; a transaction of one to seven steps
-takes effect somewhere between its two events. Each row is measured in a process of its own; times are seconds of
+The histories come from a correct store. Sessions take turns at random; a transaction of one to seven micro-operations
+takes effect somewhere between its two events. Each row is measured in a separate process; times are seconds of
 CPU time.
 """
 
@@ -27,7 +27,7 @@ from splitbrain.checkers.transactions.column_reader import read_transactions
 from splitbrain.randomness.streams import Random, Streams
 
 UNIQUE = 0
-"""In place of a number of values: each write draws from so many that they hardly ever repeat."""
+"""In place of a number of values: each write samples from so many that they hardly ever repeat."""
 BUDGET_S = 60.0
 HEADING = f"{'transactions':>12}{'sessions':>10}{'values':>8}{'read s':>8}{'check s':>9}{'MB':>7}  answer"
 
@@ -55,7 +55,7 @@ CASES = (
 
 
 class PatientBudget(Budget):
-    """Postpones the hard deadline, which counts wall time, so that a busy machine gives the same answers."""
+    """Postpones the hard deadline, which counts wall time, so that a busy machine gives the same results."""
 
     def limit_s(self, times: float) -> float:
         return 20 * super().limit_s(times)
@@ -65,7 +65,7 @@ def generate_events(case: Case) -> Iterator[dict[str, Any]]:
     """Yield the events of a correct store of registers."""
     random = Streams(1).stream("repeated")
     registers: dict[str, int] = {}
-    # A running transaction is first in `invoked`, and in `applied` once it has taken effect. Both are by process.
+    # A pending transaction is first in `invoked`, and in `applied` once it has taken effect. Both are by process.
     invoked: dict[int, list[Any]] = {}
     applied: dict[int, list[Any]] = {}
     unstarted = case.transactions
@@ -94,7 +94,7 @@ def draw_step(random: Random, keys: int, values: int) -> list[Any]:
 
 
 def apply_steps(steps: list[Any], registers: dict[str, int]) -> list[Any]:
-    """Apply a transaction, and return its steps with the values read."""
+    """Apply a transaction, and return its micro-operations with the values read."""
     results = []
     for f, key, value in steps:
         if f == "w":

@@ -1,7 +1,7 @@
 """Measure the session and staleness checkers.
 
     python benchmarks/checkers/sessions.py                     each checker on 100,000 operations
-    python benchmarks/checkers/sessions.py 1000000             another length; no re-check above 100,000
+    python benchmarks/checkers/sessions.py 1000000             another length; no verification above 100,000
     python benchmarks/checkers/sessions.py values 100000       a grid of histories without versions
     python benchmarks/checkers/sessions.py apart 100000        replicas that apply writes in different orders
 
@@ -51,7 +51,7 @@ TWO_GUARANTEES = Sessions(("read-your-writes", "monotonic-reads"))
 """These two are often checked together."""
 DEFAULT_LENGTH = 100_000
 RECHECK_LENGTH = 100_000
-"""Longer histories are not re-checked, because that would take minutes."""
+"""Longer histories are not verified, because that would take minutes."""
 BUDGET_S = 600
 NAME_WIDTH = 58
 
@@ -81,7 +81,7 @@ def make_completion(invocation: Op, index: int, **fields: Any) -> Op:
 
 
 class VersionedStore:
-    """A log whose answers carry versions. An operation takes effect when it completes."""
+    """A log whose responses carry versions. An operation takes effect when it completes."""
 
     def __init__(self, stale_share: float) -> None:
         self.random = Random(1).random
@@ -127,7 +127,7 @@ class VersionedStore:
 
 
 def generate(operations: int, stale_share: float = 0.0) -> Iterator[Op]:
-    """Yield a history with versions. `stale_share` is the share of reads that may be behind their session."""
+    """Yield a history with versions. `stale_share` is the fraction of reads that may be behind their session."""
     store = VersionedStore(stale_share)
     random = store.random
     indices = count()
@@ -178,7 +178,7 @@ class OpenOperation:
 
 
 class UnversionedStore:
-    """A log whose answers carry no versions. An operation takes effect at some time between its two events."""
+    """A log whose responses carry no versions. An operation takes effect at some time between its two events."""
 
     def __init__(self, sessions: int, keys: int, stale_share: float) -> None:
         self.random = Random(1).random
@@ -189,7 +189,7 @@ class UnversionedStore:
         self.seen = [0] * sessions  # by session: the newest position that it has seen
 
     def generate(self, operations: int) -> Iterator[Op]:
-        """Yield a history with up to CONCURRENCY open operations."""
+        """Yield a history with up to CONCURRENCY pending operations."""
         random = self.random
         indices = count()
         values = count(1)
@@ -322,7 +322,7 @@ def format_name(checker: Any) -> str:
 
 
 def time_recheck(history: History, verdict: Any, checker: Any) -> str:
-    """Re-check a verdict and return the seconds as a table cell, which is empty for a long history."""
+    """Verify a verdict and return the seconds as a table cell, which is empty for a long history."""
     if len(history.operations) > RECHECK_LENGTH:
         return ""
     problems, seconds = time_call(verify, history, verdict, checker)
@@ -369,7 +369,7 @@ def print_main_table(path: Path, operations: int) -> None:
 
 
 def measure_cells(history: History, checkers: Sequence[Any]) -> str:
-    """Format each checker's operations per second (a star means invalid), and the re-check of the last one."""
+    """Format each checker's operations per second (a star means invalid), and the verification of the last one."""
     operations = len(history.operations)
     cells = []
     for checker in checkers:
@@ -381,7 +381,7 @@ def measure_cells(history: History, checkers: Sequence[Any]) -> str:
 
 
 def print_unversioned_grid(operations: int) -> None:
-    """Print each checker's operations per second without versions, and the time to re-check `causal`."""
+    """Print each checker's operations per second without versions, and the time to verify `causal`."""
     checkers = (TWO_GUARANTEES, Sessions(), Pram(), CausalConvergent(), Causal())
     names = " | ".join(format_name(checker) for checker in checkers)
     print(f"| {operations:,} operations, by values | {names} | re-check s |")
@@ -402,7 +402,7 @@ def print_causal_grid(operations: int) -> None:
 
 
 def parse_length(words: Sequence[str]) -> int:
-    """Return the number of operations that the first word gives, or the default."""
+    """Return the number of operations from the first argument, or the default."""
     return int(words[0]) if words else DEFAULT_LENGTH
 
 

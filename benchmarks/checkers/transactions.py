@@ -3,9 +3,9 @@
     python benchmarks/checkers/transactions.py            10,000 to 2,000,000 transactions; needs 600 MB of disk
     python benchmarks/checkers/transactions.py 100000     stop at that length
 
-The histories are valid, so the checker cannot stop early. A transaction has one to four steps, and a key is retired
-after 32 appends, as in Jepsen. Each length runs in a new process. Times are CPU seconds. "txn/s" and "MB" (peak
-memory) cover reading and checking. Histories of up to 100,000 transactions are also re-checked.
+The histories are valid, so the checker cannot stop early. A transaction has one to four micro-operations, and a key is
+retired after 32 appends, as in Jepsen. Each length runs in a new process. Times are CPU seconds. "txn/s" and "MB" (peak
+memory) cover reading and checking. Histories of up to 100,000 transactions are also verified.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class ListStore:
         self.lists: dict[int, list[int]] = {}
 
     def draw_steps(self) -> list[list[Any]]:
-        """Generate the steps of a new transaction."""
+        """Generate the micro-operations of a new transaction."""
         steps: list[list[Any]] = []
         for _ in range(1 + int(self.random.random() * STEPS_MAX)):
             slot = int(self.random.random() * KEYS)
@@ -65,7 +65,7 @@ class ListStore:
         return steps
 
     def apply(self, steps: list[list[Any]]) -> list[list[Any]]:
-        """Apply a transaction and return its steps with the values read."""
+        """Apply a transaction and return its micro-operations with the values read."""
         results: list[list[Any]] = []
         for f, key, value in steps:
             elements = self.lists.setdefault(key, [])
@@ -78,7 +78,7 @@ class ListStore:
 
 
 class OpenTransaction(NamedTuple):
-    """A transaction that has not completed. Once it has taken effect, its steps hold the values read."""
+    """A transaction that has not completed. Once it has taken effect, its micro-operations hold the values read."""
 
     steps: list[list[Any]]
     has_taken_effect: bool

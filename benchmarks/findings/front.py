@@ -34,7 +34,7 @@ def parse_peers(peers: str) -> dict[str, Address]:
 
 
 def forward(request: Message, leader: Address | None) -> Message:
-    """Pass a request on to the leader, at most once."""
+    """Forward a request to the leader, at most once."""
     if leader is None or request.get("forwarded"):
         return {"type": "fail", "error": "not-leader"}
     try:
@@ -46,7 +46,7 @@ def forward(request: Message, leader: Address | None) -> Message:
 
 
 def serve(address: Address, answer: Callable[[Message], Message]) -> None:
-    """Answer each line of JSON with another, for ever."""
+    """Serve JSON request lines forever."""
 
     class Handler(socketserver.StreamRequestHandler):
         def handle(self) -> None:

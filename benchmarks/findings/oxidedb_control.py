@@ -39,7 +39,7 @@ def write(node: MemoryRaftNode, key: bytes, value: bytes) -> None:
 
 
 def main() -> None:
-    """Node 2 misses a snapshot's worth of writes. Then node 1 goes, and node 3 takes over."""
+    """Node 2 misses a snapshot's worth of writes. Then node 1 stops, and node 3 takes over."""
     nodes = {node_id: build(node_id) for node_id in (1, 2, 3)}
     reachable.update({1: nodes[1], 3: nodes[3]})
     elect(nodes[1])

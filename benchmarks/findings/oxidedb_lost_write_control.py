@@ -10,7 +10,7 @@ from oxidedb_control import build, elect, reachable, write
 
 
 def main() -> None:
-    """Node 1 is cut off with a write that only it has. Node 2 takes over, and later sends it a snapshot."""
+    """Node 1 is isolated with a write that only it has. Node 2 takes over, and later sends it a snapshot."""
     nodes = {node_id: build(node_id) for node_id in (1, 2, 3)}
     reachable.update(nodes)
     elect(nodes[1])

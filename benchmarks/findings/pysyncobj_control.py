@@ -16,7 +16,7 @@ cut_off: set[str] = set()
 
 
 class Wire(Transport):
-    """Keeps the order of messages, and drops those of a node that is cut off."""
+    """Keeps the order of messages, and drops those of a node that is isolated."""
 
     def __init__(self, owner: SyncObj, own: Any, others: Any) -> None:
         super().__init__(owner, own, others)
@@ -55,7 +55,7 @@ def run(nodes: list[Register], seconds: float) -> None:
 
 
 def main() -> None:
-    """A leader takes a write while it is cut off, and then gets its successor's snapshot."""
+    """A leader takes a write while it is isolated, and then gets its successor's snapshot."""
     nodes = [Register(address) for address in ADDRESSES]
     for node in nodes:
         for other in node.otherNodes:

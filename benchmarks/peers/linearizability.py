@@ -62,7 +62,7 @@ ROWS = (
 
 @dataclass(frozen=True, kw_only=True)
 class Measurement:
-    """What one process took, and what it printed."""
+    """The resource usage and output of one process."""
 
     seconds: float
     megabytes: int
@@ -98,7 +98,7 @@ def summarize(measurements: list[Measurement]) -> str:
 
 
 def compare(row: Row, porcupine: Path, history: Path, rounds: int) -> list[str]:
-    """Measure both checkers on a history, and return its cells. Exits if one of them answers wrongly."""
+    """Measure both checkers on a history, and return its cells. Exits if one of them gives a wrong verdict."""
     # Not in this process: the checkers' processes would inherit its peak of memory.
     with ProcessPoolExecutor(1) as generator:
         generator.submit(row.write, history).result()

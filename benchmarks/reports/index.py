@@ -3,7 +3,7 @@
     .venv/bin/python benchmarks/reports/index.py [RUNS [DIRECTORY]]        default: 10,000 in a temporary directory
 
 The store has 30 nightly runs of 12 configurations under 5 faults. Each run directory holds only its record, which is
-all that the index reads. The findings are made up, so that the page shows every state.
+all that the index reads. The findings are synthetic, so that the index shows every state.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ REGRESSION_NIGHTLY = 23
 
 
 def is_failing(number: int, nightly: int) -> bool:
-    """Decide whether a made-up run loses writes."""
+    """Decide whether a synthetic run loses writes."""
     workload, replication, fault = COMBINATIONS[number % len(COMBINATIONS)]
     match workload, replication, fault:
         case "register", "quorum", "power":  # new last nightly run
@@ -57,7 +57,7 @@ def is_failing(number: int, nightly: int) -> bool:
 
 
 def make_record(number: int, nightly: int) -> Record:
-    """Make up the record of a run."""
+    """Generate the record of a run."""
     workload, replication, fault = COMBINATIONS[number % len(COMBINATIONS)]
     configuration = RunConfiguration(
         system="leader-follower", workload=workload, on="sim", settings={"replication": replication}

@@ -1,4 +1,4 @@
-"""Measure the HTML page of a long history: its size, how soon it can be used, and how long a frame takes.
+"""Measure the HTML report of a long history: its size, how soon it can be used, and how long a frame takes.
 
     .venv/bin/python benchmarks/reports/page.py [OPERATIONS ...]        default: 10,000 and 1,000,000
 
@@ -99,7 +99,7 @@ def write_history(path: Path, count: int) -> None:
 
 
 def invent_result(history: History) -> Result:
-    """Make up a result with three partitions, and one anomaly in the middle of the history."""
+    """Generate a result with three partitions, and one anomaly in the middle of the history."""
     operations = history.operations
     count = len(operations)
     end_ns = int(operations.invoke_ns[-1])
@@ -144,7 +144,7 @@ def invent_result(history: History) -> Result:
 
 
 def write_page(directory: Path, count: int) -> tuple[Path, float]:
-    """Write the page of a history, and return its path and the CPU seconds. An existing history is reused."""
+    """Write the HTML report of a history, and return its path and the CPU seconds. An existing history is reused."""
     history_path = directory / f"{count}.jsonl"
     if not history_path.exists():
         write_history(history_path, count)

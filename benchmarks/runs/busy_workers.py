@@ -2,12 +2,12 @@
 
     python benchmarks/runs/busy_workers.py [--workers 64] [--cases 960] [--seconds 3]
 
-The cluster is local: each worker has one thread, and all live in this process and listen on loopback. A case sleeps
-instead of running, as if another machine did the work. Its time is log-normal, so one in a hundred takes three times
-the median. "Busy" is the time that all cases slept, divided by the time of the whole campaign, from the first case that
+The cluster is local: each worker has one thread, and all live in this process and listen on loopback. A run sleeps
+instead of executing, as if another machine did the work. Its time is log-normal, so one in a hundred takes three times
+the median. "Busy" is the time that all runs slept, divided by the time of the whole campaign, from the first run that
 is sent to the last result.
 
-The scheduler, the workers and the runner share one core here. With much shorter cases, that core is what is measured.
+The scheduler, the workers and the runner share one core here. With much shorter runs, that core is what is measured.
 """
 
 import argparse
@@ -43,7 +43,7 @@ LESS_MONITORING = {
 
 
 def draw_duration_s(median_s, seed):
-    """Return how long the case with this seed sleeps."""
+    """Return how long the run with this seed sleeps."""
     return median_s * random.Random(seed).lognormvariate(0, SIGMA)
 
 

@@ -64,7 +64,7 @@ async def measure_commands(control: Control, node: str) -> None:
     print_times("SSH: one command on one node", await time_calls(200, lambda: control.check(node, ["true"])))
 
     def run_on_all_nodes() -> Awaitable[None]:
-        return control.everywhere(control.nodes, lambda target: control.check(target, ["true"]))
+        return control.on_nodes(control.nodes, lambda target: control.check(target, ["true"]))
 
     print_times(f"SSH: one command on {len(control.nodes)} nodes at once", await time_calls(50, run_on_all_nodes))
     connection = control._connections[node]._transport.sock

@@ -1,12 +1,12 @@
-"""Hunt each product with this splitbrain and with another, and compare how many faults they make in a minute.
+"""Hunt each product with this splitbrain and with another, and compare how many faults they inject per minute.
 
     python benchmarks/runs/fault_rate.py --against ../old/.venv/bin/splitbrain
     python benchmarks/runs/fault_rate.py nats --against ../old/.venv/bin/splitbrain --time-limit 3m --options="--jobs 1"
 
-The hunts run one after another, with the same seed, and go on after a finding. A short one first builds the images.
+The hunts run one after another, with the same seed, and continue after a finding. A short one first builds the images.
 Only faults that took effect count. Operations are shown too, because faults on starved clusters would test less.
 
-The exit code is 1 unless every hunt of this splitbrain makes twice the faults of the other, and four of five of its
+The exit code is 1 unless every hunt of this splitbrain injects twice the faults of the other, and four of five of its
 runs reach a verdict. The rates are only meaningful on an idle machine.
 """
 
@@ -43,7 +43,7 @@ def hunt(command: Sequence[str], product: str, options: Sequence[str]) -> dict[s
 
 
 def measure(label: str, command: Sequence[str], product: str, arguments: argparse.Namespace) -> dict[str, Any]:
-    """Make one measured hunt, print its row, and return its report with the key "faults_a_minute" added."""
+    """Run one measured hunt, print its row, and return its report with the key "faults_a_minute" added."""
     options = ["--seed", str(arguments.seed), *shlex.split(arguments.options)]
     if not arguments.no_warm_up:
         hunt(command, product, [*options, "--runs", "1", "--run-time", "1s"])

@@ -1,4 +1,4 @@
-"""Measure how many simulated runs a hunt makes in a second, and how long it takes to shrink a failure.
+"""Measure how many simulated runs a hunt executes per second, and how long it takes to shrink a failure.
 
     python benchmarks/runs/hunt.py
     python benchmarks/runs/hunt.py --bugs [NAME...]     how many runs it takes to find each seeded bug
@@ -40,7 +40,7 @@ def run_hunt(fields, runs, jobs):
     return hunt.report
 
 
-def hunt_planted_bugs(names, runs, jobs):
+def hunt_seeded_bugs(names, runs, jobs):
     """Print a line for each bug. The hunt gets the workload, the options and the fault types of its setting."""
     for name in names or BUGS:
         setting = SETTINGS[BUGS[name].setting].as_fields(name, seed=1)
@@ -75,7 +75,7 @@ def main():
     parser.add_argument("--jobs", type=int, help="with --bugs (default: one per core)")
     arguments = parser.parse_args()
     if arguments.bugs is not None:
-        hunt_planted_bugs(arguments.bugs, arguments.runs, arguments.jobs)
+        hunt_seeded_bugs(arguments.bugs, arguments.runs, arguments.jobs)
         return
     for jobs in (1, 2):
         report = run_hunt(PLAN, arguments.runs, jobs)

@@ -1,4 +1,4 @@
-"""Measure the interpreter's operations per processor second with a client that does nothing.
+"""Measure the interpreter's operations per CPU second with a client that does nothing.
 
     python benchmarks/runs/interpreter.py [--ops 200000] [--workers 1 10 100 1000]
 
@@ -25,7 +25,7 @@ from splitbrain.randomness.streams import Streams
 
 
 class NoOpClient:
-    """A client that answers immediately."""
+    """A client that responds immediately."""
 
     async def invoke(self, op: Op) -> Op:
         """Report success."""
@@ -58,7 +58,7 @@ async def time_interpreter(ops: int, workers: int, directory: Path) -> float:
 async def time_task_switches(ops: int, workers: int) -> float:
     """Return the CPU seconds for `ops` bare task switches.
 
-    The dispatcher wakes a worker through its inbox. The worker reports back at once, and wakes the dispatcher.
+    The dispatcher wakes a worker through its inbox. The worker reports back immediately, and wakes the dispatcher.
     """
     loop = asyncio.get_running_loop()
     inboxes = [loop.create_future() for _ in range(workers)]

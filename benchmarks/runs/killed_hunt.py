@@ -1,10 +1,10 @@
-"""Kill a hunt on `local` with SIGKILL at ten moments, and list what is left of it after `splitbrain cleanup`.
+"""Kill a hunt on `local` with SIGKILL at ten points in time, and list what is left of it after `splitbrain cleanup`.
 
-    sudo python benchmarks/runs/killed_hunt.py                    as root, with disks of their own for the nodes
+    sudo python benchmarks/runs/killed_hunt.py                    as root, with a separate disk for each node
     sudo python benchmarks/runs/killed_hunt.py --user nobody      that user must be able to run this Python
 
-Each hunt has its own directories for ledgers, temporary files and disks. So its `cleanup` touches no other run, and
-this program looks only for what that hunt made. It exits with 1 if anything is left.
+Each hunt has its own directories for undo logs, temporary files and disks. So its `cleanup` touches no other run, and
+this program looks only for that hunt's resources. It exits with 1 if anything is left.
 """
 
 import argparse
@@ -29,7 +29,7 @@ SERVER = f"{DAEMON} & FIXED=1 exec {sys.executable} {EXAMPLES}/store.py {{node}}
 HUNT = ["hunt", "--server", SERVER, "--client", f"{sys.executable} {EXAMPLES}/client.py", "--nodes", "3", "-c", "2"]
 HUNT += ["--rate", "20", "--run-time", "4", "--interval", "0.5", "--fault-duration", "1", "--keep-going", "--jobs", "1"]
 MOMENTS = (
-    ("the ledger", "state/splitbrain/*.jsonl", 0.0),
+    ("the undo log", "state/splitbrain/*.jsonl", 0.0),
     ("the run's directory", "tmp/splitbrain-2*", 0.0),
     ("the run's directory", "tmp/splitbrain-2*", 0.1),
     ("the network", "tmp/splitbrain-2*/n3/probes", 0.0),
@@ -47,7 +47,7 @@ DYING_S = 5.0
 
 
 def list_leftovers(directory, run_ids):
-    """List what exists of the hunt in `directory`, by kind. It asks the kernel, and not the hunt's ledgers."""
+    """List what exists of the hunt in `directory`, by kind. It queries the kernel, and not the hunt's undo logs."""
     link_names = [f"sb{hashlib.sha256(run_id.encode()).hexdigest()[:6]}" for run_id in run_ids]
     # The store stays on purpose, and so does the note of which Python files the user has run.
     files = [*(directory / "tmp").iterdir(), *(directory / "state").glob("splitbrain/*")]
@@ -97,7 +97,7 @@ def kill_hunt(directory, account, seed, pattern, delay_s):
     directories = {"TMPDIR": temporary, "SPLITBRAIN_VOLUMES": temporary, "XDG_STATE_HOME": str(directory / "state")}
     settings = {"cwd": directory, "env": os.environ | directories, "stdout": subprocess.DEVNULL}
     settings |= {"user": account.pw_uid, "group": account.pw_gid, "extra_groups": []}
-    # A first round tries only some of the kinds, so each hunt gets one. Only root can cut the power.
+    # A first run tries only some of the fault types, so each hunt gets one. Only root can inject a power loss.
     kinds = ("power", "power", "pause") if account.pw_uid == 0 else ("kill", "partition", "pause")
     fault = kinds[seed % len(kinds)]
     words = [*SPLITBRAIN, *HUNT, "--nemesis", fault, "--seed", str(seed), "--store", "store"]
@@ -119,7 +119,7 @@ def kill_hunt(directory, account, seed, pattern, delay_s):
 
 
 def main():
-    """Print a line for each moment, and return the exit code."""
+    """Print a line for each kill time, and return the exit code."""
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--user", default="root", help="who hunts and cleans up")
     account = pwd.getpwnam(parser.parse_args().user)

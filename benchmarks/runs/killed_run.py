@@ -1,11 +1,11 @@
-"""Kill runs on `compose` and `running` at random moments, and check that `splitbrain cleanup` restores the target.
+"""Kill runs on `compose` and `running` at random times, and check that `splitbrain cleanup` restores the target.
 
     sudo python benchmarks/runs/killed_run.py                       30 trials, in five to ten minutes
     sudo python benchmarks/runs/killed_run.py --seed 7 --only 12    repeat one trial
 
 A trial starts a run with one fault, and sends it SIGINT or SIGTERM, or SIGKILL to its whole process tree. After
 `cleanup`, containers, firewall rules, queueing disciplines and data must be as before, unless `cleanup` names the
-difference. Otherwise, or if a trial could not be made, the exit code is 1.
+difference. Otherwise, or if a trial could not be run, the exit code is 1.
 
 The target is three Redis containers with Compose labels, and a PostgreSQL server on loopback. It needs root, a local
 Docker engine, PostgreSQL's programs, and an image with `redis-server` or `valkey-server`.
@@ -219,7 +219,7 @@ def read_history(store):
 
 
 def wait_for_moment(trial, run, store, output):
-    """Wait until the trial's moment, or until the run ends.
+    """Wait until the trial's kill time, or until the run ends.
 
     The history is written with a delay that is longer than most injections. So those are timed by the schedule.
     """
@@ -263,7 +263,7 @@ def send_signal(pids, number):
 
 
 def kill_and_clean(trial, target):
-    """Return the finished `cleanup`. Raises `TimeoutError` if the run misses its moment, or ignores the signal."""
+    """Return the finished `cleanup`. Raises `TimeoutError` if the run misses its kill time, or ignores the signal."""
     directory = target.directory
     (directory / "plan.toml").write_text(PLAN.format(fault=trial.fault, at_s=FAULT_AT_S, duration_s=FAULT_S))
     store = Path(tempfile.mkdtemp(dir=directory))
@@ -304,7 +304,7 @@ def kill_and_clean(trial, target):
 
 
 def compare(before, after, cleanup):
-    """Return the differences that `cleanup` has named, and the others. Naming never excuses a change to user data."""
+    """Return the differences that `cleanup` reported, and the others. A change to user data is never exempt."""
     named, unnamed = [], []
     unreadable = {
         f"keys in {name}" for (name, aspect), value in after.items() if aspect == "status" and value != "running"
@@ -325,7 +325,7 @@ def find_image(docker):
 
 
 def print_coverage(trials):
-    """Count the trials that were made."""
+    """Count the trials that ran."""
     for title, values in {
         "targets": [f"{trial.on}/{trial.database}" for trial in trials],
         "signals": [trial.kill.name for trial in trials],

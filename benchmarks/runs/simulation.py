@@ -1,4 +1,4 @@
-"""Measure the simulation in CPU time: its event loop, a connection, the built-in store and whole runs.
+"""Measure the simulation in CPU time: its event loop, a connection, the leader-follower store and whole runs.
 
     python benchmarks/runs/simulation.py
     pip download --no-deps --ignore-requires-python -d DIRECTORY simloop     # optional: compare with it

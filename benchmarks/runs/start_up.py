@@ -3,8 +3,8 @@
     python benchmarks/runs/start_up.py
 
 An import belongs at the top of its file, unless this program shows that a command starts faster without it.
-Each command runs in a new process. Afterwards, that process makes each import that the command has avoided, in a fork
-of its own, and measures the CPU time.
+Each command runs in a new process. Afterwards, that process performs each import that the command has avoided, in a
+fork of its own, and measures the CPU time.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ def find_inner_imports() -> Iterator[InnerImport]:
 
 
 def time_in_fork(statement: str) -> float:
-    """Return the processor milliseconds that a statement takes, without changing this process."""
+    """Return the CPU milliseconds that a statement takes, without changing this process."""
     reading_end, writing_end = os.pipe()
     child = os.fork()
     if child == 0:

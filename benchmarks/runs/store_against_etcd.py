@@ -1,4 +1,4 @@
-"""Compare the acknowledged writes per second of the built-in store and etcd.
+"""Compare the acknowledged writes per second of the leader-follower store and etcd.
 
     python benchmarks/runs/store_against_etcd.py [--clients 1 8 32] [--seconds 5] [--runs 3]
 
@@ -87,7 +87,7 @@ class Contender:
 
 @asynccontextmanager
 async def start_store(run: str) -> AsyncIterator[Contender]:
-    """Start the built-in store and wait for a leader."""
+    """Start the leader-follower store and wait for a leader."""
     async with DockerEnvironment(None).cluster(SYSTEM, NODES, OPTIONS, run) as cluster:
         await SYSTEM.wait_ready(cluster, OPTIONS, READY_S)
         leader = await SYSTEM.leader(cluster)

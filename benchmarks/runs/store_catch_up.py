@@ -63,7 +63,7 @@ def start(name: str, directory: Path, snapshot_entries: int) -> asyncio.Future[N
 
 
 async def fetch_status(node: str) -> dict[str, Any]:
-    """Return a node's status, or an empty dictionary if it does not answer."""
+    """Return a node's status, or an empty dictionary if it does not respond."""
     answer = await request_once(ADDRESSES[node], {"f": "status"}, 5.0)
     if answer is None or answer.get("status") != "ok":
         return {}

@@ -27,7 +27,7 @@ from collections.abc import Callable
 
 from splitbrain.verdicts.checks import Checks, GaveUpError
 
-__all__ = ["Checks", "GaveUpError", "describe_unbroken_rule", "refute"]
+__all__ = ["Checks", "GaveUpError", "describe_rule_not_violated", "refute"]
 
 
 def refute(problem: str) -> Callable[[], str]:
@@ -35,6 +35,6 @@ def refute(problem: str) -> Callable[[], str]:
     return lambda: problem
 
 
-def describe_unbroken_rule(invoke: int | None, rule: str) -> str:
+def describe_rule_not_violated(invoke: int | None, rule: str) -> str:
     """Return the error for an anomaly whose rule does not apply to its culprit."""
     return f"operation {invoke} does not break the rule {rule}."

@@ -116,7 +116,7 @@ def _set_source(read: TracedAccess, write: TracedAccess) -> None:
     read.source = write
     read.traced = True
     if write.response == NEVER:
-        write.version = read.version  # an indeterminate write has no version of its own
+        write.version = read.version  # an indeterminate write reports no version
 
 
 def _are_versions_consistent(reads: Sequence[TracedAccess], writes: Sequence[TracedAccess]) -> bool:

@@ -3,12 +3,12 @@
 Definition (linearizability: Herlihy and Wing, 1990). In some order that respects real time, a read returns the initial
 value plus all additions before it. An `increment` adds and returns the new count; an `add` returns nothing.
 
-Each rule names a consequence of this that the history violates:
+Each rule is a consequence of this that the history violates:
 
     counter-few     two reads differ by less than the additions that certainly lie between them
     counter-excess  two reads differ by more than the additions that may lie between them
     counter-range, counter-bounds
-                    a count is below the least or above the greatest possible sum
+                    a count is outside the range of possible sums
     counter-step    all additions have one amount, and a count is not an integer multiple of them
     counter-same    two increments by one returned the same count
     counter-order   a counter that is only incremented by one decreased
@@ -23,25 +23,25 @@ from typing import Any
 from splitbrain.checkers.certificates.events import Operation, select, timeline
 
 
-def find_out_of_bounds(adds: Iterable[Operation], observers: Iterable[Operation], initial: Any) -> int | None:
-    """The invocation of the first observer that returned an impossible count, or None.
+def find_out_of_bounds(adds: Iterable[Operation], reads: Iterable[Operation], initial: Any) -> int | None:
+    """The invocation of the first read that returned an impossible count, or None.
 
-    The lower bound includes the increases that completed before the observer began, and the decreases that began before
+    The lower bound includes the increases that completed before the read began, and the decreases that began before
     it completed. The upper bound is the reverse.
 
     Args:
         adds: Additions that may have happened; amounts may be negative.
-        observers: Operations that returned a count.
+        reads: Operations that returned a count.
         initial: The count before the first operation.
     """
-    counts = {op.invoke: initial if op.result is None else op.result for op in observers}
+    counts = {op.invoke: initial if op.result is None else op.result for op in reads}
     # Sums over the additions so far. Decreases are negative.
     begun_gains = 0
     begun_losses = 0
     ended_gains = 0
     ended_losses = 0
     certain_at_invoke: dict[int, tuple[Any, Any]] = {}
-    for index, op in timeline({*adds, *observers}):
+    for index, op in timeline({*adds, *reads}):
         amount = 0 if op.f == "read" else op.argument
         gain = max(0, amount)
         loss = min(0, amount)
@@ -87,7 +87,7 @@ class CounterClaim:
         if rule == "counter-same":
             return self._is_returned_twice()
         if rule == "counter-order":
-            return self._went_back()
+            return self._has_decreased()
         if rule == "counter-many":
             return self._lacks_increments()
         return False
@@ -139,7 +139,7 @@ class CounterClaim:
         are_increments = first.f == "increment" and second.f == "increment"
         return are_increments and bool(self._count_of(first) == self._count_of(second))
 
-    def _went_back(self) -> bool:
+    def _has_decreased(self) -> bool:
         earlier, later = self.listed
         if self._amounts != {1} or earlier is later:
             return False
@@ -151,12 +151,12 @@ class CounterClaim:
     def _lacks_increments(self) -> bool:
         """Each count up to `value` needs an increment that returned it, or an indeterminate one that had begun."""
         value = self.certificate["value"]
-        [observer] = self.listed
+        [read] = self.listed
         completed = select(self.ops.values(), "increment", kinds=["ok"])
         indeterminate = select(self.ops.values(), "increment", kinds=["info"])
         returned = {op.result for op in completed if self.initial < op.result <= value}
-        begun = sum(op.invoke < observer.response for op in indeterminate)
+        begun = sum(op.invoke < read.response for op in indeterminate)
         if any(op.argument != 1 for op in self._adds):
             return False
         highest_explained = self.initial + len(returned) + begun
-        return bool(self._count_of(observer) >= value > highest_explained)
+        return bool(self._count_of(read) >= value > highest_explained)

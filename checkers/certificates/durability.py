@@ -17,10 +17,9 @@ A verdict is valid if
 1. for each key, the read `final` may have returned each acknowledged write or a later one. A key needs no final read
    if the history records that the final reads timed out before they reached the key;
 2. it counts no more writes as verified than final reads returned;
-3. no write was lost and then overwritten. The evidence for such a write is an earlier read that missed it: the read
-began
-   after its acknowledgement, and returned something older. Lag explains the miss if a missed write was seen later.
-   Otherwise the verdict is refuted if
+3. no write was lost and then overwritten. The evidence for such a write is an earlier read that missed it:
+   the read began after its acknowledgement, and returned an older value. Lag explains the miss if a missed write
+   was seen later. Otherwise the verdict is refuted if
    a. the leader served the read, since a leader does not lag behind itself; or
    b. a missed write was never seen at all, and nothing in the history suggests that reads lag.
 
@@ -38,7 +37,7 @@ from splitbrain.checkers.certificates.accesses import Accesses, TracedAccess, ac
 from splitbrain.checkers.certificates.events import NEVER, group, json_of
 from splitbrain.history import History
 from splitbrain.history.faults import fault_windows
-from splitbrain.history.op import NEMESIS, OBSERVATIONS, READS_CUT
+from splitbrain.history.op import FINAL_READS_TIMED_OUT, NEMESIS, OBSERVATIONS
 from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 NODE_CHANGES_MIN: Final = 10
@@ -56,11 +55,11 @@ def verify_durability(history: History, verdict: Verdict) -> Checks:
         return [partial(_check_lost_write, keys, anomaly) for anomaly in verdict.anomalies]
 
     entries = {json_of(entry.get("key")): entry for entry in verdict.certificate.get("keys", ())}
-    due = set(keys)
-    if any(event.f == READS_CUT for event in history.fault_events):
+    required_keys = set(keys)
+    if any(event.f == FINAL_READS_TIMED_OUT for event in history.fault_events):
         final_events = (event for event in history.events if event.index > main_phase_end)
-        due = {json_of(event.key) for event in final_events if event.process != NEMESIS}
-    checks = [partial(_check_final_read, keys[key], entries.get(key)) for key in keys if key in due]
+        required_keys = {json_of(event.key) for event in final_events if event.process != NEMESIS}
+    checks = [partial(_check_final_read, keys[key], entries.get(key)) for key in keys if key in required_keys]
     checks.append(partial(_check_verified_count, keys, verdict))
     checks.append(partial(_check_missed_writes, history, keys, entries))
     return checks
@@ -72,7 +71,11 @@ def _find_main_phase_end(history: History) -> int:
         return NEVER
     end = -1
     for event in history.events:
-        if event.f != READS_CUT and event.f not in OBSERVATIONS and (event.process == NEMESIS or event.f != "read"):
+        if (
+            event.f != FINAL_READS_TIMED_OUT
+            and event.f not in OBSERVATIONS
+            and (event.process == NEMESIS or event.f != "read")
+        ):
             end = max(end, event.index)
     return end
 
@@ -104,7 +107,7 @@ class _DurableKey:
             elif not access.wrote and access.invoke > main_phase_end:
                 self.final_reads[access.invoke] = access
 
-    def is_saved_by(self, read: TracedAccess, write: TracedAccess, by: str) -> bool:
+    def is_confirmed_by(self, read: TracedAccess, write: TracedAccess, by: str) -> bool:
         """Whether a final read is consistent with this write having survived."""
         is_garbage = read.value != self.initial and (read.key, read.value) not in self._tried
         return not is_garbage and self.may_reflect(read, write, by)
@@ -119,7 +122,7 @@ class _DurableKey:
         return read.value != self.initial
 
     @cached_property
-    def observers(self) -> dict[bytes | None, list[TracedAccess]]:
+    def readers(self) -> dict[bytes | None, list[TracedAccess]]:
         """Value → the reads that returned it, and the successful compare-and-sets that replaced it."""
         return group((_observed_value(access), access) for access in self.accesses)
 
@@ -132,15 +135,15 @@ class _DurableKey:
             deadline = max(write.response for write in writes)
             if len(writes) == 1 and value != self.initial:
                 # The only write of a value had taken effect once an operation had observed it.
-                for observer in self.observers.get(value, ()):
-                    if observer.response > writes[0].invoke:
-                        deadline = min(deadline, observer.response)
+                for reader in self.readers.get(value, ()):
+                    if reader.response > writes[0].invoke:
+                        deadline = min(deadline, reader.response)
             deadlines[value] = deadline
         return deadlines
 
     def find_last_seen(self, write: TracedAccess) -> int:
         """The last event at which an operation had observed the write's value, or -1."""
-        return max((observer.response for observer in self.observers.get(write.value, ())), default=-1)
+        return max((reader.response for reader in self.readers.get(write.value, ())), default=-1)
 
     def list_misses(self, by: str) -> Iterator[tuple[TracedAccess, list[TracedAccess]]]:
         """Yield (read, the acknowledged writes that it missed) for each read that is not final and missed any."""
@@ -191,7 +194,7 @@ def _check_lost_write(keys: Mapping[bytes, _DurableKey], anomaly: Anomaly) -> st
     if by == "versions" and not key.is_versioned:
         return "the versions are missing or contradict each other."
     for read in key.final_reads.values():
-        if key.is_saved_by(read, key.acknowledged[index], by):
+        if key.is_confirmed_by(read, key.acknowledged[index], by):
             return f"the final read {read.invoke} may show the write {index} or a later one."
     return ""
 
@@ -209,7 +212,7 @@ def _check_final_read(key: _DurableKey, entry: Mapping[str, Any] | None) -> str:
     for write in key.acknowledged.values():
         if entry["by"] == "versions" and write.operation.version is None:
             return f"the write {write.invoke} has no version to compare."
-        if not key.is_saved_by(read, write, entry["by"]):
+        if not key.is_confirmed_by(read, write, entry["by"]):
             return f"the final read {read.invoke} shows neither the write {write.invoke} nor a later one."
     return ""
 
@@ -255,7 +258,7 @@ def _check_missed_writes(
     for key in keys.values():
         acknowledged.extend(key.acknowledged.values())
     acknowledged.sort(key=lambda write: write.response)
-    are_writes_forwarded = _do_nodes_take_turns(history, acknowledged)
+    are_writes_forwarded = _are_writes_forwarded(history, acknowledged)
     for read, is_never_seen in suspects:
         is_only_node = history.events[read.response].node is None  # the history does not record nodes
         is_by_leader = is_only_node or (not are_writes_forwarded and _is_by_leader(history, read, acknowledged))
@@ -266,7 +269,7 @@ def _check_missed_writes(
     return ""
 
 
-def _do_nodes_take_turns(history: History, acknowledged: Sequence[TracedAccess]) -> bool:
+def _are_writes_forwarded(history: History, acknowledged: Sequence[TracedAccess]) -> bool:
     """Whether, outside faults, the acknowledging node changes too often to be the leader."""
     windows = fault_windows(history.fault_events)
     nodes = []

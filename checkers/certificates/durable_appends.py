@@ -1,7 +1,7 @@
 """Verifies verdicts on the durability of transactions.
 
-Definition (the D of ACID: Härder and Reuter, "Principles of transaction-oriented database recovery", 1983). What a
-committed transaction appended to a list survives every later fault: a final read of the list shows it.
+Definition (the D of ACID: Härder and Reuter, "Principles of transaction-oriented database recovery", 1983). A committed
+append to a list survives every later fault: a final read of the list shows it.
 
     valid        for each list, the certificate names final `reads` that together show every committed append
     lost-commit  the anomaly's first operation committed the append of `element`, no final read shows it, and every
@@ -14,7 +14,7 @@ from collections.abc import Collection, Mapping
 from functools import partial
 from typing import NamedTuple
 
-from splitbrain.base.deadline import with_checkpoints
+from splitbrain.base.deadline import with_deadline_checks
 from splitbrain.checkers.certificates import Checks, refute
 from splitbrain.checkers.certificates.events import NEVER, entries, json_of, operations, select
 from splitbrain.history import History
@@ -35,7 +35,7 @@ class _CommittedAppend(NamedTuple):
 
 def verify_durable_appends(history: History, verdict: Verdict) -> Checks:
     """Check each list that was read at the end, or each anomaly."""
-    appends, reads = _collect_steps(history)
+    appends, reads = _collect_micro_ops(history)
     if verdict.answer == "invalid":
         return [partial(_check_loss, anomaly, appends, reads) for anomaly in verdict.anomalies]
     due = [key for key in appends if key in reads]
@@ -45,16 +45,16 @@ def verify_durable_appends(history: History, verdict: Verdict) -> Checks:
     return [partial(_check_list, appends[key], reads[key], named.get(key) or ()) for key in due]
 
 
-def _collect_steps(history: History) -> tuple[dict[bytes, list[_CommittedAppend]], dict[bytes, list[_FinalRead]]]:
+def _collect_micro_ops(history: History) -> tuple[dict[bytes, list[_CommittedAppend]], dict[bytes, list[_FinalRead]]]:
     """The appends that were committed before the mark, and the reads that began after it, by key."""
     marks = (event.index for event in history.events if event.process == NEMESIS and event.f == FINAL_READS)
     mark = next(marks, NEVER)
     appends: dict[bytes, list[_CommittedAppend]] = {}
     reads: dict[bytes, list[_FinalRead]] = {}
-    for op in with_checkpoints(select(operations(history), "txn", kinds=["ok"])):
+    for op in with_deadline_checks(select(operations(history), "txn", kinds=["ok"])):
         assert op.end is not None
-        for step in op.result:
-            f, key, value = [*step, None][:3]  # a read may leave out its value
+        for micro_op in op.result:
+            f, key, value = [*micro_op, None][:3]  # a read may leave out its value
             if f == "append" and op.response < mark:
                 append = _CommittedAppend(invoke=op.invoke, element=json_of(value))
                 appends.setdefault(json_of(key), []).append(append)

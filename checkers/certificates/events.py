@@ -15,7 +15,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from splitbrain.base.deadline import with_checkpoints
+from splitbrain.base.deadline import with_deadline_checks
 from splitbrain.history import History
 from splitbrain.history.op import NEMESIS, Op, Version, encode_canonical
 
@@ -101,8 +101,8 @@ def cache_latest(read: Callable[[History], T]) -> Callable[[History], T]:
 def operations(history: History) -> Sequence[Operation]:
     """All client operations, in order of invocation."""
     ops = []
-    open_by_process: dict[Any, Operation] = {}
-    for event in with_checkpoints(history.events):
+    pending_by_process: dict[Any, Operation] = {}
+    for event in with_deadline_checks(history.events):
         if event.type == "invoke" and event.process != NEMESIS:
             invoked = Operation(
                 begin=event,
@@ -113,9 +113,9 @@ def operations(history: History) -> Sequence[Operation]:
                 argument=event.value,
             )
             ops.append(invoked)
-            open_by_process[event.process] = invoked
+            pending_by_process[event.process] = invoked
             continue
-        op = open_by_process.pop(event.process, None)
+        op = pending_by_process.pop(event.process, None)
         if op is None:
             continue  # an event of the nemesis
         op.end = event

@@ -19,8 +19,8 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
-from splitbrain.base.deadline import checkpoint
-from splitbrain.checkers.certificates import Checks, GaveUpError, describe_unbroken_rule, refute
+from splitbrain.base.deadline import check_deadline
+from splitbrain.checkers.certificates import Checks, GaveUpError, describe_rule_not_violated, refute
 from splitbrain.checkers.certificates.events import NEVER, Operation, by_key, json_of, operations, select
 from splitbrain.history import History
 from splitbrain.verdicts.verdict import Anomaly, Verdict
@@ -59,7 +59,7 @@ class _ReplicatedObject:
         late = {op: history.events[op.invoke].node for op in attempts if op.invoke > mark}
         repeated = set()
         for op, node in late.items():
-            checkpoint()
+            check_deadline()
             if node and op.kind == "ok" and any(late[other] == node and other.invoke > op.response for other in late):
                 repeated.add(op)
         self.final_reads = [op for op in self.reads if op.is_marked_final or (op in late and op not in repeated)]
@@ -74,8 +74,8 @@ class _ReplicatedObject:
             self.certain_after[element] = min(add.response, self.certain_after.get(element, add.response))
         # An indeterminate addition has happened once a read shows it.
         for read in set(self.reads) - set(self.final_reads):
-            checkpoint()
-            for element in _elements(read.result) - self._find_invented(read):
+            check_deadline()
+            for element in _elements(read.result) - self._find_unexpected(read):
                 self.certain_after[element] = min(read.response, self.certain_after[element])
 
     def check_valid(self, is_counter: bool) -> str:
@@ -88,35 +88,35 @@ class _ReplicatedObject:
 
     def _check_counter(self) -> str:
         for read in self.final_reads:
-            checkpoint()
+            check_deadline()
             if not self._is_sum(read):
                 return f"the final read {read.invoke} is not a possible sum."
         return ""
 
     def _check_set(self) -> str:
         for read in self.reads:
-            checkpoint()
-            if self._find_invented(read) or self._find_missing(read):
+            check_deadline()
+            if self._find_unexpected(read) or self._find_missing(read):
                 return f"the read {read.invoke} lacks an element, or has one too many."
         return ""
 
     def check_anomaly(self, anomaly: Anomaly) -> str:
         read = next((read for read in self.reads if read.invoke == anomaly.culprit), None)
-        if read is not None and self._breaks_rule(read, anomaly):
+        if read is not None and self._violates_rule(read, anomaly):
             return ""
-        return describe_unbroken_rule(anomaly.culprit, anomaly.rule)
+        return describe_rule_not_violated(anomaly.culprit, anomaly.rule)
 
-    def _breaks_rule(self, read: Operation, anomaly: Anomaly) -> bool:
+    def _violates_rule(self, read: Operation, anomaly: Anomaly) -> bool:
         match anomaly.rule:
             case "eventual:missing":
                 return json_of(anomaly.certificate["element"]) in self._find_missing(read)
             case "eventual:sum":
                 return read in self.final_reads and not self._is_sum(read)
             case "eventual:invented":
-                return json_of(anomaly.certificate["element"]) in self._find_invented(read)
+                return json_of(anomaly.certificate["element"]) in self._find_unexpected(read)
         return False
 
-    def _find_invented(self, read: Operation) -> set[bytes]:
+    def _find_unexpected(self, read: Operation) -> set[bytes]:
         shown = _elements(read.result)
         return {element for element in shown if self.possible_after.get(element, NEVER) >= read.response}
 
@@ -127,8 +127,8 @@ class _ReplicatedObject:
         return required - _elements(read.result)
 
     def _is_sum(self, read: Operation) -> bool:
-        """Whether a read returned the sum of the additions that had ended, and some of those that were open."""
-        # Bit i of `reachable` says whether the counter can be `lowest + i`. After open additions of 2 and -1,
+        """Whether a read returned the sum of the additions that had ended, and some of those that were pending."""
+        # Bit i of `reachable` says whether the counter can be `lowest + i`. After pending additions of 2 and -1,
         # `lowest` is -1 and `reachable` is 0b1111: the sums are -1, 0, 1 and 2.
         lowest = self.initial or 0
         reachable = 1
@@ -138,7 +138,7 @@ class _ReplicatedObject:
             elif add.invoke < read.response:
                 if reachable.bit_length() + abs(add.argument) > BITS_MAX:
                     raise GaveUpError("the indeterminate additions are too large to list their sums")
-                checkpoint()
+                check_deadline()
                 lowest += min(add.argument, 0)
                 reachable |= reachable << abs(add.argument)
         value = 0 if read.result is None else read.result

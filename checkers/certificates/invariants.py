@@ -2,7 +2,7 @@
 
     final set       a final read shows each element that was added, once, and no other
     unique ids      no ID is issued twice
-    counter bounds  a read lies between the least and the greatest possible sum of the additions
+    counter bounds  a read lies between the minimum and the maximum possible sum of the additions
     bank            all reads show the same accounts and the same total, and no negative balances
     long fork       no two reads see two writes in opposite orders
     comments        a read that sees a write also sees every write that ended before that one began
@@ -25,8 +25,8 @@ from functools import partial
 from itertools import combinations
 from typing import Any, Final
 
-from splitbrain.base.deadline import checkpoint
-from splitbrain.checkers.certificates import Checks, GaveUpError, describe_unbroken_rule
+from splitbrain.base.deadline import check_deadline
+from splitbrain.checkers.certificates import Checks, GaveUpError, describe_rule_not_violated
 from splitbrain.checkers.certificates.counters import find_out_of_bounds
 from splitbrain.checkers.certificates.events import Operation, by_key, json_of, operations, select
 from splitbrain.history import History
@@ -35,7 +35,7 @@ from splitbrain.verdicts.verdict import Anomaly, Verdict
 PAIRS_MAX: Final = 20_000_000
 Certificate = Mapping[str, Any]
 Definition = Callable[[Sequence[Operation], Certificate, Any], str]
-"""(operations, certificate, initial value) → what is wrong with them, or ""."""
+"""(operations, certificate, initial value) → a description of the violation, or ""."""
 
 
 def verify_invariant(
@@ -58,7 +58,7 @@ def verify_invariant(
         are_in_scope = set(anomaly.ops) <= {op.invoke for op in chosen}
         if are_in_scope and anomaly.culprit in anomaly.ops and definition(chosen, anomaly.certificate, initial):
             return ""
-        return describe_unbroken_rule(anomaly.culprit, anomaly.rule)
+        return describe_rule_not_violated(anomaly.culprit, anomaly.rule)
 
     return [partial(check, anomaly) for anomaly in verdict.anomalies]
 
@@ -126,9 +126,9 @@ def _check_long_fork(ops: Sequence[Operation], _certificate: Certificate, _initi
 def _split_keys_by_presence(op: Operation) -> tuple[frozenset[bytes], frozenset[bytes]]:
     """The keys at which a transaction read a value, and those at which it read none. Its last read of a key counts."""
     is_present = {}
-    for step in _as_list(op.result):
-        if op.kind == "ok" and len(_as_list(step)) == 3:
-            f, key, value = step
+    for micro_op in _as_list(op.result):
+        if op.kind == "ok" and len(_as_list(micro_op)) == 3:
+            f, key, value = micro_op
             if f == "r":
                 is_present[json_of(key)] = value is not None
     present = frozenset(key for key in is_present if is_present[key])
@@ -138,7 +138,7 @@ def _split_keys_by_presence(op: Operation) -> tuple[frozenset[bytes], frozenset[
 def _check_comments(ops: Sequence[Operation], _certificate: Certificate, _initial: Any) -> str:
     writes = {json_of(op.argument): op for op in select(ops, "write", "add", "insert")}
     for read in _select_reads(ops):
-        checkpoint()
+        check_deadline()
         seen = set(_list_elements(read))
         last_invoke = max((writes[element].invoke for element in seen if element in writes), default=-1)
         if any(write.response < last_invoke and element not in seen for element, write in writes.items()):

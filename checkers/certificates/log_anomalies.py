@@ -34,14 +34,14 @@ from functools import cached_property
 from itertools import pairwise
 from typing import Final
 
-from splitbrain.base.deadline import with_checkpoints
-from splitbrain.checkers.certificates import describe_unbroken_rule
+from splitbrain.base.deadline import with_deadline_checks
+from splitbrain.checkers.certificates import describe_rule_not_violated
 from splitbrain.checkers.certificates.events import NEVER, Operation, group
 from splitbrain.checkers.certificates.log_events import (
-    GroupAct,
+    GroupAction,
     Ops,
     ReaderMove,
-    collect_group_acts,
+    collect_group_actions,
     end_of,
     find_acknowledged_offsets,
     list_moves,
@@ -61,7 +61,7 @@ def check_log_anomaly(ops: Ops, anomaly: Anomaly, *, is_isolated: bool) -> str:
     if rule in _RULES_OF_ISOLATION and not is_isolated:
         return f"read-uncommitted allows {rule}."
     if not _RULES[rule](_LogClaim(ops, anomaly, is_isolated=is_isolated)):
-        return describe_unbroken_rule(anomaly.culprit, rule)
+        return describe_rule_not_violated(anomaly.culprit, rule)
     return ""
 
 
@@ -137,10 +137,10 @@ class _LogClaim:
 
     def is_processed_twice(self) -> bool:
         offset = self.anomaly.certificate["offset"]
-        acts = self._list_acts_of_group("process")
-        processors = [act.op for act in acts if act.kind == "process" and act.offset == offset]
+        actions = self._list_group_actions("process")
+        processors = [action.op for action in actions if action.kind == "process" and action.offset == offset]
         committed = [op for op in processors if op.invoke in self.anomaly.ops and self._is_surely_committed(op)]
-        return len(committed) == 2 and not may_be_rewound(acts, offset, *committed)
+        return len(committed) == 2 and not may_be_rewound(actions, offset, *committed)
 
     # ── messages ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -188,14 +188,14 @@ class _LogClaim:
     def _find_offsets(self, message: bytes) -> set[int]:
         """All offsets at which a message was read, and the offset that its send returned if it is committed."""
         offsets: set[int] = set()
-        for op in with_checkpoints(self.ops):
+        for op in with_deadline_checks(self.ops):
             offsets |= {offset for read, offset in list_reads(op) if read == message}
-        for op in with_checkpoints(self.ops):
-            guaranteed = find_acknowledged_offsets(op).get(message)
-            if guaranteed is None:
+        for op in with_deadline_checks(self.ops):
+            acknowledged = find_acknowledged_offsets(op).get(message)
+            if acknowledged is None:
                 continue
             if offsets or op.kind == "ok" or self._find_proof_of_commit(message) != NEVER:
-                return offsets | {guaranteed}
+                return offsets | {acknowledged}
         return offsets
 
     def _find_proof_of_commit(self, message: bytes) -> int:
@@ -205,7 +205,7 @@ class _LogClaim:
         another message of its transaction, or of a transaction that read it.
         """
         writers = {sent: op for op in self.ops for sent in list_sends(op)}
-        readers_of = group((read, op) for op in with_checkpoints(self.ops) for read, _ in list_reads(op))
+        readers_of = group((read, op) for op in with_deadline_checks(self.ops) for read, _ in list_reads(op))
         first = NEVER
         queue = [message]  # the messages whose commit implies that of `message`; it grows during the loop
         queued = {message}
@@ -224,22 +224,24 @@ class _LogClaim:
 
     # ── consumer groups ───────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _list_acts_of_group(self, kind: str) -> list[GroupAct]:
-        """Return what the culprit's group did in this log. The culprit's act of this `kind` identifies the group."""
-        for (_, key), acts in collect_group_acts(self.ops).items():
-            if key == self.key and any(act.kind == kind and act.op is self.culprit for act in acts):
-                return acts
+    def _list_group_actions(self, kind: str) -> list[GroupAction]:
+        """Return the actions of the culprit's group in this log. The culprit's action of this `kind` identifies it."""
+        for (_, key), actions in collect_group_actions(self.ops).items():
+            if key == self.key and any(action.kind == kind and action.op is self.culprit for action in actions):
+                return actions
         return []
 
     def _is_skipped_by_group(self, skipped: int) -> bool:
         """Whether the culprit read beyond an offset that nothing had moved its group past."""
-        acts = [act for act in self._list_acts_of_group("read") if act.op.invoke < end_of(self.culprit)]
-        for act in acts:
-            has_read = act.kind == "read" and act.offset == skipped
-            has_jumped = act.kind == "commit" and act.offset > skipped
-            if has_read or has_jumped or act.kind == "roam":
+        actions = [action for action in self._list_group_actions("read") if action.op.invoke < end_of(self.culprit)]
+        for action in actions:
+            has_read = action.kind == "read" and action.offset == skipped
+            has_jumped = action.kind == "commit" and action.offset > skipped
+            if has_read or has_jumped or action.kind == "seek":
                 return False
-        return any(act.kind == "read" and act.op is self.culprit and act.offset > skipped for act in acts)
+        return any(
+            action.kind == "read" and action.op is self.culprit and action.offset > skipped for action in actions
+        )
 
     def _is_surely_committed(self, txn: Operation) -> bool:
         if txn.kind == "ok":

@@ -1,4 +1,4 @@
-"""Reads what the operations on logs sent, read and committed, for `logs`, `log_anomalies` and `offsets`.
+"""Extracts the sends, reads and commits of log operations, for `logs`, `log_anomalies` and `offsets`.
 
 docs/reference/logs-and-watches.md describes the events. A message is the JSON text of [key, value].
 """
@@ -6,7 +6,7 @@ docs/reference/logs-and-watches.md describes the events. A message is the JSON t
 from collections.abc import Iterator, Sequence
 from typing import Any, Literal, NamedTuple
 
-from splitbrain.base.deadline import with_checkpoints
+from splitbrain.base.deadline import with_deadline_checks
 from splitbrain.checkers.certificates.events import NEVER, Operation, group, json_of
 
 Ops = Sequence[Operation]
@@ -31,20 +31,20 @@ def list_sends(op: Operation) -> list[bytes]:
     """The messages that an operation sent or tried to send."""
     if op.f not in ("send", "poll", "txn"):
         return []
-    return [message_of(key, value) for _, key, value in _select_steps(op.argument, "send")]
+    return [message_of(key, value) for _, key, value in _select_micro_ops(op.argument, "send")]
 
 
 def find_acknowledged_offsets(op: Operation) -> dict[bytes, int]:
     """Message → offset, from the responses to an operation's sends, which are ["send", key, [offset, value]]."""
     if op.kind != "ok" and op.result == op.argument:
         return {}  # the response only echoes the request
-    guaranteed = {}
-    for _, key, record in _select_steps(_list_response_steps(op), "send"):
+    acknowledged = {}
+    for _, key, record in _select_micro_ops(_list_response_micro_ops(op), "send"):
         if isinstance(record, list):
             offset, value = record
             if offset is not None:
-                guaranteed[message_of(key, value)] = offset
-    return guaranteed
+                acknowledged[message_of(key, value)] = offset
+    return acknowledged
 
 
 def find_commits(op: Operation) -> dict[str, int]:
@@ -53,22 +53,22 @@ def find_commits(op: Operation) -> dict[str, int]:
         return dict(op.argument)
     commits: dict[str, int] = {}
     if op.f == "txn":
-        for _, offsets in _select_steps([*op.argument, *_list_response_steps(op)], "commit"):
+        for _, offsets in _select_micro_ops([*op.argument, *_list_response_micro_ops(op)], "commit"):
             commits.update(offsets)
     return commits
 
 
-def _select_steps(steps: Any, *words: str) -> list[Any]:
-    """Select the steps that begin with one of `words` and have arguments, such as ["send", key, value]."""
+def _select_micro_ops(micro_ops: Any, *fs: str) -> list[Any]:
+    """Select the micro-ops that begin with one of `fs` and have arguments, such as ["send", key, value]."""
     selected = []
-    for step in steps or ():
-        if isinstance(step, list) and len(step) > 1 and step[0] in words and step[1] is not None:
-            selected.append(step)
+    for micro_op in micro_ops or ():
+        if isinstance(micro_op, list) and len(micro_op) > 1 and micro_op[0] in fs and micro_op[1] is not None:
+            selected.append(micro_op)
     return selected
 
 
-def _list_response_steps(op: Operation) -> Any:
-    """The steps of an operation's response. A drain counts as one poll."""
+def _list_response_micro_ops(op: Operation) -> Any:
+    """The micro-ops of an operation's response. A drain counts as one poll."""
     if op.f == "drain" and isinstance(op.result, dict):
         return [["poll", op.result]]
     if op.f in ("send", "poll", "txn") and isinstance(op.result, list):
@@ -77,16 +77,16 @@ def _list_response_steps(op: Operation) -> Any:
 
 
 def _list_records(op: Operation) -> list[tuple[str, int, Any]]:
-    """(key, offset, value) of all that an operation read."""
+    """(key, offset, value) of every record that an operation read."""
     records = []
-    for _, logs in _select_steps(_list_response_steps(op), "poll"):
+    for _, logs in _select_micro_ops(_list_response_micro_ops(op), "poll"):
         for key in logs:
             for offset, value in logs[key]:
                 records.append((key, offset, value))
     return records
 
 
-# ── readers that keep their own position ─────────────────────────────────────────────────────────────────────────────
+# ── readers that track their own position ─────────────────────────────────────────────────────────────────────────────
 
 
 class ReaderMove(NamedTuple):
@@ -131,9 +131,9 @@ def _follow_polls(op: Operation, positions: dict[str, int]) -> Iterator[ReaderMo
         current = dict(positions)  # the reader goes back afterwards
     else:
         current = positions
-    for word, logs in _select_steps(_list_response_steps(op), "poll", "rebalance"):
+    for f, logs in _select_micro_ops(_list_response_micro_ops(op), "poll", "rebalance"):
         for key in logs:
-            if word == "rebalance":
+            if f == "rebalance":
                 positions.pop(key, None)
                 current.pop(key, None)
                 continue
@@ -149,7 +149,7 @@ def _follow_polls(op: Operation, positions: dict[str, int]) -> Iterator[ReaderMo
 def with_subscriptions(ops: Ops) -> Iterator[tuple[Operation, Operation | None]]:
     """Yield each operation with the subscription that its process had when it began."""
     subscriptions: dict[Any, Operation] = {}
-    for op in with_checkpoints(ops):
+    for op in with_deadline_checks(ops):
         process = op.begin.process
         yield op, subscriptions.get(process)
         if op.kind == "ok" and op.f == "subscribe":
@@ -165,8 +165,8 @@ def find_group_name(op: Operation, subscription: Operation | None) -> Any:
     return op.begin.key
 
 
-class GroupAct(NamedTuple):
-    """What an operation did for a group in one log.
+class GroupAction(NamedTuple):
+    """An operation's effect on a consumer group in one log.
 
     Attributes:
         kind: One of
@@ -174,54 +174,54 @@ class GroupAct(NamedTuple):
             process  a transaction read that message, and would commit the group past it
             commit   it committed `offset`, which may move the group past messages that no client read
             rewind   it committed `offset` without reading this log, which may move the group back
-            roam     it subscribed without a start offset, so this member may seek anywhere from then on
+            seek     it subscribed without a start offset, so this member may seek anywhere from then on
     """
 
-    kind: Literal["read", "process", "commit", "rewind", "roam"]
+    kind: Literal["read", "process", "commit", "rewind", "seek"]
     op: Operation
     offset: int = 0
 
 
-def collect_group_acts(ops: Ops) -> dict[tuple[bytes, str], list[GroupAct]]:
-    """(group, key) → the acts of the operations that did not fail."""
-    acts: list[tuple[tuple[bytes, str], GroupAct]] = []
+def collect_group_actions(ops: Ops) -> dict[tuple[bytes, str], list[GroupAction]]:
+    """(group, key) → the actions of the operations that did not fail."""
+    actions: list[tuple[tuple[bytes, str], GroupAction]] = []
     for op, subscription in with_subscriptions(ops):
         if op.kind != "fail" and op.f != "drain":
-            acts += _list_acts(op, subscription)
-    return group(acts)
+            actions += _list_actions(op, subscription)
+    return group(actions)
 
 
-def may_be_rewound(acts: Sequence[GroupAct], offset: int, first: Operation, second: Operation) -> bool:
+def may_be_rewound(actions: Sequence[GroupAction], offset: int, first: Operation, second: Operation) -> bool:
     """Whether a group may have gone back to an offset while or between two transactions ran."""
     start = min(first.invoke, second.invoke)
     end = max(end_of(first), end_of(second))
-    for act in acts:
-        is_rewind = act.kind == "rewind" and act.offset <= offset and start < act.op.response
-        if (is_rewind or act.kind == "roam") and act.op.invoke < end:
+    for action in actions:
+        is_rewind = action.kind == "rewind" and action.offset <= offset and start < action.op.response
+        if (is_rewind or action.kind == "seek") and action.op.invoke < end:
             return True
     return False
 
 
-def _list_acts(op: Operation, subscription: Operation | None) -> Iterator[tuple[tuple[bytes, str], GroupAct]]:
+def _list_actions(op: Operation, subscription: Operation | None) -> Iterator[tuple[tuple[bytes, str], GroupAction]]:
     if op.f == "subscribe" and op.kind == "ok" and isinstance(op.argument, dict):
         for key, start in op.argument.items():
             if start is None:
-                yield (op.key, key), GroupAct(kind="roam", op=op)
+                yield (op.key, key), GroupAction(kind="seek", op=op)
 
     offsets_read = group((key, offset) for key, offset, _ in _list_records(op))
     name = json_of(find_group_name(op, subscription))
     commits = find_commits(op)
     for key, offset in commits.items():
         if key not in offsets_read:
-            yield (name, key), GroupAct(kind="rewind", op=op, offset=offset)
+            yield (name, key), GroupAction(kind="rewind", op=op, offset=offset)
         # A member that commits no more than it has just read passes nothing that its reads do not pass.
         if not subscription or key not in offsets_read or offset > max(offsets_read[key]) + 1:
-            yield (name, key), GroupAct(kind="commit", op=op, offset=offset)
+            yield (name, key), GroupAction(kind="commit", op=op, offset=offset)
 
     commits_all_reads = subscription is not None and not commits
     for key, offsets in offsets_read.items():
         for offset in set(offsets):
             if subscription:
-                yield (subscription.key, key), GroupAct(kind="read", op=op, offset=offset)
+                yield (subscription.key, key), GroupAction(kind="read", op=op, offset=offset)
             if op.f == "txn" and (commits_all_reads or offset < commits.get(key, 0)):
-                yield (name, key), GroupAct(kind="process", op=op, offset=offset)
+                yield (name, key), GroupAction(kind="process", op=op, offset=offset)

@@ -5,12 +5,12 @@ in which the model returns the recorded results.
 
 A valid verdict has such an order for each object, which is replayed. An anomaly has one of these rules:
 
-    no-order       between the events `since` and `until` the operations `ops` have no order, whatever the others did
-    …-values       the operations on a few values have no order. A linearizable history stays linearizable when all
+    no-order       `ops` are not linearizable between the events `since` and `until`, whatever the others did
+    …-values       the operations on a few values are not linearizable. A history stays linearizable when all
                    other values are removed; grown-… and lock-… say the same about lists, sets and tokens
     …-covered      a dequeue or pop found nothing, although some value was certainly present throughout it
     mutex-stretch  between two events, a lock was acquired more often than it can have been released, or vice versa
-    mutex-run      up to an event, the operations on a lock have no order
+    mutex-run      up to an event, the operations on a lock are not linearizable
     counter-…      an operation returned a number that the additions cannot produce; see `counters`
 """
 
@@ -22,8 +22,8 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.base.deadline import checkpoint
-from splitbrain.checkers.certificates import Checks, describe_unbroken_rule, refute
+from splitbrain.base.deadline import check_deadline
+from splitbrain.checkers.certificates import Checks, describe_rule_not_violated, refute
 from splitbrain.checkers.certificates.counters import CounterClaim
 from splitbrain.checkers.certificates.events import (
     NEVER,
@@ -35,7 +35,7 @@ from splitbrain.checkers.certificates.events import (
     operations,
     select,
 )
-from splitbrain.checkers.certificates.orders import TimedAction, check_linearization, has_order
+from splitbrain.checkers.certificates.orders import TimedAction, check_linearization, has_linearization
 from splitbrain.checkers.models import IMPOSSIBLE, Call, Model, frozen, model
 from splitbrain.history import Header, History
 from splitbrain.history.operations import FAIL, INFO, OK
@@ -83,8 +83,8 @@ def _split_into_objects(spec: Model, ops: Iterable[Operation], header: Header) -
     """Convert operations to calls of the model. Those that neither change nor reveal anything are left out."""
     objects: dict[Any, dict[int, TimedAction]] = {}
     for op in ops:
-        checkpoint()
-        # Calls that do the same must be equal, so they carry no time and no process.
+        check_deadline()
+        # Equivalent calls must be equal, so they carry no time and no process.
         call = Call(
             invoke=0,
             response=0,
@@ -230,8 +230,8 @@ def _check_anomaly(
     )
     family, _, rule = anomaly.rule.partition("-")
     if rule in ("values", "run") or family in ("grown", "lock"):
-        return "the operations have an order." if _has_order_on_values(claim) else ""
-    return "" if _is_shown(claim) else describe_unbroken_rule(anomaly.culprit, anomaly.rule)
+        return "the operations have an order." if _is_linearizable_on_values(claim) else ""
+    return "" if _is_shown(claim) else describe_rule_not_violated(anomaly.culprit, anomaly.rule)
 
 
 def _is_shown(claim: _ObjectClaim) -> bool:
@@ -260,7 +260,7 @@ def _find_ops_on_same_key(keys: Mapping[bytes, list[Operation]], index: int | No
 
 
 def _truncate_history_at(event: int, ops: Sequence[Operation]) -> list[Operation]:
-    """The operations as they were known before an event: those that were open are indeterminate."""
+    """The operations as they were known before an event: those that were pending are indeterminate."""
     known = []
     for op in ops:
         if op.response < event:
@@ -279,13 +279,15 @@ def _check_no_order(spec: Model, header: Header, ops: Mapping[int, TimedAction],
     if any(index < since or ops[index].response > until for index in listed):
         return "an operation that it lists does not lie in the window, or need not have happened."
     before_window = {op.invoke for op in ops.values() if op.response < since}
-    if _has_order(spec, header, ops, listed | before_window, until):
+    if _has_linearization(spec, header, ops, listed | before_window, until):
         return "the operations have an order."
     return ""
 
 
-def _has_order(spec: Model, header: Header, ops: Mapping[int, TimedAction], required: set[int], until: int) -> bool:
-    """Call `has_order`, merging states that no operation can distinguish."""
+def _has_linearization(
+    spec: Model, header: Header, ops: Mapping[int, TimedAction], required: set[int], until: int
+) -> bool:
+    """Call `has_linearization`, merging states that no operation can distinguish."""
     # An optional operation that changes nothing cannot help.
     relevant = [op for op in ops.values() if op.invoke in required or not spec.is_read_only(op.action)]
     representative: Callable[[Any], Any] = _unchanged
@@ -297,17 +299,17 @@ def _has_order(spec: Model, header: Header, ops: Mapping[int, TimedAction], requ
         return IMPOSSIBLE if after is IMPOSSIBLE else representative(after)
 
     initial = representative(spec.initial_state(header))
-    return has_order(relevant, [initial], step, required, until)
+    return has_linearization(relevant, [initial], step, required, until)
 
 
 def _unchanged(state: Any) -> Any:
     return state
 
 
-# ── the operations on a few values have no order ─────────────────────────────────────────────────────────────────────
+# ── the operations on a few values are not linearizable ───────────────────────────────────────────────────────────────
 
 
-def _has_order_on_values(claim: _ObjectClaim) -> bool:
+def _is_linearizable_on_values(claim: _ObjectClaim) -> bool:
     """Whether the anomaly's operations, and all others on the same values, are linearizable."""
     header = claim.header
     if claim.rule == "mutex-run" or claim.culprit.error == "held":
@@ -322,7 +324,7 @@ def _has_order_on_values(claim: _ObjectClaim) -> bool:
     until = claim.certificate.get("until", NEVER)
     for ops in _split_into_objects(claim.spec, kept, header).values():
         completed = {op.invoke for op in ops.values() if op.response != NEVER and op.response <= until}
-        if not _has_order(claim.spec, header, ops, completed, until):
+        if not _has_linearization(claim.spec, header, ops, completed, until):
             return False
     return True
 
@@ -365,7 +367,7 @@ def _keep_only(values: set[bytes], claim: _ObjectClaim) -> list[Operation]:
         elif op.f in _TAKES and op.kind == "info":
             kept.append(op)  # it may have received any value
         elif op.kind == "fail" or (op.f in _TAKES and op.result is None):
-            if op.invoke in named:  # it has no value of its own
+            if op.invoke in named:  # it carries no value
                 kept.append(op)
         elif _value_of(op) in values:
             kept.append(op)
@@ -380,14 +382,14 @@ def _value_of(op: Operation) -> bytes:
 
 
 def _is_covered(claim: _ObjectClaim) -> bool:
-    """Whether an observer found nothing, although each listed value was inserted before the previous can have left."""
+    """Whether a take found nothing, although each listed value was inserted before the previous can have left."""
     put, take = claim.spec.fs[:2]
     ops = claim.ops.values()
-    observer = claim.ops[claim.certificate["observer"]]
-    has_indeterminate_taker = any(op.invoke < observer.response for op in select(ops, take, kinds=["info"]))
+    empty_take = claim.ops[claim.certificate["observer"]]
+    has_indeterminate_taker = any(op.invoke < empty_take.response for op in select(ops, take, kinds=["info"]))
 
-    # Invariant: from the observer's invocation until this event, the object was not empty.
-    covered_until = observer.invoke
+    # Invariant: from the invocation of `empty_take` until this event, the object was not empty.
+    covered_until = empty_take.invoke
     for value in map(json_of, claim.certificate["values"]):
         puts = [op for op in select(ops, put) if _value_of(op) == value]
         takes = [op for op in select(ops, take, kinds=["ok"]) if op.result is not None and _value_of(op) == value]
@@ -404,7 +406,7 @@ def _is_covered(claim: _ObjectClaim) -> bool:
         if inside_from > covered_until:
             return False
         covered_until = max(covered_until, inside_until)
-    return observer.f == take and observer.found_nothing and covered_until > observer.response
+    return empty_take.f == take and empty_take.found_nothing and covered_until > empty_take.response
 
 
 def _is_unbalanced(claim: _ObjectClaim) -> bool:

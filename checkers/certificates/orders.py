@@ -7,7 +7,7 @@ operations on an object is a linearization if
 2. it has every completed operation once, and each indeterminate operation at most once;
 3. an operation that ended before another began comes first.
 
-The caller says what the object is, with a `Transition`.
+The caller specifies the object with a `Transition`.
 """
 
 from bisect import insort
@@ -17,18 +17,18 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from splitbrain.base.deadline import checkpoint, with_checkpoints
+from splitbrain.base.deadline import check_deadline, with_deadline_checks
 from splitbrain.checkers.certificates import GaveUpError
 from splitbrain.checkers.certificates.events import NEVER, timeline
 from splitbrain.checkers.models import IMPOSSIBLE
 
 EXACT_CONFIGURATIONS_MAX: Final = 200_000
 RELAXED_CONFIGURATIONS_MAX: Final = 3_000
-"""Limits for the two passes of `has_order`."""
+"""Limits for the two passes of `has_linearization`."""
 
 
 class TimedAction(msgspec.Struct, frozen=True, gc=False):
-    """An operation that takes effect between the events `invoke` and `response`. Equal actions do the same."""
+    """An operation that takes effect between the events `invoke` and `response`. Equal actions are equivalent."""
 
     invoke: int
     response: int
@@ -39,7 +39,7 @@ Transition: TypeAlias = Callable[[Any, Any], Any]
 """(state, action) → the state after it, or IMPOSSIBLE if the action cannot have found that state."""
 
 _Configuration: TypeAlias = tuple[Any, frozenset[int]]
-"""The object's state, and the invocations of the open operations that have already taken effect."""
+"""The object's state, and the invocations of the pending operations that have already taken effect."""
 
 
 def reachable(starts: Iterable[Any], successors: Callable[[Any], Iterable[Any]], limit: int = NEVER) -> Iterator[Any]:
@@ -51,7 +51,7 @@ def reachable(starts: Iterable[Any], successors: Callable[[Any], Iterable[Any]],
     visited = set(starts)
     stack = list(visited)
     while stack:
-        checkpoint()
+        check_deadline()
         node = stack.pop()
         yield node
         for successor in successors(node):
@@ -67,13 +67,13 @@ def check_linearization(order: Sequence[int], ops: Mapping[int, TimedAction], st
 
     Args:
         order: Invocations, in the order in which they are claimed to take effect.
-        ops: Everything that may have taken effect, by invocation.
+        ops: All operations that may have taken effect, by invocation.
         state: The initial state.
-        step: What an action does to a state.
+        step: The transition function.
     """
     # 1. The object returns the recorded results.
     unplaced = dict(ops)
-    for index in with_checkpoints(order):
+    for index in with_deadline_checks(order):
         op = unplaced.pop(index, None)
         if op is None:
             return f"the order names operation {index} twice, or it cannot have happened on this object."
@@ -97,7 +97,7 @@ def check_linearization(order: Sequence[int], ops: Mapping[int, TimedAction], st
     return ""
 
 
-def has_order(
+def has_linearization(
     ops: Iterable[TimedAction], states: Iterable[Any], step: Transition, required: Collection[int], until: int = NEVER
 ) -> bool:
     """Whether some linearization has the required operations that end by `until`, and any of the other operations.
@@ -106,9 +106,9 @@ def has_order(
     remember which did. If even that finds no order, none exists.
 
     Args:
-        ops: Everything that may have taken effect.
-        states: The states that are possible at first.
-        step: What an action does to a state.
+        ops: All operations that may have taken effect.
+        states: The possible initial states.
+        step: The transition function.
         required: Invocations of the operations that must take effect if they end by `until`; at least one.
         until: The last event to consider.
 
@@ -140,12 +140,12 @@ def _search(
     some operation is about to end.
     """
     limit = RELAXED_CONFIGURATIONS_MAX if relaxed else EXACT_CONFIGURATIONS_MAX
-    # The open operations, in groups that are interchangeable. Each group is sorted by response.
-    open_groups: dict[Hashable, list[TimedAction]] = {}
+    # The pending operations, in groups that are interchangeable. Each group is sorted by response.
+    pending_groups: dict[Hashable, list[TimedAction]] = {}
 
     def successors(configuration: _Configuration) -> Iterator[_Configuration]:
         state, done = configuration
-        for alike in open_groups.values():
+        for alike in pending_groups.values():
             # Of interchangeable operations it is enough to try the one that ends first.
             candidate = next((op for op in alike if op.invoke not in done), None)
             if candidate is None:
@@ -162,7 +162,7 @@ def _search(
     for index, op in events:
         is_required = op.invoke in required
         label = (is_required, op.action)
-        alike = open_groups.setdefault(label, [])
+        alike = pending_groups.setdefault(label, [])
         if index == op.invoke:
             insort(alike, op, key=lambda other: other.response)
             continue
@@ -173,5 +173,5 @@ def _search(
         configurations = survivors
         alike.remove(op)
         if not alike:
-            del open_groups[label]
+            del pending_groups[label]
     return bool(configurations)

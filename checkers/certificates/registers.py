@@ -13,7 +13,7 @@ A valid verdict has such an order for each key, which is replayed. An anomaly li
     cas-cycle        compare-and-sets that happened, each of which needs another of them first
     chain-order      [first, then]: `first` must precede `then`, yet began after its end
     blocks           [a, b, c, d]: a ended before b began, c before d; a and d belong to one chain, b and c to another
-    search           between the events `since` and `until` the listed operations have no order, whatever the others did
+    search           between the events `since` and `until` the listed operations have no linearization
 
 An indeterminate operation happened if only it can have written what another saw. A chain is a write, the
 compare-and-sets that go back to it, and the reads of their values. If each of these values is written once, a
@@ -29,10 +29,10 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from splitbrain.base.deadline import checkpoint, with_checkpoints
-from splitbrain.checkers.certificates import Checks, describe_unbroken_rule, refute
+from splitbrain.base.deadline import check_deadline, with_deadline_checks
+from splitbrain.checkers.certificates import Checks, describe_rule_not_violated, refute
 from splitbrain.checkers.certificates.events import NEVER, Operation, by_key, entries, group, json_of, operations
-from splitbrain.checkers.certificates.orders import TimedAction, check_linearization, has_order, reachable
+from splitbrain.checkers.certificates.orders import TimedAction, check_linearization, has_linearization, reachable
 from splitbrain.checkers.models import IMPOSSIBLE
 from splitbrain.history import Header, History
 from splitbrain.verdicts.verdict import Anomaly, Verdict
@@ -56,7 +56,7 @@ def verify_registers(history: History, verdict: Verdict) -> Checks:
 
 
 class RegisterEffect(msgspec.Struct, frozen=True, gc=False):
-    """What an operation does to a register. Values are JSON text; None means that the field does not apply.
+    """The effect of an operation on a register. Values are JSON text; None means that the field does not apply.
 
     Attributes:
         sees: The value that the register must hold.
@@ -112,7 +112,7 @@ def _effect_of_failed_cas(op: Operation, header: Header) -> RegisterEffect | Non
 
 def register_effects(history: History) -> Iterator[tuple[Operation, RegisterEffect]]:
     """Yield each read, write and compare-and-set that has an effect."""
-    for op in with_checkpoints(operations(history)):
+    for op in with_deadline_checks(operations(history)):
         if op.f in ("read", "write", "cas"):
             effect = effect_of(op, history.header)
             if effect is not None:
@@ -120,7 +120,7 @@ def register_effects(history: History) -> Iterator[tuple[Operation, RegisterEffe
 
 
 class _ChainPosition(NamedTuple):
-    """Where an operation stands in its chain. Within one chain, a linearization has the smaller position first.
+    """The position of an operation in its chain. Within one chain, a linearization has the smaller position first.
 
     Attributes:
         chain: The invocation of the write that starts the chain, or INITIAL_WRITE.
@@ -146,9 +146,9 @@ class _RegisterHistory:
 
     @cached_property
     def ops(self) -> Mapping[int, TimedAction]:
-        """Everything that happened or may have, by invocation."""
+        """All operations that happened or may have, by invocation."""
         ops = {}
-        for op in with_checkpoints(self.recorded):
+        for op in with_deadline_checks(self.recorded):
             effect = effect_of(op, self.header)
             if effect is not None:
                 ops[op.invoke] = TimedAction(invoke=op.invoke, response=op.response, action=effect)
@@ -181,20 +181,20 @@ class _RegisterHistory:
     def check_order(self, order: Sequence[int]) -> str:
         return check_linearization(order, self.ops, self.initial, take_effect)
 
-    def find_values_before(self, moment: int) -> set[bytes]:
+    def find_values_before(self, index: int) -> set[bytes]:
         """Every value that the register can have just before an event.
 
         A write is overwritten by a write of another value that began after its end, and ended before the event.
         """
         last_invoke = {}  # value → the invocation of its last write that has ended
         for write in self.writes:
-            if write.response < moment:
+            if write.response < index:
                 last_invoke[write.action.writes] = write.invoke
         # The two latest are enough: whatever the value, one of them is the latest write of another.
         overwriters = sorted(last_invoke.items(), key=lambda item: item[1])[-2:]
 
         candidates = [(self.initial, INITIAL_WRITE)]
-        candidates += [(write.action.writes, write.response) for write in self.writes if write.invoke < moment]
+        candidates += [(write.action.writes, write.response) for write in self.writes if write.invoke < index]
         values = set()
         for value, response in candidates:
             is_overwritten = any(other != value and response < invoke for other, invoke in overwriters)
@@ -212,7 +212,7 @@ class _RegisterHistory:
         is_read = op.action.writes is None
         value = op.action.sees if is_read else op.action.writes
         for depth in range(len(self.ops) + 1):
-            checkpoint()
+            check_deadline()
             writers = self.writers.get(value, ())
             if value == self.initial and not writers:
                 return _ChainPosition(chain=INITIAL_WRITE, depth=depth, is_read=is_read)
@@ -249,7 +249,7 @@ def _check_anomaly(registers: Mapping[bytes, _RegisterHistory], anomaly: Anomaly
     ops = [None if index is None else register.ops[index] for index in indices]
     if anomaly.rule in _RULES and _RULES[anomaly.rule](register, *ops):
         return ""
-    return describe_unbroken_rule(anomaly.culprit, anomaly.rule)
+    return describe_rule_not_violated(anomaly.culprit, anomaly.rule)
 
 
 def _check_search(register: _RegisterHistory, listed: set[int], since: int, until: int) -> str:
@@ -258,7 +258,7 @@ def _check_search(register: _RegisterHistory, listed: set[int], since: int, unti
     if any(op.invoke < since or op.response > until for op in required):
         return "an operation that it lists does not lie in the window."
     optional = [write for write in register.writes if write.response >= since and write.invoke not in listed]
-    if has_order([*required, *optional], register.find_values_before(since), take_effect, listed, until):
+    if has_linearization([*required, *optional], register.find_values_before(since), take_effect, listed, until):
         return "the operations have an order."
     return ""
 
@@ -299,7 +299,7 @@ def _is_cas_cycle(register: _RegisterHistory, *ops: TimedAction) -> bool:
     return True
 
 
-def _breaks_chain_order(register: _RegisterHistory, first: TimedAction | None, then: TimedAction | None) -> bool:
+def _violates_chain_order(register: _RegisterHistory, first: TimedAction | None, then: TimedAction | None) -> bool:
     if first is None or then is None:
         return False
     earlier = register.locate(first)
@@ -337,6 +337,6 @@ _RULES: Final[Mapping[str, Callable[..., bool]]] = {
     "unwritten-value": _is_unwritten,
     "double-cas": _is_double_cas,
     "cas-cycle": _is_cas_cycle,
-    "chain-order": _breaks_chain_order,
+    "chain-order": _violates_chain_order,
     "blocks": _chains_interleave,
 }

@@ -1,7 +1,7 @@
 """Verifies anomalies of transactions where several of them may have written the value that was read.
 
-Definition (Biswas and Enea 2019; see `transaction_levels`). A history has a level if there is an order of commits, and
-a source for each read, such that each read returns the newest write that is visible to it.
+Definition (Biswas and Enea 2019; see `transaction_levels`). A history satisfies a level if there is an order of
+commits, and a source for each read, such that each read returns the newest write that is visible to it.
 
 The certificate (rule txn-witness) names a few transactions and reads that no order explains, and the verifier tries all
 their orders. The rest of the history is irrelevant if no other transaction can have written what these reads returned.
@@ -19,7 +19,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import product
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.checkers.certificates.events import json_of
 from splitbrain.checkers.certificates.orders import reachable
 from splitbrain.checkers.certificates.transaction_facts import ExternalRead, Txn, TxnHistory
@@ -37,15 +37,15 @@ class _SnapshotStore(NamedTuple):
     """A store in the middle of a schedule. `values` has (key, value) for each key that was written."""
 
     committed: frozenset[Txn] = frozenset()
-    running: frozenset[Txn] = frozenset()
+    active: frozenset[Txn] = frozenset()
     values: frozenset[tuple[bytes, bytes]] = frozenset()
 
 
 class WitnessOrders:
-    """The possible orders of a certificate's `ops` (invocations), given its `reads` ([invocation, step, key, value]).
+    """The orders of a certificate's `ops` (invocations), given its `reads` ([invocation, micro-op, key, value]).
 
     Attributes:
-        writes: What each transaction leaves in the keys that are read. None stands for the initial state.
+        writes: The final writes of each transaction to the keys that are read. None stands for the initial state.
         predecessors: For each transaction, those that the level's sessions or real time put before it.
     """
 
@@ -55,8 +55,8 @@ class WitnessOrders:
         self.txns = [facts.txns[index] for index in certificate["ops"]]
         self.reads: dict[Txn, list[ExternalRead]] = {}
         keys = set()
-        for index, step, key, value in certificate["reads"]:
-            read = ExternalRead(step=step, key=json_of(key), value=json_of(value))
+        for index, micro_op, key, value in certificate["reads"]:
+            read = ExternalRead(micro_op=micro_op, key=json_of(key), value=json_of(value))
             self.reads.setdefault(facts.txns[index], []).append(read)
             keys.add(read.key)
         self.writes: dict[Txn | None, dict[bytes, bytes]] = {None: facts.initial}
@@ -105,23 +105,23 @@ class WitnessOrders:
         """Start or commit one more transaction, in every possible way."""
         values = dict(store.values)
         for txn in self.txns:
-            if txn not in store.running and not self._may_start(txn, store, values):
+            if txn not in store.active and not self._may_start(txn, store, values):
                 continue
             # Under serializability, a transaction commits as soon as it starts.
-            if txn in store.running or self.level.strength == Strength.SERIAL:
+            if txn in store.active or self.level.strength == Strength.SERIAL:
                 new_values = values | self.writes[txn]
                 yield _SnapshotStore(
                     committed=store.committed | {txn},
-                    running=store.running - {txn},
+                    active=store.active - {txn},
                     values=frozenset(new_values.items()),
                 )
             else:
-                yield store._replace(running=store.running | {txn})
+                yield store._replace(active=store.active | {txn})
 
     def _may_start(self, txn: Txn, store: _SnapshotStore, values: Mapping[bytes, bytes]) -> bool:
         if txn in store.committed or not self.predecessors[txn] <= store.committed:
             return False
-        if any(txn.conflicts_with(other) for other in store.running):
+        if any(txn.conflicts_with(other) for other in store.active):
             return False
         reads = self.reads.get(txn, ())
         return all(read.value == values.get(read.key, self.facts.initial[read.key]) for read in reads)
@@ -137,7 +137,7 @@ class WitnessOrders:
                     yield (*order, (txn, view))
 
     def _list_views(self, txn: Txn, views: Mapping[Txn, frozenset[Txn]]) -> Iterator[frozenset[Txn]]:
-        """Yield what a transaction sees, for each choice of sources for its reads that the level allows."""
+        """Yield a transaction's visible set, for each choice of sources for its reads that the level allows."""
         reads = self.reads.get(txn, [])
         commits = [None, *views]
         candidates = []
@@ -162,7 +162,7 @@ class WitnessOrders:
         for read, source in choices:
             visible: frozenset[Txn | None] = view
             if self.level.strength == Strength.MONOTONIC:
-                visible = frozenset(writer for earlier, writer in choices if earlier.step < read.step)
+                visible = frozenset(writer for earlier, writer in choices if earlier.micro_op < read.micro_op)
             for newer in commits[commits.index(source) + 1 :]:
                 writes = self.writes[newer]
                 if newer in visible and read.key in writes and writes[read.key] != read.value:
@@ -174,7 +174,7 @@ class WitnessOrders:
     def has_forced_cycle(self) -> bool:
         """Whether the arcs that every valid order must have form a cycle.
 
-        A transaction stands for its start. Only under snapshot isolation is its commit a node of its own.
+        A transaction stands for its start. Only under snapshot isolation is its commit a separate node.
         """
         # Invariant: past[node] has the nodes that are known to precede it, directly or not.
         past: dict[Any, set[Any]] = {}
@@ -185,7 +185,7 @@ class WitnessOrders:
                 past[commit] = set() if txn is None else {txn}
         has_grown = True
         while has_grown:
-            checkpoint()
+            check_deadline()
             has_grown = False
             arcs = [arc for txn in self.txns for arc in self._list_forced_arcs(txn, past)]
             for first, then in arcs:
@@ -211,7 +211,7 @@ class WitnessOrders:
                 yield self._commit_of(other), txn
         # 3 and 4. Its reads.
         for read in self.reads.get(txn, ()):
-            checkpoint()
+            check_deadline()
             writers: set[Any] = set()  # at the weak levels, a read need not see a writer that precedes it
             if self.level.strength >= Strength.SNAPSHOT:
                 writers = {self._commit_of(other) for other in others if read.key in other.wrote}

@@ -4,7 +4,7 @@ Definition (Lamport, "How to make a multiprocessor computer that correctly execu
 operations on all keys have one order, in which
 
 1. each read returns the value that was last written to its key;
-2. the operations of each session keep their order; real time between sessions does not count;
+2. the operations of each session are in session order; real time between sessions does not count;
 3. every completed operation appears once, and each indeterminate operation at most once.
 
 A failed compare-and-set counts as a read if it returned the current value. Otherwise it is left out.
@@ -33,7 +33,7 @@ from functools import cached_property, partial
 from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.checkers.certificates import Checks
 from splitbrain.checkers.certificates.events import NEVER, Operation, json_of
 from splitbrain.checkers.certificates.orders import reachable
@@ -98,7 +98,7 @@ class _SharedMemory:
         values: dict[bytes, Any] = {}
         last_invoke: dict[Any, int] = {}  # by session, of the operations so far
         for index in order:
-            checkpoint()
+            check_deadline()
             op = self.ops[index]
             # 1. It sees the value that was written last.
             after = take_effect(values.get(op.key, self.initial), self.effects[index])
@@ -128,7 +128,7 @@ class _SharedMemory:
             edges = _parse_edges(anomaly.certificate["edges"])
             return self._check_cycle(edges, _parse_edges(anomaly.certificate["circle"]))
         if anomaly.rule == "no-order":
-            return "there is an order." if self._has_order() else ""
+            return "there is an order." if self._has_total_order() else ""
         return f"there is no rule {anomaly.rule!r}."
 
     def _check_unwritten(self, index: int) -> str:
@@ -231,7 +231,7 @@ class _SharedMemory:
 
     # ── no order ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _has_order(self) -> bool:
+    def _has_total_order(self) -> bool:
         """Try every order that the sessions allow. A configuration is (operations done, pairs of key and value)."""
         predecessors = {}
         for index in self.ops:

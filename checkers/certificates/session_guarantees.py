@@ -58,12 +58,12 @@ CAUSAL_VARIANT: Final = SessionVariant(guarantees=ALL_GUARANTEES, order="converg
 
 def parse_variant(certificate: Mapping[str, Any]) -> SessionVariant:
     """Read the variant from a certificate. Raises ValueError if there is no such variant."""
-    asked = certificate["asked"]
-    guarantees = frozenset(asked["guarantees"])
-    is_known = guarantees <= ALL_GUARANTEES and asked["order"] in ("real-time", "convergent", "weak")
-    if not is_known or not isinstance(asked["per_key"], bool):
+    variant = certificate["asked"]
+    guarantees = frozenset(variant["guarantees"])
+    is_known = guarantees <= ALL_GUARANTEES and variant["order"] in ("real-time", "convergent", "weak")
+    if not is_known or not isinstance(variant["per_key"], bool):
         raise ValueError("it refers to unknown guarantees")
-    return SessionVariant(guarantees=guarantees, order=asked["order"], per_key=asked["per_key"])
+    return SessionVariant(guarantees=guarantees, order=variant["order"], per_key=variant["per_key"])
 
 
 def expand_levels(names: Iterable[str]) -> set[str]:

@@ -24,7 +24,7 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Any, TypeAlias
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.checkers.certificates.accesses import Accesses, TracedAccess
 from splitbrain.checkers.certificates.events import NEVER, group, json_of, timeline
 from splitbrain.checkers.certificates.session_guarantees import (
@@ -118,7 +118,7 @@ def _check_order(
 
     sets = _WriteSets(accesses, positions)
     for op, required in _list_requirements(accesses, variant, sets):
-        checkpoint()
+        check_deadline()
         if op.wrote:
             # 3. A write comes after all that it must follow.
             if variant.per_key:
@@ -182,7 +182,7 @@ class _WriteSets:
         return 1 << self.positions[write.invoke]
 
     def seen_with(self, write: TracedAccess) -> _WriteSet:
-        """All that a read sees if it sees this write."""
+        """The writes that are visible to any read that sees this write."""
         return self.bit(write) | self.implied.get(write.invoke, 0)
 
 
@@ -209,7 +209,7 @@ def _list_requirements(
         # Without real time, a read may be listed before its write. Replay until `implied` stops growing.
         before = None
         while before != sets.implied:
-            checkpoint()
+            check_deadline()
             before = dict(sets.implied)
             for _ in _SessionReplay(accesses, variant, sets).run():
                 pass
@@ -218,10 +218,10 @@ def _list_requirements(
 
 @dataclass(slots=True)
 class _SessionPast:
-    """What the completed operations of a session did. With `per_key`, there is one for each session and key.
+    """The completed writes and reads of a session. With `per_key`, there is one for each session and key.
 
     Attributes:
-        written, read: The writes that it made and that it read, each with the writes that they imply.
+        written, read: The writes that it performed and that it read, each with the writes that they imply.
         precedes_next_write: The writes that its next write must directly follow.
     """
 
@@ -238,7 +238,7 @@ class _SessionReplay:
         self.variant = variant
         self.sets = sets
         self.acknowledged: _WriteSet = 0
-        self.seen_by_open_read: dict[int, _WriteSet] = {}
+        self.seen_by_pending_read: dict[int, _WriteSet] = {}
         self.readers_left = Counter(op.source.invoke for op in accesses.by_index.values() if op.source is not None)
 
     def run(self) -> Iterator[tuple[TracedAccess, _WriteSet]]:
@@ -281,11 +281,11 @@ class _SessionReplay:
             seen |= past.written
         if MONOTONIC_READS in self.variant.guarantees:
             seen |= past.read
-        self.seen_by_open_read[read.invoke] = seen
+        self.seen_by_pending_read[read.invoke] = seen
 
     def _end_read(self, read: TracedAccess, past: _SessionPast) -> _WriteSet:
         """Return the writes that the read sees: because of its session's past, and because of what it returned."""
-        seen_from_session = self.seen_by_open_read.pop(read.invoke)
+        seen_from_session = self.seen_by_pending_read.pop(read.invoke)
         if read.source is None:
             return seen_from_session
         seen_from_source = self.sets.seen_with(read.source)

@@ -17,7 +17,7 @@ its anomaly names: one, several joined by "+", "causal", or "write-order", which
 
 from functools import partial
 
-from splitbrain.checkers.certificates import Checks, describe_unbroken_rule
+from splitbrain.checkers.certificates import Checks, describe_rule_not_violated
 from splitbrain.checkers.certificates.accesses import Accesses, TracedAccess, accesses_of
 from splitbrain.checkers.certificates.events import json_of, operations, select
 from splitbrain.checkers.certificates.session_cycles import check_write_cycle
@@ -41,8 +41,8 @@ def _check_anomaly(history: History, accesses: Accesses, anomaly: Anomaly) -> st
     if anomaly.rule in ("stale-read", "write-cycle"):
         return _check_cycle(accesses, anomaly)
     read = accesses.by_index[anomaly.certificate["read"]]
-    if _find_broken_rule(history, accesses, read) != anomaly.rule:
-        return describe_unbroken_rule(read.invoke, anomaly.rule)
+    if _find_violated_rule(history, accesses, read) != anomaly.rule:
+        return describe_rule_not_violated(read.invoke, anomaly.rule)
     return ""
 
 
@@ -53,7 +53,7 @@ def _check_cycle(accesses: Accesses, anomaly: Anomaly) -> str:
     return check_write_cycle(accesses, variant, anomaly.certificate["steps"], is_causal=anomaly.guarantee == "causal")
 
 
-def _find_broken_rule(history: History, accesses: Accesses, read: TracedAccess) -> str | None:
+def _find_violated_rule(history: History, accesses: Accesses, read: TracedAccess) -> str | None:
     """The rule that a read violates if no write can explain its value; otherwise None."""
     if read.wrote or read.traced or read.writers:
         return None

@@ -24,7 +24,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.checkers.certificates import Checks
 from splitbrain.checkers.certificates.accesses import TracedAccess, accesses_of
 from splitbrain.checkers.certificates.events import NEVER
@@ -102,7 +102,7 @@ def _measure_reads(of_key: Sequence[TracedAccess], *, is_versioned: bool) -> Ite
     finishers: list[TracedAccess] = []  # in order of response
     highest_ranks: list[Any] = []  # highest_ranks[i] is the highest rank among the writes of finishers[: i + 1]
     for _, access in events:
-        checkpoint()
+        check_deadline()
         rank: Any
         if access.wrote:
             rank = access.version if is_versioned else (access.invoke,)
@@ -128,7 +128,7 @@ def _find_first_completions(of_key: Sequence[TracedAccess]) -> dict[TracedAccess
     """For each write that is known to have happened, the first to complete of it and the reads that returned it."""
     first: dict[TracedAccess, TracedAccess] = {}
     for access in of_key:
-        checkpoint()
+        check_deadline()
         write = access if access.wrote else access.source
         if write is None or access.response == NEVER:
             continue

@@ -17,8 +17,8 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
-from splitbrain.base.deadline import checkpoint
-from splitbrain.checkers.certificates import Checks, describe_unbroken_rule
+from splitbrain.base.deadline import check_deadline
+from splitbrain.checkers.certificates import Checks, describe_rule_not_violated
 from splitbrain.checkers.certificates.accesses import Accesses, TracedAccess, accesses_of
 from splitbrain.history import History
 from splitbrain.history.op import Version
@@ -44,7 +44,7 @@ def _check_anomaly(accesses: Accesses, anomaly: Anomaly) -> str:
         write = accesses.by_index[anomaly.certificate["write"]]
         if _misses_applied_write(read, write, accesses.initial):
             return ""
-    return describe_unbroken_rule(read.invoke, anomaly.rule)
+    return describe_rule_not_violated(read.invoke, anomaly.rule)
 
 
 def _misses_applied_write(read: TracedAccess, write: TracedAccess, initial: bytes) -> bool:
@@ -63,13 +63,13 @@ def _check_valid(accesses: Accesses, claimed_read_count: int) -> str:
         if _ignores_token(read):
             return f"the read {read.invoke} was served before its node had reached the token."
     for of_key in accesses.by_key.values():
-        checkpoint()
-        if problem := _check_honesty(of_key, accesses.initial):
+        check_deadline()
+        if problem := _check_applied_versions(of_key, accesses.initial):
             return problem
     return ""
 
 
-def _check_honesty(of_key: Sequence[TracedAccess], initial: bytes) -> str:
+def _check_applied_versions(of_key: Sequence[TracedAccess], initial: bytes) -> str:
     """Check that each read of a key returned the newest version that its node had applied."""
     versions = []  # that the key is known to have had
     for access in of_key:

@@ -18,7 +18,7 @@ the last dequeue that says so, and only if no dequeue that began after it got an
 from collections.abc import Mapping, Sequence
 from functools import partial
 
-from splitbrain.checkers.certificates import Checks, describe_unbroken_rule
+from splitbrain.checkers.certificates import Checks, describe_rule_not_violated
 from splitbrain.checkers.certificates.events import Operation, by_key, entries, group, json_of, operations, select
 from splitbrain.history import History
 from splitbrain.verdicts.verdict import Anomaly, Verdict
@@ -128,4 +128,4 @@ class _QueueHistory:
 def _check_anomaly(queues: Mapping[bytes, _QueueHistory], anomaly: Anomaly) -> str:
     if queues[json_of(anomaly.key)].shows(anomaly):
         return ""
-    return describe_unbroken_rule(anomaly.culprit, anomaly.rule)
+    return describe_rule_not_violated(anomaly.culprit, anomaly.rule)

@@ -31,7 +31,7 @@ that reads a version and writes the key comes after that version. A proof decide
 
 A path of wr and so edges makes its first transaction visible to its last:
 
-    monotonic atomic view   if it is one wr edge, and the reader took that edge in an earlier step
+    monotonic atomic view   if it is one wr edge, and the reader took that edge in an earlier micro-op
     read atomic             if it is one edge
     causal                  always
 """
@@ -236,6 +236,6 @@ class EdgeRules:
         if strength <= Strength.COMMITTED or len(path) > 1:
             return False
         if strength == Strength.MONOTONIC:
-            earlier_sources = [self.facts.sources(read) for read in txn.reads if read.step < reads[-1].step]
+            earlier_sources = [self.facts.sources(read) for read in txn.reads if read.micro_op < reads[-1].micro_op]
             return path[0].kind == "wr" and [self.facts.txns[writer]] in earlier_sources
         return True

@@ -1,4 +1,4 @@
-"""What each transaction of a history read and wrote. Keys and values are JSON text.
+"""The reads and writes of each transaction in a history. Keys and values are JSON text.
 
 A key is a list if a transaction appended to it or read a list from it. Otherwise it is a register.
 
@@ -17,22 +17,22 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.base.deadline import with_checkpoints
+from splitbrain.base.deadline import with_deadline_checks
 from splitbrain.checkers.certificates.events import Operation, json_of, json_of_each, operations
 from splitbrain.history import History
 
-STEP_OF_FUNCTION: Final = {"read": "r", "append": "append", "write": "w"}
-"""Operations that count as a transaction of one step."""
+MICRO_OP_OF_FUNCTION: Final = {"read": "r", "append": "append", "write": "w"}
+"""Operations that count as a transaction of one micro-op."""
 WRITES: Final = ("w", "append")
 SCANS: Final = ("rr", "rp")
 """A range read and a predicate read."""
 
 
-class KeyStep(msgspec.Struct, frozen=True, gc=False):
-    """What a step of a transaction does to one key.
+class KeyMicroOp(msgspec.Struct, frozen=True, gc=False):
+    """The effect of a micro-operation on one key.
 
     Attributes:
-        number: The position of the step in its transaction. All parts of a scan have the same.
+        number: The position of the micro-op in its transaction. All parts of a scan have the same.
         f: "r", "w" or "append". A scan also makes the reads "absent", for a key that it did not return, and "stray",
             for one that does not match its query.
         value: As in the history, not as JSON text.
@@ -45,9 +45,9 @@ class KeyStep(msgspec.Struct, frozen=True, gc=False):
 
 
 class ExternalRead(msgspec.Struct, frozen=True, gc=False):
-    """A read of what other transactions wrote. A list is a tuple, without initial elements and own appends."""
+    """A read of other transactions' writes. A list is a tuple, without initial elements and own appends."""
 
-    step: int
+    micro_op: int
     key: bytes
     value: tuple[bytes, ...] | bytes
 
@@ -62,49 +62,51 @@ class Txn:
 
     Attributes:
         invoke, response, kind, session: See `Operation`.
-        steps: Only a transaction that ended ok has reads among them.
+        micro_ops: Only a transaction that ended ok has reads among them.
         wrote: For each key, the values that it wrote, in order.
         inconsistent_keys: Keys in which it missed its own writes or the initial elements.
         truncated_keys: Lists in which it missed the initial elements.
     """
 
-    def __init__(self, op: Operation, steps: Iterator[KeyStep]) -> None:
+    def __init__(self, op: Operation, micro_ops: Iterator[KeyMicroOp]) -> None:
         self.invoke = op.invoke
         self.response = op.response
         self.kind = op.kind
         self.session = op.session
-        self.steps = [step for step in steps if step.f in WRITES or op.kind == "ok"]
+        self.micro_ops = [micro_op for micro_op in micro_ops if micro_op.f in WRITES or op.kind == "ok"]
         self.reads: list[ExternalRead] = []
         self.wrote: dict[bytes, list[bytes]] = {}
         self.inconsistent_keys: tuple[bytes, ...] = ()
         self.truncated_keys: tuple[bytes, ...] = ()
 
     def replay(self, lists: set[bytes], initial_elements: Mapping[bytes, list[bytes]]) -> None:
-        """Separate what it read from others from what it wrote itself."""
-        for step in self.steps:
-            key = step.key
-            if step.f in WRITES:
-                self.wrote.setdefault(key, []).append(json_of(step.value))
-            elif key in lists and isinstance(step.value, list | tuple | None):
-                self._replay_list_read(step, initial_elements[key])
+        """Separate its external reads from its own writes."""
+        for micro_op in self.micro_ops:
+            key = micro_op.key
+            if micro_op.f in WRITES:
+                self.wrote.setdefault(key, []).append(json_of(micro_op.value))
+            elif key in lists and isinstance(micro_op.value, list | tuple | None):
+                self._replay_list_read(micro_op, initial_elements[key])
             elif key in lists or key not in self.wrote:
-                self.reads.append(ExternalRead(step=step.number, key=key, value=json_of(step.value)))
-            elif self.wrote[key][-1] != json_of(step.value):
+                self.reads.append(ExternalRead(micro_op=micro_op.number, key=key, value=json_of(micro_op.value)))
+            elif self.wrote[key][-1] != json_of(micro_op.value):
                 self.inconsistent_keys += (key,)
 
-    def _replay_list_read(self, step: KeyStep, initial: list[bytes]) -> None:
+    def _replay_list_read(self, micro_op: KeyMicroOp, initial: list[bytes]) -> None:
         """The list must be: the initial elements, the appends of others at [start:end], its own appends so far."""
-        elements = json_of_each(step.value or ())
-        own = self.wrote.get(step.key, [])
+        elements = json_of_each(micro_op.value or ())
+        own = self.wrote.get(micro_op.key, [])
         start = len(initial)
         end = len(elements) - len(own)
         if elements[:start] != initial:
-            self.truncated_keys += (step.key,)
-            self.inconsistent_keys += (step.key,)
+            self.truncated_keys += (micro_op.key,)
+            self.inconsistent_keys += (micro_op.key,)
         elif end < start or elements[end:] != own:
-            self.inconsistent_keys += (step.key,)
+            self.inconsistent_keys += (micro_op.key,)
         else:
-            self.reads.append(ExternalRead(step=step.number, key=step.key, value=tuple(elements[start:end])))
+            self.reads.append(
+                ExternalRead(micro_op=micro_op.number, key=micro_op.key, value=tuple(elements[start:end]))
+            )
 
     def reads_of(self, key: bytes) -> list[ExternalRead]:
         return [read for read in self.reads if read.key == key]
@@ -139,7 +141,7 @@ class TxnHistory:
         self.initial_elements: dict[bytes, list[bytes]] = {}
         self.lists: set[bytes] = set()
         self._classify_keys(history.header.initial)
-        for txn in with_checkpoints(self.txns.values()):
+        for txn in with_deadline_checks(self.txns.values()):
             txn.replay(self.lists, self.initial_elements)
         self._phantoms: list[ExternalRead] = []  # the reads that `allow_phantoms` took from their transactions
 
@@ -160,35 +162,37 @@ class TxnHistory:
         """Every (key, value or element) that a read returned."""
         reads = [read for txn in self.txns.values() for read in txn.reads]
         seen = set()
-        for read in with_checkpoints(reads + self._phantoms):
+        for read in with_deadline_checks(reads + self._phantoms):
             for element in read.elements:
                 seen.add((read.key, element))
         return seen
 
     def _classify_keys(self, initial: Any) -> None:
-        """Find the initial value of each key, and whether it is a list. Writes count for more than reads."""
-        steps = [step for txn in self.txns.values() for step in txn.steps]
-        for key in {step.key for step in steps}:
+        """Find the initial value of each key, and whether it is a list. Writes take precedence over reads."""
+        micro_ops = [micro_op for txn in self.txns.values() for micro_op in txn.micro_ops]
+        for key in {micro_op.key for micro_op in micro_ops}:
             value = _get_initial(initial, json.loads(key))
             self.initial[key] = json_of(value)
             self.initial_elements[key] = []
             if isinstance(value, list):
                 self.initial_elements[key] = [json_of(element) for element in value]
                 self.lists.add(key)
-        self.lists |= {step.key for step in steps if step.f == "r" and isinstance(step.value, list | tuple)}
-        self.lists -= {step.key for step in steps if step.f == "w"}
-        self.lists |= {step.key for step in steps if step.f == "append"}
+        self.lists |= {
+            micro_op.key for micro_op in micro_ops if micro_op.f == "r" and isinstance(micro_op.value, list | tuple)
+        }
+        self.lists -= {micro_op.key for micro_op in micro_ops if micro_op.f == "w"}
+        self.lists |= {micro_op.key for micro_op in micro_ops if micro_op.f == "append"}
 
     def allow_phantoms(self, txn: Txn) -> None:
         """Repeatable read: forget the keys that a transaction's scans missed, if some committed state explains that."""
-        for step in txn.steps:
-            if step.f != "absent":
+        for micro_op in txn.micro_ops:
+            if micro_op.f != "absent":
                 continue
-            value = json_of(step.value)
-            writers = self.writers.get((step.key, value), ())
-            is_left_by_another = any(other is not txn and other.wrote[step.key][-1] == value for other in writers)
-            if value == self.initial[step.key] or is_left_by_another:
-                phantoms = [read for read in txn.reads if (read.step, read.key) == (step.number, step.key)]
+            value = json_of(micro_op.value)
+            writers = self.writers.get((micro_op.key, value), ())
+            is_left_by_another = any(other is not txn and other.wrote[micro_op.key][-1] == value for other in writers)
+            if value == self.initial[micro_op.key] or is_left_by_another:
+                phantoms = [read for read in txn.reads if (read.micro_op, read.key) == (micro_op.number, micro_op.key)]
                 txn.reads = [read for read in txn.reads if read not in phantoms]
                 self._phantoms += phantoms
 
@@ -239,7 +243,7 @@ class TxnHistory:
 
 def _index_writers(txns: Iterable[Txn]) -> dict[tuple[bytes, bytes], list[Txn]]:
     writers: dict[tuple[bytes, bytes], list[Txn]] = {}
-    for txn in with_checkpoints(txns):
+    for txn in with_deadline_checks(txns):
         for key, values in txn.wrote.items():
             for value in set(values):
                 writers.setdefault((key, value), []).append(txn)
@@ -250,21 +254,25 @@ def _index_writers(txns: Iterable[Txn]) -> dict[tuple[bytes, bytes], list[Txn]]:
 
 
 def _parse_transactions(history: History) -> dict[int, Txn]:
-    steps_of = {}
-    for op in with_checkpoints(operations(history)):
-        if op.f == "txn" or op.f in STEP_OF_FUNCTION:
-            steps_of[op] = _parse_steps(op)
-    all_steps = [step for steps in steps_of.values() for step in steps]
-    expander = _ScanExpander(all_steps, history.header.initial)
-    return {op.invoke: Txn(op, expander.expand(steps)) for op, steps in with_checkpoints(steps_of.items())}
+    micro_ops_of = {}
+    for op in with_deadline_checks(operations(history)):
+        if op.f == "txn" or op.f in MICRO_OP_OF_FUNCTION:
+            micro_ops_of[op] = _parse_micro_ops(op)
+    all_micro_ops = [micro_op for micro_ops in micro_ops_of.values() for micro_op in micro_ops]
+    expander = _ScanExpander(all_micro_ops, history.header.initial)
+    return {
+        op.invoke: Txn(op, expander.expand(micro_ops)) for op, micro_ops in with_deadline_checks(micro_ops_of.items())
+    }
 
 
-def _parse_steps(op: Operation) -> list[Any]:
-    """Return [function, target, value] for each step. The target is a key, a range or a predicate."""
+def _parse_micro_ops(op: Operation) -> list[Any]:
+    """Return [function, target, value] for each micro-op. The target is a key, a range or a predicate."""
     value = op.result if op.kind == "ok" else op.argument
     if op.f != "txn":
-        return [[STEP_OF_FUNCTION[op.f], op.begin.key, value]]
-    return [step if len(step) == 3 else [*step, None][:3] for step in value]  # a read may leave out its value
+        return [[MICRO_OP_OF_FUNCTION[op.f], op.begin.key, value]]
+    return [
+        micro_op if len(micro_op) == 3 else [*micro_op, None][:3] for micro_op in value
+    ]  # a read may leave out its value
 
 
 def _get_initial(initial: Any, key: Any) -> Any:
@@ -281,56 +289,58 @@ class _ScanExpander:
     A range is [first key, last key], and a predicate is [comparison, limit]. A scan returns {name of key: value}.
     """
 
-    def __init__(self, all_steps: Sequence[Any], initial: Any) -> None:
+    def __init__(self, all_micro_ops: Sequence[Any], initial: Any) -> None:
         self.initial = initial
-        self.predicates = {json_of(target): target for f, target, _ in all_steps if f == "rp"}
-        self.named_keys = {target for _, target, _ in all_steps if _is_scannable(target)}
-        range_starts = {target[0] for f, target, _ in all_steps if f == "rr"}
+        self.predicates = {json_of(target): target for f, target, _ in all_micro_ops if f == "rp"}
+        self.named_keys = {target for _, target, _ in all_micro_ops if _is_scannable(target)}
+        range_starts = {target[0] for f, target, _ in all_micro_ops if f == "rr"}
         self.has_number_keys = any(type(key) is int for key in self.named_keys | range_starts)
         row_names = set(initial) if isinstance(initial, dict) else set()
-        for f, _, rows in all_steps:
+        for f, _, rows in all_micro_ops:
             if f in SCANS:
                 row_names.update(rows or ())
         self.keys = self.named_keys | {self._key_of(name) for name in row_names}
 
     def _key_of(self, name: Any) -> Any:
-        """In a history with number keys, a row called "7" is the key 7, unless a step uses the string itself."""
+        """In a history with number keys, a row called "7" is the key 7, unless a micro-op uses the string itself."""
         is_number = re.fullmatch(r"0|-?[1-9][0-9]{0,99}", str(name)) is not None
         if is_number and self.has_number_keys and name not in self.named_keys:
             return int(name)
         return name
 
-    def expand(self, steps: Sequence[Any]) -> Iterator[KeyStep]:
-        for number, (f, target, value) in enumerate(steps):
+    def expand(self, micro_ops: Sequence[Any]) -> Iterator[KeyMicroOp]:
+        for number, (f, target, value) in enumerate(micro_ops):
             if f in SCANS:
                 if value is not None:
                     yield from self._expand_scan(number, f, target, value)
                 continue
-            yield KeyStep(number=number, f=f, key=json_of(target), value=value)
+            yield KeyMicroOp(number=number, f=f, key=json_of(target), value=value)
             if f == "w" and _is_scannable(target):
                 for predicate in self.predicates.values():
-                    yield self._make_virtual_step(number, "w", target, predicate, passes=_passes(value, *predicate))
+                    yield self._make_virtual_micro_op(number, "w", target, predicate, passes=_passes(value, *predicate))
 
-    def _expand_scan(self, number: int, f: str, target: Any, answer: Mapping[Any, Any]) -> Iterator[KeyStep]:
-        rows = {self._key_of(name): value for name, value in answer.items()}
+    def _expand_scan(self, number: int, f: str, target: Any, result: Mapping[Any, Any]) -> Iterator[KeyMicroOp]:
+        rows = {self._key_of(name): value for name, value in result.items()}
         for key in self.keys:
             value = rows.get(key)
-            is_asked_for = _is_between(key, *target) if f == "rr" else _passes(value, *target)
+            matches_query = _is_between(key, *target) if f == "rr" else _passes(value, *target)
             if value is not None:
-                yield KeyStep(number=number, f="r" if is_asked_for else "stray", key=json_of(key), value=value)
+                yield KeyMicroOp(number=number, f="r" if matches_query else "stray", key=json_of(key), value=value)
             elif f == "rp":
-                yield self._make_virtual_step(number, "absent", key, target, passes=False)
-            elif is_asked_for:
-                yield KeyStep(number=number, f="absent", key=json_of(key), value=None)
+                yield self._make_virtual_micro_op(number, "absent", key, target, passes=False)
+            elif matches_query:
+                yield KeyMicroOp(number=number, f="absent", key=json_of(key), value=None)
 
-    def _make_virtual_step(self, number: int, f: str, key: str | int, predicate: Any, *, passes: bool) -> KeyStep:
-        """A step on the virtual key that says whether `key` passes a predicate."""
+    def _make_virtual_micro_op(
+        self, number: int, f: str, key: str | int, predicate: Any, *, passes: bool
+    ) -> KeyMicroOp:
+        """A micro-op on the virtual key that says whether `key` passes a predicate."""
         virtual_key = {"key": key, "is": predicate}
         value = _get_initial(self.initial, virtual_key)
         passed_at_first = _passes(_get_initial(self.initial, key), *predicate)
         if passes != passed_at_first:
             value = 1 if value is None else None
-        return KeyStep(number=number, f=f, key=json_of(virtual_key), value=value)
+        return KeyMicroOp(number=number, f=f, key=json_of(virtual_key), value=value)
 
 
 def _is_scannable(key: Any) -> bool:

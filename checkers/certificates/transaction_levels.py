@@ -13,7 +13,7 @@ _ORDERS: Final = ("", "session", "real-time")
 
 
 class Strength(IntEnum):
-    """What a level requires of reads and writes. Each includes those before it."""
+    """The requirements of a level on reads and writes. Each includes those before it."""
 
     UNCOMMITTED = auto()
     """The writes of all keys fit one order of commits."""

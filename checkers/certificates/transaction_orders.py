@@ -22,7 +22,7 @@ The certificate has one of these fields:
     commits    an order of commits; at the weak levels, where values repeat, `writers` names the source of each read
     versions   parallel snapshot isolation: the writers of each key, in order
 
-The functions here yield what is wrong. Only the first problem is meaningful.
+The functions here yield problems. Only the first problem is meaningful.
 """
 
 from collections import defaultdict
@@ -33,7 +33,7 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.base.deadline import checkpoint, with_checkpoints
+from splitbrain.base.deadline import check_deadline, with_deadline_checks
 from splitbrain.checkers.certificates.events import group, json_of, timeline
 from splitbrain.checkers.certificates.transaction_facts import ExternalRead, Txn, TxnHistory
 from splitbrain.checkers.certificates.transaction_levels import LEVELS, LevelDefinition, Strength
@@ -43,7 +43,7 @@ COMMIT: Final = 1
 
 
 def list_order_problems(facts: TxnHistory, certificate: Mapping[str, Any]) -> Iterator[str]:
-    """Yield what is wrong with the certificate of a valid verdict."""
+    """Yield the problems in the certificate of a valid verdict."""
     level = LEVELS[certificate["level"]]
     if level.order == "real-time" and not facts.has_real_time:
         yield "the history has no real-time order."
@@ -121,7 +121,7 @@ def _check_schedule(facts: TxnHistory, schedule: Iterable[tuple[int, int]], orde
     placed = []
     written = defaultdict[bytes, list[bytes]](list)  # by key, the committed values in order
     last_commit: dict[bytes, int] = {}  # by key
-    for position, (index, is_commit) in enumerate(with_checkpoints(schedule)):
+    for position, (index, is_commit) in enumerate(with_deadline_checks(schedule)):
         txn = facts.txns[index]
         if not is_commit:
             starts[txn] = position
@@ -148,7 +148,7 @@ def _state_after(facts: TxnHistory, key: bytes, written: Sequence[bytes]) -> tup
 
 
 def _check_commits(facts: TxnHistory, txns: Sequence[Txn], level: LevelDefinition, named_sources: Any) -> Iterator[str]:
-    """Check an order of commits; `named_sources` are the certificate's [reader, step, key, writer], or None."""
+    """Check an order of commits; `named_sources` are the certificate's [reader, micro-op, key, writer], or None."""
     placed = [_PlacedTxn(txn=txn, start=position, commit=position) for position, txn in enumerate(txns)]
     yield from _check_placement(facts, placed, level.order)
     if level.strength == Strength.UNCOMMITTED:
@@ -178,15 +178,15 @@ def _check_read_uncommitted(facts: TxnHistory, txns: Sequence[Txn]) -> Iterator[
     acknowledged = [txn for txn in txns if txn.kind == "ok"]
     written = _collect_writes(acknowledged)
     for txn in acknowledged:
-        checkpoint()
+        check_deadline()
         for read in txn.reads:
             versions = [(read.key, element) for element in read.elements]
             is_written = all(version in facts.writers or version in facts.aborted_writers for version in versions)
             if not is_written and read.value != facts.initial[read.key]:
                 yield f"transaction {txn.invoke} reads a value that was never written."
             if isinstance(read.value, tuple):
-                lasting = facts.keep_acknowledged(read.key, read.value)
-                if not _is_prefix(lasting, written[read.key]):
+                acknowledged_elements = facts.keep_acknowledged(read.key, read.value)
+                if not _is_prefix(acknowledged_elements, written[read.key]):
                     yield f"transaction {txn.invoke} reads a list whose elements are not in the order of commits."
         for key in txn.wrote:
             if any(positions[other] > positions[txn] for other in facts.overwritten_by(txn, key)):
@@ -198,7 +198,7 @@ def _check_read_committed(facts: TxnHistory, txns: Sequence[Txn]) -> Iterator[st
     committed: set[tuple[bytes, bytes]] = set()  # (key, the last value that a transaction wrote to it)
     written = defaultdict[bytes, list[bytes]](list)
     for txn in txns:
-        checkpoint()
+        check_deadline()
         if txn.inconsistent_keys:
             yield f"transaction {txn.invoke} misses its own writes."
         for read in txn.reads:
@@ -216,12 +216,12 @@ def _check_weak_level(
 ) -> Iterator[str]:
     """Clause 6. Find the source of each read, and check that it committed the value."""
     written = _collect_writes(txns)
-    named = {(reader, step, json_of(key)): writer for reader, step, key, writer in named_sources or ()}
+    named = {(reader, micro_op, json_of(key)): writer for reader, micro_op, key, writer in named_sources or ()}
     sources: dict[Txn, dict[ExternalRead, Txn | None]] = {}
     for txn in txns:
         sources[txn] = {}
         for read in txn.reads:
-            checkpoint()
+            check_deadline()
             if named_sources is None:
                 [source] = facts.sources(read)
             else:
@@ -243,10 +243,10 @@ def _explains(facts: TxnHistory, source: Txn | None, read: ExternalRead) -> bool
 
 def _look_up_source(named: Mapping[tuple[int, int, bytes], int | None], txn: Txn, read: ExternalRead) -> int | None:
     """The invocation of a read's source, or None. The certificate may name only the first of several equal reads."""
-    if (txn.invoke, read.step, read.key) in named:
-        return named[txn.invoke, read.step, read.key]
+    if (txn.invoke, read.micro_op, read.key) in named:
+        return named[txn.invoke, read.micro_op, read.key]
     first = next(other for other in txn.reads if other.key == read.key and other.value == read.value)
-    return named.get((txn.invoke, first.step, read.key))
+    return named.get((txn.invoke, first.micro_op, read.key))
 
 
 def _check_visibility(
@@ -264,10 +264,10 @@ def _check_visibility(
         if level.strength == Strength.ATOMIC:
             is_in_session = bool(level.order) and writer.precedes_in_session(reader)
             return is_in_session or writer in sources[reader].values()
-        return any(source is writer and other.step < read.step for other, source in sources[reader].items())
+        return any(source is writer and other.micro_op < read.micro_op for other, source in sources[reader].items())
 
     for txn, source_of in sources.items():
-        checkpoint()
+        check_deadline()
         if txn.inconsistent_keys or any(positions[source] >= positions[txn] for source in source_of.values()):
             yield f"transaction {txn.invoke} misses its own writes, or reads what is committed after it."
         if level.strength >= Strength.CAUSAL:
@@ -288,7 +288,7 @@ def _check_visibility(
 
 
 def _sort_by_versions(facts: TxnHistory, entries: Iterable[Mapping[str, Any]], order: str) -> list[Txn]:
-    """Derive an order of commits from reads, the version order of each key, and sessions if `order` keeps them.
+    """Derive an order of commits from reads, the version order of each key, and sessions if `order` requires them.
 
     Raises:
         ValueError: The versions are not those that were written, or the dependencies form a cycle.

@@ -1,6 +1,6 @@
 """Verifies verdicts on transactions.
 
-Definition (Biswas and Enea, "On the complexity of checking transactional consistency", 2019). A history has an
+Definition (Biswas and Enea, "On the complexity of checking transactional consistency", 2019). A history satisfies an
 isolation level if its committed transactions have an order in which every read returns the newest write that the level
 makes visible to it. `transaction_levels` says what each level makes visible.
 
@@ -40,7 +40,7 @@ from itertools import combinations, pairwise, product
 from typing import Any, Final
 
 from splitbrain.base.memory import gc_paused
-from splitbrain.checkers.certificates import Checks, describe_unbroken_rule
+from splitbrain.checkers.certificates import Checks, describe_rule_not_violated
 from splitbrain.checkers.certificates.events import json_of
 from splitbrain.checkers.certificates.repeated_values import WitnessOrders
 from splitbrain.checkers.certificates.transaction_edges import EdgeRules
@@ -79,7 +79,7 @@ def _check_anomaly(facts: TxnHistory, anomaly: Anomaly) -> str:
     are_ops_listed = set(anomaly.ops) <= set(anomaly.certificate["ops"]) and anomaly.culprit in anomaly.ops
     if are_ops_listed and _is_shown(facts, anomaly):
         return ""
-    return describe_unbroken_rule(anomaly.culprit, anomaly.rule)
+    return describe_rule_not_violated(anomaly.culprit, anomaly.rule)
 
 
 def _is_shown(facts: TxnHistory, anomaly: Anomaly) -> bool:
@@ -141,7 +141,7 @@ class _WrongRead:
 
     def is_stray(self) -> bool:
         """A scan returned a key that does not match its query."""
-        return any(step.f == "stray" and step.key == self.key for step in self.txn.steps)
+        return any(micro_op.f == "stray" and micro_op.key == self.key for micro_op in self.txn.micro_ops)
 
     def is_intermediate(self) -> bool:
         """The read returned a state that its writer later overwrote."""
@@ -167,9 +167,9 @@ class _WrongRead:
         """A list has the element more than once, and more often than it was appended."""
         start = len(self.facts.initial_elements[self.key])
         allowed = max(1, len(self._writers(self.element)))
-        for step in self.txn.steps:
-            if step.f == "r" and step.key == self.key and isinstance(step.value, list | tuple):
-                appended = [json_of(element) for element in step.value[start:]]
+        for micro_op in self.txn.micro_ops:
+            if micro_op.f == "r" and micro_op.key == self.key and isinstance(micro_op.value, list | tuple):
+                appended = [json_of(element) for element in micro_op.value[start:]]
                 if appended.count(self.element) > allowed:
                     return True
         return False

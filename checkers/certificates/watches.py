@@ -46,15 +46,15 @@ from itertools import accumulate
 from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
-from splitbrain.base.deadline import checkpoint, with_checkpoints
-from splitbrain.checkers.certificates import Checks, GaveUpError, describe_unbroken_rule
+from splitbrain.base.deadline import check_deadline, with_deadline_checks
+from splitbrain.checkers.certificates import Checks, GaveUpError, describe_rule_not_violated
 from splitbrain.checkers.certificates.events import Operation, group, json_of, operations, select
 from splitbrain.history import History
 from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 Ops = Sequence[Operation]
 WRITES: Final = ("put", "delete", "txn")
-GONE: Final = b""
+ABSENT: Final = b""
 """The state of a key that does not exist. Any other state is the JSON text of a value."""
 NULL: Final = b"null"
 """The previous value of a key that did not exist, or that held null."""
@@ -69,7 +69,7 @@ def verify_watch(history: History, verdict: Verdict) -> Checks:
     def check_anomaly(anomaly: Anomaly) -> str:
         if _is_shown(operations(history), anomaly):
             return ""
-        return describe_unbroken_rule(anomaly.culprit, anomaly.name)
+        return describe_rule_not_violated(anomaly.culprit, anomaly.name)
 
     if verdict.anomalies:
         return [partial(check_anomaly, anomaly) for anomaly in verdict.anomalies]
@@ -101,7 +101,7 @@ class _KeyWrite(NamedTuple):
 
     @property
     def is_certain_change(self) -> bool:
-        return self.state != GONE or bool(self.existed)
+        return self.state != ABSENT or bool(self.existed)
 
 
 @dataclass
@@ -120,7 +120,7 @@ class _WatchStream:
     def responses(self) -> list[Any]:
         return [response for op in self.batches for response in op.result]
 
-    def wants(self, key: Any) -> bool:
+    def matches(self, key: Any) -> bool:
         request = self.watch.argument
         if "key" in request:
             return bool(key == request["key"])
@@ -146,22 +146,22 @@ def _revision_of(op: Operation) -> Any:
 
 
 def _parse_write(op: Operation) -> dict[str, _KeyWrite]:
-    """What a put, a delete or a transaction does to each of its keys."""
+    """The effect of a put, a delete or a transaction on each of its keys."""
     value = op.result if op.kind == "ok" and op.f != "put" else op.argument
-    steps = value if op.f == "txn" else [[op.f, op.begin.key, value]]
+    micro_ops = value if op.f == "txn" else [[op.f, op.begin.key, value]]
     writes: dict[str, _KeyWrite] = {}
-    for kind, key, *rest in steps:
+    for kind, key, *rest in micro_ops:
         if kind == "put":
             writes[key] = _KeyWrite(state=json_of(rest[0]))
         elif rest and op.kind == "ok" and key not in writes:
-            # Only the first step on a key says something about the state before the transaction.
-            writes[key] = _KeyWrite(state=GONE, existed=rest[0])
+            # Only the first micro-op on a key says something about the state before the transaction.
+            writes[key] = _KeyWrite(state=ABSENT, existed=rest[0])
         else:
-            writes[key] = _KeyWrite(state=GONE)
+            writes[key] = _KeyWrite(state=ABSENT)
     return writes
 
 
-def _is_idle(op: Operation) -> bool:
+def _is_noop(op: Operation) -> bool:
     """Whether a write only deletes keys that it did not find."""
     return all(write.found_nothing for write in _parse_write(op).values())
 
@@ -169,10 +169,10 @@ def _is_idle(op: Operation) -> bool:
 def _parse_response(response: Any) -> list[_KeyChange]:
     """A response is a bookmark's revision, or events [kind, key, value, revision, perhaps the previous value]."""
     if isinstance(response, int):
-        return [_KeyChange(revision=response, key=None, state=GONE)]
+        return [_KeyChange(revision=response, key=None, state=ABSENT)]
     changes = []
     for kind, key, value, revision, *rest in response:
-        state = json_of(value) if kind == "put" else GONE
+        state = json_of(value) if kind == "put" else ABSENT
         previous = json_of(rest[0]) if rest else None
         changes.append(_KeyChange(revision=revision, key=key, state=state, previous=previous))
     return changes
@@ -206,19 +206,19 @@ class _SeenRevisions:
     """The highest revision that any client had seen before an event."""
 
     def __init__(self, ops: Ops) -> None:
-        observations = []  # (event, revision)
+        seen = []  # (event, revision)
         for op in select(ops, *WRITES, "watch"):
             if _revision_of(op) is not None:
-                observations.append((op.response, _revision_of(op)))
+                seen.append((op.response, _revision_of(op)))
         for op in select(ops, "events", kinds=["ok"]):
             for response in op.result:
-                observations.append((op.response, _find_highest_revision(response)))
+                seen.append((op.response, _find_highest_revision(response)))
         for op in select(ops, "read-at", kinds=["ok"]):
-            observations.append((op.response, op.argument))
-        observations.sort()
-        self._events = [event for event, _ in observations]
-        # _highest[i] is the highest revision among the first i observations.
-        self._highest = list(accumulate((revision for _, revision in observations), max, initial=-1))
+            seen.append((op.response, op.argument))
+        seen.sort()
+        self._events = [event for event, _ in seen]
+        # _highest[i] is the highest revision among the first i entries of `seen`.
+        self._highest = list(accumulate((revision for _, revision in seen), max, initial=-1))
 
     def before(self, index: int) -> int:
         return int(self._highest[bisect_left(self._events, index)])
@@ -234,7 +234,7 @@ def _check_execution(ops: Ops, execution: Sequence[Sequence[int]]) -> str:
     log: list[_KeyChange] = []
     store_revision = -1
     last_invoke = -1
-    for invoke, revision in with_checkpoints(execution):
+    for invoke, revision in with_deadline_checks(execution):
         # 1. Each write happens once, in an order that respects real time, and finds the keys that its response reports.
         op = unplaced.pop(invoke)
         if op.response < last_invoke:
@@ -243,11 +243,11 @@ def _check_execution(ops: Ops, execution: Sequence[Sequence[int]]) -> str:
 
         has_changed = False
         for key, write in _parse_write(op).items():
-            before = store.get(key, GONE)
-            existed = before != GONE
+            before = store.get(key, ABSENT)
+            existed = before != ABSENT
             if write.existed is not None and write.existed != existed:
                 return f"write {invoke} disagrees with the execution about whether {key} existed."
-            if existed or write.state != GONE:
+            if existed or write.state != ABSENT:
                 previous = before if existed else NULL
                 log.append(_KeyChange(revision=revision, key=key, state=write.state, previous=previous))
                 has_changed = True
@@ -274,10 +274,10 @@ def _check_execution(ops: Ops, execution: Sequence[Sequence[int]]) -> str:
             return f"the stream of watch {stream.watch.invoke} differs from the execution."
 
     # 4. Each read of an old revision returns the last change up to there.
-    for op in with_checkpoints(select(ops, "read-at", kinds=["ok"])):
+    for op in with_deadline_checks(select(ops, "read-at", kinds=["ok"])):
         changes = log_of_key.get(op.begin.key, [])
         count = bisect_right(changes, op.argument, key=_BY_REVISION)
-        state = changes[count - 1].state if count else GONE
+        state = changes[count - 1].state if count else ABSENT
         if not _fits_previous(json_of(op.result), state):
             return f"read {op.invoke} differs from the execution."
     return ""
@@ -286,7 +286,7 @@ def _check_execution(ops: Ops, execution: Sequence[Sequence[int]]) -> str:
 def _delivers(stream: _WatchStream, log: list[_KeyChange]) -> bool:
     """Whether each response has exactly the wanted changes after the previous response, up to its last revision."""
     position = stream.start - 1
-    for response in with_checkpoints(stream.responses):
+    for response in with_deadline_checks(stream.responses):
         events = _parse_response(response)
         if not events:
             continue
@@ -295,7 +295,7 @@ def _delivers(stream: _WatchStream, log: list[_KeyChange]) -> bool:
             return False
         start = bisect_right(log, position, key=_BY_REVISION)
         end = bisect_right(log, reached, key=_BY_REVISION)
-        due = {(change.revision, change.key): change for change in log[start:end] if stream.wants(change.key)}
+        due = {(change.revision, change.key): change for change in log[start:end] if stream.matches(change.key)}
         for event in events:
             if event.key is None:
                 continue
@@ -372,7 +372,7 @@ class _StreamClaim:
         self.stream = stream
         self.key = key
         self.revision = revision
-        self.is_wanted = revision >= stream.start and stream.wants(key)
+        self.matches_watch = revision >= stream.start and stream.matches(key)
         delivered = list(_list_changes(*stream.batches))
         copies = [index for index, event in enumerate(delivered) if event.revision == revision and event.key == key]
         self.copy_count = len(copies)
@@ -380,15 +380,15 @@ class _StreamClaim:
         self.reached: int = max([stream.start - 1, *(event.revision for event in self.earlier)])
 
     def is_lost(self) -> bool:
-        return self.copy_count == 0 and self.is_wanted and self.revision <= self.reached
+        return self.copy_count == 0 and self.matches_watch and self.revision <= self.reached
 
-    def is_unwanted(self) -> bool:
-        return self.copy_count > 0 and not self.is_wanted
+    def is_outside_watch(self) -> bool:
+        return self.copy_count > 0 and not self.matches_watch
 
     def is_repeated(self) -> bool:
         return self.copy_count > 1
 
-    def breaks_bookmark(self) -> bool:
+    def violates_bookmark(self) -> bool:
         if self.key is None:  # the event is itself a bookmark
             return self.is_unordered()
         bookmarks = [event.revision for event in self.earlier if event.key is None]
@@ -408,16 +408,16 @@ class _StreamClaim:
 _STREAM_RULES: Final[Mapping[str, Callable[[_StreamClaim], bool]]] = {
     "lost-event": _StreamClaim.is_lost,
     "resume-gap": _StreamClaim.is_lost,
-    "wrong-filter": _StreamClaim.is_unwanted,
+    "wrong-filter": _StreamClaim.is_outside_watch,
     "repeated-event": _StreamClaim.is_repeated,
-    "bad-bookmark": _StreamClaim.breaks_bookmark,
+    "bad-bookmark": _StreamClaim.violates_bookmark,
     "unordered-event": _StreamClaim.is_unordered,
     "split-revision": _StreamClaim.is_split,
 }
 
 
 class _KnownRevisions:
-    """What the whole history says about each revision.
+    """The evidence about each revision in the whole history.
 
     Attributes:
         changes: Revision → key → state, for the changes that a stream or a response shows.
@@ -452,11 +452,11 @@ class _KnownRevisions:
         if not candidates:
             return True
         # Each write makes one revision. Count the revisions that only these writes can have made.
-        unowning = [op for op in self.writes if self.owners.get(_revision_of(op)) is not op]
+        without_own_revision = [op for op in self.writes if self.owners.get(_revision_of(op)) is not op]
         needed = 0
         for other in self.changes.keys() - self.owners.keys():
-            checkpoint()
-            if candidates.issuperset(op for op in unowning if self._may_get(op, other)):
+            check_deadline()
+            if candidates.issuperset(op for op in without_own_revision if self._may_get(op, other)):
                 needed += 1
         if needed > len(candidates):
             return True
@@ -471,18 +471,18 @@ class _KnownRevisions:
         for change in _list_changes(culprit):
             if change.revision != revision or change.key != key:
                 continue
-            if change.state == GONE:
+            if change.state == ABSENT:
                 claims.append(_exists)
             if change.previous is not None:
                 claims.append(partial(_fits_previous, change.previous))
         if culprit.f in WRITES and _revision_of(culprit) == revision:
             write = _parse_write(culprit).get(key)
             if write is not None and write.found_nothing:
-                if _is_idle(culprit):
+                if _is_noop(culprit):
                     revision += 1  # it changed nothing, so it came after the write that made its revision
-                    claims.append(_is_gone)
+                    claims.append(_is_absent)
                 elif _owns_revision(culprit):
-                    claims.append(_is_gone)
+                    claims.append(_is_absent)
         if culprit.f == "read-at" and culprit.kind == "ok" and (culprit.begin.key, culprit.argument) == (key, revision):
             revision += 1  # it saw the write that made its revision
             claims.append(partial(_fits_previous, json_of(culprit.result)))
@@ -493,7 +493,7 @@ class _KnownRevisions:
 
     def _is_watched(self, key: str, revision: int) -> bool:
         """Whether some stream would have shown a change of the key at this revision."""
-        return any(revision in span and stream.wants(key) for stream, span in self.spans)
+        return any(revision in span and stream.matches(key) for stream, span in self.spans)
 
     def _may_get(self, op: Operation, revision: int) -> bool:
         """Whether nothing that is known rules out that a write got a revision."""
@@ -516,8 +516,8 @@ class _KnownRevisions:
     def _lacks_delete_event(self, op: Operation, revision: int) -> bool:
         """Whether a write at this revision would delete a key that must exist, although a stream shows no deletion."""
         for key, write in _parse_write(op).items():
-            is_silent = write.state == GONE and key not in self.changes[revision] and self._is_watched(key, revision)
-            if is_silent and not self._may_have_state(key, revision, _is_gone):
+            is_silent = write.state == ABSENT and key not in self.changes[revision] and self._is_watched(key, revision)
+            if is_silent and not self._may_have_state(key, revision, _is_absent):
                 return True
         return False
 
@@ -525,7 +525,7 @@ class _KnownRevisions:
         """Whether, just before a revision, a key may have had a state that fits."""
         known = (earlier for earlier, states in self.states.items() if earlier < revision and key in states)
         last = max(known, default=-1)
-        last_state = self.states[last][key] if last >= 0 else GONE
+        last_state = self.states[last][key] if last >= 0 else ABSENT
         if fits(last_state):
             return True
         # Or a write left such a state since then, and no stream was there to show it.
@@ -533,7 +533,7 @@ class _KnownRevisions:
             write = _parse_write(op).get(key)
             if write is None or write.found_nothing or not fits(write.state):
                 continue
-            for between in with_checkpoints(range(last + 1, revision)):
+            for between in with_deadline_checks(range(last + 1, revision)):
                 if self._may_get(op, between) and not self._is_watched(key, between):
                     return True
         return False
@@ -541,17 +541,17 @@ class _KnownRevisions:
     def _give_up_unless_all_is_known(self) -> None:
         """No simple rule confirms the anomaly. That refutes it only if every write has its revision."""
         for op in self.writes:
-            if _revision_of(op) is None or not (_is_idle(op) or _owns_revision(op)):
+            if _revision_of(op) is None or not (_is_noop(op) or _owns_revision(op)):
                 raise GaveUpError(NEEDS_SEARCH)
 
 
 def _exists(state: bytes) -> bool:
-    return state != GONE
+    return state != ABSENT
 
 
-def _is_gone(state: bytes) -> bool:
-    return state == GONE
+def _is_absent(state: bytes) -> bool:
+    return state == ABSENT
 
 
 def _fits_previous(previous: bytes, state: bytes) -> bool:
-    return state == previous or (state == GONE and previous == NULL)
+    return state == previous or (state == ABSENT and previous == NULL)

@@ -1,11 +1,11 @@
 """Wraps an advisory checker: if it returns "unknown", the outcome of the run is unaffected.
 
-    Extra(Linearizability("queue"))    exactly-once decides whether a run is valid; the order is checked where possible
+    Advisory(Linearizability("queue"))    exactly-once decides the outcome; the order is checked where possible
 
 A violation that it finds counts like any other.
 
     >>> from splitbrain.checkers.sessions import Token
-    >>> Extra(Token()).info.role
+    >>> Advisory(Token()).info.role
     'advisory'
 """
 
@@ -19,7 +19,7 @@ from splitbrain.verdicts.verdict import Verdict
 
 
 @dataclass(frozen=True)
-class Extra:
+class Advisory:
     """An advisory checker, whose "unknown" does not make a run inconclusive."""
 
     checker: Checker

@@ -15,7 +15,7 @@ from typing import Any
 import msgspec
 import numpy as np
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.base.errors import HistoryError
 from splitbrain.checkers.core.examples import select_examples
 from splitbrain.checkers.core.json_values import to_token
@@ -100,7 +100,7 @@ def _build_chunks(history: History) -> Iterator[Sequence[Call]]:
     values = list(rows.values)
     names = rows.names
     for start in range(0, len(rows), _CHUNK_ROWS):
-        checkpoint()
+        check_deadline()
         chunk = slice(start, start + _CHUNK_ROWS)
         fields = [column[chunk].tolist() for column in columns]
         errors = _list_error_codes(rows, chunk)
@@ -115,7 +115,7 @@ def _list_error_codes(rows: Operations, chunk: slice) -> list[str]:
     """List the error of each failed call up to its first colon, and "" for the other calls."""
     failed = rows.status[chunk] == FAIL
     if rows.error is not None:
-        codes = [_cut_at_colon(error) for error in rows.errors]
+        codes = [_truncate_at_colon(error) for error in rows.errors]
         error_indices = np.where(failed, rows.error[chunk], 0)  # entry 0 of the table is "no error"
         return [codes[index] for index in error_indices.tolist()]
 
@@ -124,11 +124,11 @@ def _list_error_codes(rows: Operations, chunk: slice) -> list[str]:
     completions = rows.completion[chunk]
     for index in np.flatnonzero(failed).tolist():
         completion = rows.events[int(completions[index])]
-        codes[index] = _cut_at_colon(completion.error)
+        codes[index] = _truncate_at_colon(completion.error)
     return codes
 
 
-def _cut_at_colon(error: str | None) -> str:
+def _truncate_at_colon(error: str | None) -> str:
     return (error or "").partition(":")[0]
 
 

@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from splitbrain.base import registry
-from splitbrain.base.deadline import TimeIsUp, deadline_after
+from splitbrain.base.deadline import DeadlineExceeded, deadline_after
 from splitbrain.base.errors import HistoryError
 from splitbrain.checkers.core.protocol import CHECKER_HARD_LIMIT, Budget, Checker
 from splitbrain.checkers.core.proven_anomalies import collecting_proven
@@ -35,8 +35,8 @@ from splitbrain.verdicts.verdict import Verdict
 def check_all(history: History, checkers: Sequence[Checker], budget: Budget) -> list[Verdict]:
     """Run all checkers under a shared time limit, and return their verdicts in the same order."""
     # Checkers that may not terminate run last. Otherwise the others might have no time left to find a violation.
-    may_not_end = [not is_cooperative(checker, history.header) for checker in checkers]
-    run_order = sorted(range(len(checkers)), key=lambda index: may_not_end[index])
+    may_hang = [not is_cooperative(checker, history.header) for checker in checkers]
+    run_order = sorted(range(len(checkers)), key=lambda index: may_hang[index])
     verdicts: dict[int, Verdict] = {}
     for number, index in enumerate(run_order, 1):
         name = checkers[index].info.name
@@ -74,10 +74,10 @@ def check_in_process(history: History, checker: Checker, budget: Budget) -> Verd
         try:
             with deadline_after(budget.limit_s(CHECKER_HARD_LIMIT)):
                 return accept_verdict(checker.check(history, budget), info)
-        except TimeIsUp:
+        except DeadlineExceeded:
             reason = f"it was still running long after its time limit of {budget.seconds:g} s, and was stopped."
             return with_proven(build_unknown_verdict(info, reason), info, anomalies)
-        except HistoryError as error:  # what it found in a history that it cannot understand proves nothing
+        except HistoryError as error:  # anomalies in a history that it cannot interpret prove nothing
             return build_failure_verdict(info, error)
         except Exception as error:
             return with_proven(build_failure_verdict(info, error), info, anomalies)

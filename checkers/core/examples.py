@@ -1,4 +1,4 @@
-"""Selects the anomalies that a verdict lists as examples, and locates the rest, so that counts and plots have all."""
+"""Selects the anomalies that a verdict lists as examples, and locates the rest, for counts and plots."""
 
 from __future__ import annotations
 

@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TypeVar
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 
 Label = TypeVar("Label")
 
@@ -19,7 +19,7 @@ Label = TypeVar("Label")
 def walk_topologically(successors: Sequence[Iterable[int]], ranks: Sequence[int]) -> Iterator[int]:
     """Yield each node after all its predecessors (Kahn, CACM 1962). Takes O(edges + nodes log nodes).
 
-    Nodes on a cycle or behind one are left out. So the graph is acyclic exactly if all nodes are yielded.
+    Nodes on a cycle, or reachable from one, are omitted. So the graph is acyclic exactly if all nodes are yielded.
 
     Args:
         successors: For each node, numbered from 0, the targets of its edges.
@@ -54,13 +54,13 @@ def find_shortest_path(
         is_goal: Whether the path may end at a node.
 
     Raises:
-        TimeIsUp: The deadline of the check has passed.
+        DeadlineExceeded: The deadline of the check has passed.
     """
     reached_by: dict[int, tuple[int, Label]] = {}  # node → the node before it, and the label of the edge between them
     queue = deque([start])
     # Invariant: the queue is sorted by distance from `start`, so a node is first reached along a shortest path.
     while queue:
-        checkpoint()
+        check_deadline()
         node = queue.popleft()
         for target, label in edges_from(node):
             if target in reached_by:

@@ -30,14 +30,14 @@ def to_token(value: Any) -> Token:
     return encode_canonical(value)
 
 
-class Truth(int):
+class JsonBool(int):
     """A JSON boolean that does not equal 0 or 1."""
 
     __slots__ = ()
     __hash__ = int.__hash__
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, Truth | bool) and int(self) == int(other)
+        return isinstance(other, JsonBool | bool) and int(self) == int(other)
 
     def __ne__(self, other: object) -> bool:
         return not self == other
@@ -46,7 +46,7 @@ class Truth(int):
         return "true" if self else "false"
 
 
-class Decimal(float):
+class JsonFloat(float):
     """A JSON float that does not equal any integer."""
 
     __slots__ = ()
@@ -59,21 +59,21 @@ class Decimal(float):
         return not self == other
 
 
-class Fields(tuple[Any, ...]):
+class JsonObject(tuple[Any, ...]):
     """A JSON object as sorted (name, value) pairs. It does not equal any list."""
 
     __slots__ = ()
     __hash__ = tuple.__hash__
 
     def __eq__(self, other: object) -> bool:
-        return type(other) is Fields and tuple.__eq__(self, other)
+        return type(other) is JsonObject and tuple.__eq__(self, other)
 
     def __ne__(self, other: object) -> bool:
         return not self == other
 
 
-_FROZEN_TYPES = frozenset({Truth, Decimal, Fields, tuple})
-_BOOLEAN_TYPES = (bool, Truth)
+_FROZEN_TYPES = frozenset({JsonBool, JsonFloat, JsonObject, tuple})
+_BOOLEAN_TYPES = (bool, JsonBool)
 
 
 def frozen(value: Any) -> Any:
@@ -84,10 +84,10 @@ def frozen(value: Any) -> Any:
     if kind is list or kind is tuple:
         return tuple(map(frozen, value))
     if kind is dict:
-        return Fields([(name, frozen(value[name])) for name in sorted(value)])
+        return JsonObject([(name, frozen(value[name])) for name in sorted(value)])
     if kind is bool:
-        return Truth(value)
-    return Decimal(value) if kind is float else value
+        return JsonBool(value)
+    return JsonFloat(value) if kind is float else value
 
 
 def is_false(value: Any) -> bool:
@@ -95,22 +95,22 @@ def is_false(value: Any) -> bool:
     return type(value) in _BOOLEAN_TYPES and not value
 
 
-def parse_reported_change(element: Any, answer: Any) -> bool | None:
-    """Whether an add or remove reports that it changed the set; None if its response does not say."""
-    if type(answer) not in _BOOLEAN_TYPES:
+def parse_reported_change(element: Any, result: Any) -> bool | None:
+    """Whether an add or remove reports that it changed the set; None if its response does not indicate that."""
+    if type(result) not in _BOOLEAN_TYPES:
         return None
-    if type(element) in _BOOLEAN_TYPES and element == answer:
+    if type(element) in _BOOLEAN_TYPES and element == result:
         return None  # the response may only echo the element
-    return bool(answer)
+    return bool(result)
 
 
 def thawed(value: Any) -> Any:
     """Undo `frozen`. Other values stay as they are."""
     kind = type(value)
-    if kind is Fields:
+    if kind is JsonObject:
         return {name: thawed(item) for name, item in value}
     if kind is tuple or kind is list:
         return list(map(thawed, value))
-    if kind is Truth:
+    if kind is JsonBool:
         return bool(value)
-    return float(value) if kind is Decimal else value
+    return float(value) if kind is JsonFloat else value

@@ -172,7 +172,7 @@ COMMON_KINDS: Final = (
         one="element overtook an older one",
         many="elements overtook older ones",
         severity=54,
-        cause="lost write",  # a replica that lags lacks the newest elements, and never only an older one
+        cause="lost write",  # a lagging replica misses the newest elements, never only an older one
     ),
     AnomalyKind(
         name="lifo-violation",
@@ -180,7 +180,7 @@ COMMON_KINDS: Final = (
         one="element came out in the wrong order",
         many="elements came out in the wrong order",
         severity=53,
-        cause="stale read",  # a replica that lags lacks the newest element, and so returns an older one
+        cause="stale read",  # a lagging replica misses the newest element, so it returns an older one
     ),
     AnomalyKind(
         name="token-repeated",

@@ -10,14 +10,14 @@ from splitbrain.base import deadline
 from splitbrain.history import History
 from splitbrain.verdicts.verdict import AnomalyKind, Role, Verdict
 
-SEARCH_ENDS: Final = 1.1
+SEARCH_HARD_LIMIT: Final = 1.1
 CHECKER_HARD_LIMIT: Final = 1.2
-RECHECK_ENDS: Final = 1.4
+VERIFICATION_HARD_LIMIT: Final = 1.4
 """Hard limits, as multiples of the budget: for a search, for a whole checker, and for certificate verification.
 
-At a hard limit, the next `deadline.checkpoint` raises, or the checker's process is killed. See `Budget.limit_s`.
+At a hard limit, the next `deadline.check_deadline` raises, or the checker's process is killed. See `Budget.limit_s`.
 """
-LEAST_S: Final = 0.25
+GRACE_MIN_S: Final = 0.25
 """The minimum time for work that starts late, such as the statistics of a run."""
 REGISTER_MODELS: Final = ("cas-register", "register", "session")
 """The models whose operations are read, write and cas."""
@@ -59,14 +59,14 @@ class Budget:
         """The remaining seconds, at least 0."""
         return max(0.0, self.seconds - self._measure_elapsed_s())
 
-    def limit_s(self, times: float) -> float:
-        """The remaining seconds until a hard limit of `times` the budget.
+    def limit_s(self, factor: float) -> float:
+        """The remaining seconds until a hard limit of `factor` the budget.
 
         The grace period is computed as if the budget were two seconds longer, so that even a tiny budget leaves time to
         report why nothing was decided.
         """
-        end_s = times * self.seconds + 2 * (times - 1)
-        return max(LEAST_S, end_s - self._measure_elapsed_s())
+        end_s = factor * self.seconds + 2 * (factor - 1)
+        return max(GRACE_MIN_S, end_s - self._measure_elapsed_s())
 
     def _measure_elapsed_s(self) -> float:
         return (self.now_ns() - self.started_ns) / 1e9
@@ -86,7 +86,7 @@ class CheckerInfo:
         role: How its result affects the outcome of a run; see `splitbrain.verdicts.verdict.Role`.
         guarantees: The guarantees that a "valid" verdict establishes, the most general first, named as in
             `System.guarantees`. None means one guarantee with the checker's name, or none if the checker only measures.
-        title: What it checks, for the sentence "... held."; "" for the names of the guarantees.
+        title: The property that it checks, for the sentence "... held."; "" for the names of the guarantees.
         kinds: The anomaly types that it reports. Those in `checkers.core.kinds` need not be listed.
         needs_real_time: Whether it relies on the order of events of different sessions. If a history has no such
             order, its violations become "unknown".
@@ -96,7 +96,7 @@ class CheckerInfo:
             started only if it can finish at this speed. 0 for one that works key by key, and may be stopped anywhere.
         per_key: Whether it checks each key independently, and reports at most one anomaly for each.
         checks_prefixes: Whether a violation in a prefix of a history is also a violation in the whole history.
-            Operations that are still open count as indeterminate, and versions are left out. If so, the checker can
+            Pending operations count as indeterminate, and versions are left out. If so, the checker can
             stop a run: see `checkers.core.watching`.
         models: The models that it supports; () for all.
         unsupported: Functions of these models that it cannot check.
@@ -105,7 +105,7 @@ class CheckerInfo:
         accepts_columns: Whether it can check a long file of transactions that was read straight into columns.
         cost: Its running time, for `splitbrain list checkers`. n is the number of operations, s that of sessions, and k
             the largest number of concurrent operations. "search" is exponential in k at worst.
-        source: Where its algorithm comes from.
+        source: The source of its algorithm, such as a paper.
     """
 
     name: str

@@ -1,7 +1,7 @@
 """Runs a checker's verifier within a time limit.
 
-    recheck(history, verdict, checker, 3.0)         what was refuted, and how much was not verified
-    verify(history, verdict, checker)               messages about what was refuted; [] if everything is confirmed
+    recheck(history, verdict, checker, 3.0)         any refutation, and how much was not verified
+    verify(history, verdict, checker)               one message per refuted certificate; [] if all are confirmed
 
 Only a refuted certificate reveals a bug in the checker. If a verifier gives up, fails or runs out of time, the verdict
 stays as it is.
@@ -11,9 +11,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import ClassVar, Final, NamedTuple, Protocol, runtime_checkable
 
-from splitbrain.base.deadline import TimeIsUp, checkpoint, deadline_after
+from splitbrain.base.deadline import DeadlineExceeded, check_deadline, deadline_after
 from splitbrain.checkers.core.compose import is_cooperative
-from splitbrain.checkers.core.protocol import SEARCH_ENDS, Budget, Checker
+from splitbrain.checkers.core.protocol import SEARCH_HARD_LIMIT, Budget, Checker
 from splitbrain.history import History
 from splitbrain.verdicts.checks import Checks, GaveUpError
 from splitbrain.verdicts.verdict import Verdict
@@ -47,41 +47,41 @@ class SelfVerifying(Protocol):
     is_verified: ClassVar[bool]
 
 
-class Rechecked(NamedTuple):
+class VerificationResult(NamedTuple):
     """The result of a verification.
 
     Attributes:
-        problem: What is wrong with the certificate; "" if nothing is known to be.
-        missing: How much was verified, and why not more: "verified 12 of 40 keys"; "" if everything was.
+        problem: Why the certificate is refuted; "" if it is not.
+        incomplete_reason: How much was verified, and why not more: "verified 12 of 40 keys"; "" if everything was.
     """
 
     problem: str = ""
-    missing: str = ""
+    incomplete_reason: str = ""
 
 
-def recheck(history: History, verdict: Verdict, checker: Checker | None, seconds: float) -> Rechecked:
+def recheck(history: History, verdict: Verdict, checker: Checker | None, seconds: float) -> VerificationResult:
     """Verify the certificates of a verdict, key by key, until the time limit.
 
     Args:
         checker: Its method `verify` is the verifier. Without one, nothing is verified.
     """
     if checker is None or verifier_of(checker) is None:
-        return skip_recheck(verdict, checker, f"{verdict.checker} has no verifier")
+        return skip_verification(verdict, checker, f"{verdict.checker} has no verifier")
     if verdict.answer == "unknown":
-        return Rechecked()
+        return VerificationResult()
     if not can_finish(history, checker, seconds):
-        return Rechecked(missing=f"not verified: {TOO_LONG}")
+        return VerificationResult(incomplete_reason=f"not verified: {TOO_LONG}")
     run = partial(_recheck_in_process, history, verdict, checker)
     if not needs_process(history, checker):
         return run(Budget(seconds))
     from splitbrain.checkers.core.separate_process import ProcessError, call_isolated
 
     try:
-        return call_isolated(run, Budget(seconds), SEARCH_ENDS)
-    except TimeIsUp:
-        return Rechecked(missing=f"not verified: {TOO_LONG}")
+        return call_isolated(run, Budget(seconds), SEARCH_HARD_LIMIT)
+    except DeadlineExceeded:
+        return VerificationResult(incomplete_reason=f"not verified: {TOO_LONG}")
     except ProcessError as error:
-        return Rechecked(missing=f"not verified: {error}")
+        return VerificationResult(incomplete_reason=f"not verified: {error}")
 
 
 def needs_process(history: History, checker: Checker) -> bool:
@@ -92,40 +92,42 @@ def needs_process(history: History, checker: Checker) -> bool:
 def can_finish(history: History, checker: Checker, seconds: float) -> bool:
     """Whether a checker's verifier can process a history in this time."""
     events_per_s = checker.info.verifier_events_per_s or EVENTS_PER_S
-    event_count = 2 * len(history.operations)  # a part of a history has the length of the whole
+    event_count = 2 * len(history.operations)  # len() of a partial history is that of the whole
     return seconds > 0 and event_count <= seconds * events_per_s
 
 
-def _recheck_in_process(history: History, verdict: Verdict, checker: Checker | None, budget: Budget) -> Rechecked:
+def _recheck_in_process(
+    history: History, verdict: Verdict, checker: Checker | None, budget: Budget
+) -> VerificationResult:
     checks: Checks = []
     results: list[str] = []  # for each finished check, its problem or ""
-    obstacles: list[str] = []  # why other checks did not finish
+    incomplete_reasons: list[str] = []  # why other checks did not finish
     try:
         with deadline_after(budget.left_s()):
             checks = _collect_checks(history, verdict, checker)
             for check in checks:
-                checkpoint()
+                check_deadline()
                 try:
                     results.append(_run_check(check))
                 except GaveUpError as error:
-                    obstacles.append(str(error))
-    except TimeIsUp:
-        obstacles.append(TOO_LONG)
+                    incomplete_reasons.append(str(error))
+    except DeadlineExceeded:
+        incomplete_reasons.append(TOO_LONG)
     except Exception as error:
-        obstacles.append(f"the verifier failed with {type(error).__name__}: {error}")
+        incomplete_reasons.append(f"the verifier failed with {type(error).__name__}: {error}")
 
     problems = [problem for problem in results if problem]
     if problems:
-        return Rechecked(problem=problems[0])
-    if not obstacles:
-        return Rechecked()
+        return VerificationResult(problem=problems[0])
+    if not incomplete_reasons:
+        return VerificationResult()
     if not results:
-        return Rechecked(missing=f"not verified: {obstacles[0]}")
+        return VerificationResult(incomplete_reason=f"not verified: {incomplete_reasons[0]}")
     unit = "anomalies" if verdict.answer == "invalid" else "keys"
-    return Rechecked(missing=f"verified {len(results)} of {len(checks)} {unit}")
+    return VerificationResult(incomplete_reason=f"verified {len(results)} of {len(checks)} {unit}")
 
 
-def skip_recheck(verdict: Verdict, checker: Checker | None, reason: str) -> Rechecked:
+def skip_verification(verdict: Verdict, checker: Checker | None, reason: str) -> VerificationResult:
     """Mark a verdict as not verified for this reason, unless it has nothing to verify."""
     if verifier_of(checker) is not None:
         has_something_to_check = verdict.answer != "unknown"
@@ -133,8 +135,8 @@ def skip_recheck(verdict: Verdict, checker: Checker | None, reason: str) -> Rech
         has_proof = bool(verdict.certificate) and not verdict.measures  # a checker that only measures proves nothing
         has_something_to_check = has_proof or any(anomaly.certificate for anomaly in verdict.anomalies)
     if has_something_to_check:
-        return Rechecked(missing=f"not verified: {reason}")
-    return Rechecked()
+        return VerificationResult(incomplete_reason=f"not verified: {reason}")
+    return VerificationResult()
 
 
 def verify(history: History, verdict: Verdict, checker: Checker | None) -> list[str]:

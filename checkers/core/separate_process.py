@@ -10,10 +10,10 @@ only one. A call consists of these messages:
 
     parent → child    (import path, working directory, files of the parent's modules, pickled function)
     child → parent    ("loaded", None)
-    parent → child    (seconds of the budget, seconds already spent, mebibytes)
+    parent → child    (seconds of the budget, seconds elapsed, mebibytes)
     child → parent    any number of ("progress", text), then ("result", value) or ("error", text)
 
-Limitations: the checker and the history are copied, so what the checker changes in them is lost. Only Linux rejects the
+Limitations: the checker and the history are copied, so the checker's changes to them are lost. Only Linux rejects the
 allocation that exceeds the memory. Elsewhere the excess is noticed afterwards, so it may be large.
 """
 
@@ -40,9 +40,9 @@ import cloudpickle
 
 from splitbrain.base import clock, output, plugin_files
 from splitbrain.base.child_process import ChildProcess
-from splitbrain.base.deadline import TimeIsUp, deadline_after
+from splitbrain.base.deadline import DeadlineExceeded, deadline_after
 from splitbrain.base.memory import gc_paused
-from splitbrain.checkers.core.protocol import CHECKER_HARD_LIMIT, SEARCH_ENDS, Budget, Checker, CheckerInfo
+from splitbrain.checkers.core.protocol import CHECKER_HARD_LIMIT, SEARCH_HARD_LIMIT, Budget, Checker, CheckerInfo
 from splitbrain.checkers.core.proven_anomalies import collecting_proven
 from splitbrain.checkers.core.verdict_facts import (
     accept_verdict,
@@ -53,9 +53,9 @@ from splitbrain.checkers.core.verdict_facts import (
 from splitbrain.history import History
 from splitbrain.verdicts.verdict import Verdict
 
-START_S: Final = 30.0
-"""The process may take this long to start and to import the checker, however little is left of the budget."""
-WATCH_S: Final = 0.01
+START_TIMEOUT_S: Final = 30.0
+"""The time allowed for the process to start and import the checker, regardless of the remaining budget."""
+MEMORY_POLL_S: Final = 0.01
 LOW_PRIORITY: Final = 10
 _STATUS: Final = Path("/proc/self/status")
 
@@ -93,7 +93,7 @@ def check_isolated(history: History, checker: Checker, budget: Budget) -> Verdic
         return call_isolated(
             partial(_check_in_child, history, checker), replace(budget, listener=report), CHECKER_HARD_LIMIT
         )
-    except TimeIsUp:
+    except DeadlineExceeded:
         why = f"it did not finish within its time limit of {budget.seconds:g} s and was killed"
     except ProcessError as error:
         why = str(error)
@@ -104,27 +104,27 @@ def _check_in_child(history: History, checker: Checker, budget: Budget) -> Verdi
     info = checker.info
     with collecting_proven() as anomalies:
         try:
-            with deadline_after(budget.limit_s(SEARCH_ENDS)):  # before the process is killed
+            with deadline_after(budget.limit_s(SEARCH_HARD_LIMIT)):  # before the process is killed
                 return accept_verdict(checker.check(history, budget), info)
         except MemoryError:
             if not anomalies:
                 raise
             return with_proven(build_unknown_verdict(info, "it ran out of memory."), info, anomalies)
-        except TimeIsUp:
+        except DeadlineExceeded:
             reason = f"its time limit of {budget.seconds:g} s was reached."
             return with_proven(build_unknown_verdict(info, reason), info, anomalies)
         except Exception as error:
             return build_failure_verdict(info, error)
 
 
-def call_isolated(function: Callable[[Budget], T], budget: Budget, times: float) -> T:
-    """Call a function in the child process, with what is left of the budget.
+def call_isolated(function: Callable[[Budget], T], budget: Budget, factor: float) -> T:
+    """Call a function in the child process, with the remaining budget.
 
     Args:
-        times: The hard limit, as in `Budget.limit_s`.
+        factor: The hard limit, as in `Budget.limit_s`.
 
     Raises:
-        TimeIsUp: The process was killed at the hard limit.
+        DeadlineExceeded: The process was killed at the hard limit.
         ProcessError: The function cannot be copied, needs too much memory, or terminates the process.
     """
     if _is_serving:  # the limits of the outer call hold, and a new process would have to start within them
@@ -132,7 +132,7 @@ def call_isolated(function: Callable[[Budget], T], budget: Budget, times: float)
     task = _pickle_task(function)
     process = _take_process()
     try:
-        result: T = process.call(task, budget, times)
+        result: T = process.call(task, budget, factor)
     except BaseException:
         process.kill()
         raise
@@ -164,7 +164,7 @@ class BackgroundCall(Generic[T]):
             os.setpriority(os.PRIO_PROCESS, self._process.process.pid, LOW_PRIORITY)
         with suppress(ConnectionError):
             self._process.send_task(task)
-            self._process.send_limits(seconds=math.inf, spent_s=0.0, mebibytes=0)
+            self._process.send_limits(seconds=math.inf, elapsed_s=0.0, mebibytes=0)
 
     def poll(self) -> T | None:
         """Return the result, or None if the function is still running. This does not wait.
@@ -190,7 +190,7 @@ class BackgroundCall(Generic[T]):
 
 
 class _CheckerProcess(ChildProcess):
-    """A process that runs `serve`. It knows the plugin files that were named when it started."""
+    """A process that runs `serve`. It has the plugin files that were registered when it started."""
 
     def __init__(self) -> None:
         self.plugin_files = plugin_files.list_files()
@@ -199,19 +199,19 @@ class _CheckerProcess(ChildProcess):
     def send_task(self, task: bytes) -> None:
         self.connection.send((sys.path, Path.cwd(), _list_source_files(), task))
 
-    def send_limits(self, seconds: float, spent_s: float, mebibytes: int) -> None:
-        self.connection.send((seconds, spent_s, mebibytes))
+    def send_limits(self, seconds: float, elapsed_s: float, mebibytes: int) -> None:
+        self.connection.send((seconds, elapsed_s, mebibytes))
 
-    def call(self, task: bytes, budget: Budget, times: float) -> Any:
+    def call(self, task: bytes, budget: Budget, factor: float) -> Any:
         """Send a task, and relay its progress until it has a result."""
         try:
             self.send_task(task)
-            start_limit = Budget(seconds=max(START_S, budget.limit_s(times)), now_ns=clock.monotonic_ns)
+            start_limit = Budget(seconds=max(START_TIMEOUT_S, budget.limit_s(factor)), now_ns=clock.monotonic_ns)
             self._receive(start_limit)  # "loaded"
 
-            spent_s = budget.seconds - budget.left_s()
-            self.send_limits(budget.seconds, spent_s, budget.mebibytes)
-            limit = Budget(seconds=budget.limit_s(times), now_ns=clock.monotonic_ns)
+            elapsed_s = budget.seconds - budget.left_s()
+            self.send_limits(budget.seconds, elapsed_s, budget.mebibytes)
+            limit = Budget(seconds=budget.limit_s(factor), now_ns=clock.monotonic_ns)
             while True:
                 kind, content = self._receive(limit)
                 if kind == "result":
@@ -224,12 +224,12 @@ class _CheckerProcess(ChildProcess):
     def _receive(self, limit: Budget) -> tuple[str, Any]:
         # `poll` rejects a very long time, and a budget may be infinite.
         while not limit.spent():
-            if self.connection.poll(min(limit.left_s(), START_S)):
+            if self.connection.poll(min(limit.left_s(), START_TIMEOUT_S)):
                 kind, content = self.connection.recv()
                 if kind == "error":
                     raise ProcessError(content)
                 return kind, content
-        raise TimeIsUp
+        raise DeadlineExceeded
 
 
 _is_serving = False
@@ -261,7 +261,7 @@ def _list_source_files() -> dict[str, str]:
     """Map the name of each imported module to its file."""
     files = {}
     for name, module in list(sys.modules.items()):
-        # Not `getattr(module, "__file__")`: a module that imports its names on demand would take that for a use.
+        # Not `getattr(module, "__file__")`: that would trigger a module's lazy imports.
         file = getattr(module, "__dict__", {}).get("__file__")
         if isinstance(file, str):
             files[name] = file
@@ -309,10 +309,10 @@ def _run_task(task: bytes, connection: Connection) -> tuple[str, Any]:
     with gc_paused():
         function = pickle.loads(task)  # noqa: S301 - from our parent
     connection.send(("loaded", None))
-    seconds, spent_s, mebibytes = connection.recv()
+    seconds, elapsed_s, mebibytes = connection.recv()
     budget = Budget(
         seconds,
-        started_ns=max(0, clock.monotonic_ns() - int(spent_s * 1e9)),
+        started_ns=max(0, clock.monotonic_ns() - int(elapsed_s * 1e9)),
         listener=lambda progress: connection.send(("progress", progress)),
     )
     try:
@@ -354,17 +354,17 @@ def _reject_allocations(growth_bytes: int) -> Iterator[None]:
 
 @contextmanager
 def _watch_peak(growth_bytes: int) -> Iterator[None]:
-    """Look at the peak of resident memory after every WATCH_S of CPU time."""
+    """Check the peak resident memory after every MEMORY_POLL_S of CPU time."""
     start_bytes = _read_peak_bytes()
 
     def check_peak(_number: int, _frame: object) -> None:
         nonlocal start_bytes
         if _read_peak_bytes() > start_bytes + growth_bytes:
-            start_bytes = _read_peak_bytes()  # a peak never falls, and the checker must still report what it has proven
+            start_bytes = _read_peak_bytes()  # a peak never falls, and the checker must still report its anomalies
             raise MemoryError
 
     signal.signal(signal.SIGPROF, check_peak)
-    signal.setitimer(signal.ITIMER_PROF, WATCH_S, WATCH_S)
+    signal.setitimer(signal.ITIMER_PROF, MEMORY_POLL_S, MEMORY_POLL_S)
     try:
         yield
     finally:

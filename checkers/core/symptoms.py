@@ -11,9 +11,9 @@ from typing import Any, Final, Protocol, runtime_checkable
 import numpy as np
 from msgspec.structs import replace
 
-from splitbrain.base.deadline import TimeIsUp, checkpoint, deadline_after
+from splitbrain.base.deadline import DeadlineExceeded, check_deadline, deadline_after
 from splitbrain.checkers.core.calls import Call
-from splitbrain.checkers.core.protocol import RECHECK_ENDS, Budget, Checker
+from splitbrain.checkers.core.protocol import VERIFICATION_HARD_LIMIT, Budget, Checker
 from splitbrain.checkers.core.recheck import CheckerWrapper
 from splitbrain.history import History, Operations
 from splitbrain.history.operations import Interner
@@ -31,7 +31,7 @@ class FindsSymptoms(Protocol):
 
 
 def with_symptoms(history: History, verdict: Verdict, checker: Checker | None, budget: Budget) -> Verdict:
-    """Add its symptoms to a violation. If the time runs out, it has none."""
+    """Add symptoms to an invalid verdict. On a timeout, the verdict is returned unchanged."""
     while isinstance(checker, CheckerWrapper):
         checker = checker.checker
     if verdict.answer != "invalid" or not isinstance(checker, FindsSymptoms):
@@ -39,9 +39,9 @@ def with_symptoms(history: History, verdict: Verdict, checker: Checker | None, b
     if history.header.order == "session":
         return verdict  # the searches need an order between the events of different clients
     try:
-        with deadline_after(budget.limit_s(RECHECK_ENDS)):
+        with deadline_after(budget.limit_s(VERIFICATION_HARD_LIMIT)):
             return replace(verdict, symptoms=tuple(checker.find_symptoms(history, verdict)))
-    except TimeIsUp:
+    except DeadlineExceeded:
         return verdict
 
 
@@ -50,7 +50,7 @@ def read_calls_by_key(operations: Operations, keys: Iterable[Any]) -> Iterator[l
     codes = {Interner.token(key): code for code, key in enumerate(operations.keys)}
     rows_left = ROWS_MAX
     for token in dict.fromkeys(map(Interner.token, keys)):
-        checkpoint()
+        check_deadline()
         rows = np.flatnonzero(operations.key == codes[token]).tolist() if token in codes else []
         rows_left -= len(rows)
         if rows_left < 0:

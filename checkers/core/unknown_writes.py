@@ -2,8 +2,8 @@
 
     write → timeout, and the history does not record the value; then read → 5          5 may be that value
 
-Checkers treat such a value as null. If they still find an order, it is valid. If they find none, the write may
-still explain the reads, unless they had all ended before it began.
+Checkers treat such a value as null. If they still find a legal order, the history is valid. If they find none, the
+write may still explain the reads, unless they had all ended before it began.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import msgspec
 from splitbrain.history import History
 from splitbrain.history.op import Op, encode_canonical
 from splitbrain.history.operations import NEVER
-from splitbrain.verdicts.verdict import SEARCH_INCOMPLETE, Anomaly, Verdict, flatten_verdicts, withdraw_answer
+from splitbrain.verdicts.verdict import SEARCH_INCOMPLETE, Anomaly, Verdict, flatten_verdicts, withdraw_result
 
 
 def drop_explained_anomalies(history: History, verdict: Verdict) -> Verdict:
@@ -24,7 +24,7 @@ def drop_explained_anomalies(history: History, verdict: Verdict) -> Verdict:
     unexplained = tuple(anomaly for anomaly in anomalies if _find_explaining_write(history, verdict, anomaly) is None)
     if unexplained:
         counts = {**verdict.counts, "anomalies": len(unexplained)}
-        if verdict.unlisted:  # nothing says which of those are explained
+        if verdict.unlisted:  # it is unknown which of those are explained
             counts[SEARCH_INCOMPLETE] = 1
         return msgspec.structs.replace(verdict, anomalies=unexplained, unlisted={}, counts=counts)
 
@@ -35,7 +35,7 @@ def drop_explained_anomalies(history: History, verdict: Verdict) -> Verdict:
         f" {anomalies[0].sentence}"
     )
     return msgspec.structs.replace(
-        withdraw_answer(verdict, reason),
+        withdraw_result(verdict, reason),
         summary="The value of a write is not known.",
         anomalies=(),
         counts={},

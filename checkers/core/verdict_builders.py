@@ -43,7 +43,7 @@ def build_verdict(
     counts: dict[str, int],
     summary: str,
     why_inconclusive: str = "",
-    wrong: str = "",
+    invalid_summary: str = "",
     **certificate: Any,
 ) -> Verdict:
     """Build the verdict of a checker: invalid if there are anomalies, else unknown if it could not decide.
@@ -51,12 +51,14 @@ def build_verdict(
     Args:
         summary: The summary of a valid verdict.
         why_inconclusive: Why the checker could not decide, or "".
-        wrong: The summary of an invalid verdict; by default, the number of anomalies of each name.
+        invalid_summary: The summary of an invalid verdict; by default, the number of anomalies of each name.
         **certificate: The certificate of a valid verdict.
     """
     counts = {"anomalies": len(anomalies), **counts}
     if anomalies:
-        verdict = Verdict(checker=checker, answer="invalid", summary=wrong or _count_by_name(anomalies), counts=counts)
+        verdict = Verdict(
+            checker=checker, answer="invalid", summary=invalid_summary or _count_by_name(anomalies), counts=counts
+        )
         return with_anomalies(verdict, anomalies, select_anomalies(list(anomalies)))
     if why_inconclusive:
         return Verdict(

@@ -26,20 +26,20 @@ from splitbrain.verdicts.verdict import (
 
 
 def accept_verdict(returned: object, info: CheckerInfo) -> Verdict:
-    """Complete what a checker returned. If that is malformed or contradicts itself, the verdict is "unknown"."""
+    """Complete a checker's verdict. A malformed or self-contradictory one becomes "unknown"."""
     if not isinstance(returned, Verdict):
-        mistake = f"returned {type(returned).__name__}, not a Verdict"
+        problem = f"returned {type(returned).__name__}, not a Verdict"
     elif returned.answer not in get_args(Answer):
-        mistake = f'returned the result {returned.answer!r}, not "valid", "invalid" or "unknown"'
+        problem = f'returned the result {returned.answer!r}, not "valid", "invalid" or "unknown"'
     elif returned.answer == "valid" and returned.anomalies:
-        mistake = 'returned "valid", but lists anomalies'
+        problem = 'returned "valid", but lists anomalies'
     else:
-        return with_anomalies(with_facts(returned, info), returned.anomalies)
-    return _build_bug_verdict(info, f"the checker {mistake}. This is a bug in the checker {info.name}.")
+        return with_anomalies(with_checker_info(returned, info), returned.anomalies)
+    return _build_bug_verdict(info, f"the checker {problem}. This is a bug in the checker {info.name}.")
 
 
-def with_facts(verdict: Verdict, info: CheckerInfo) -> Verdict:
-    """Add to a verdict what the analysis and the reports need to know about its checker."""
+def with_checker_info(verdict: Verdict, info: CheckerInfo) -> Verdict:
+    """Copy the checker's metadata into a verdict, for the analysis and the reports."""
     kinds_by_name = {kind.name: kind for kind in (*COMMON_KINDS, *info.kinds, *verdict.kinds)}
     anomaly_names = dict.fromkeys(anomaly.name for part in flatten_verdicts([verdict]) for anomaly in part.anomalies)
     return msgspec.structs.replace(
@@ -64,7 +64,7 @@ def _resolve_each_guarantee(verdict: Verdict, guarantees: Sequence[str]) -> dict
 def build_unknown_verdict(info: CheckerInfo, reason: str) -> Verdict:
     """Build an "unknown" verdict for a checker that returned none."""
     verdict = Verdict(checker=info.name, answer="unknown", summary=f"{info.name} could not be checked.", reason=reason)
-    return with_facts(verdict, info)
+    return with_checker_info(verdict, info)
 
 
 def with_proven(verdict: Verdict, info: CheckerInfo, anomalies: Sequence[Anomaly]) -> Verdict:
@@ -79,7 +79,7 @@ def with_proven(verdict: Verdict, info: CheckerInfo, anomalies: Sequence[Anomaly
         counts={SEARCH_INCOMPLETE: 1},
         reason=verdict.reason,
     )
-    return with_facts(violation, info)
+    return with_checker_info(violation, info)
 
 
 def build_failure_verdict(info: CheckerInfo, error: Exception) -> Verdict:

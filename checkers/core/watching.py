@@ -3,10 +3,11 @@
     watcher = Watcher(header, checkers)
     watcher.read(lines)         "", or a message as soon as a violation is found
 
-A valid run must never be stopped. So a checker takes part only if it declares that nothing later can explain what it
-has found: with `CheckerInfo.checks_prefixes`, or by providing its own `Watch`.
+A valid run must never be stopped. So a checker is used only if it declares that no later event can explain its
+anomalies: with `CheckerInfo.checks_prefixes`, or by providing its own `Watch`.
 
-Limitations: a violation is found up to a quarter of the history late. Some are found only by the check after the run.
+Limitations: the history may grow by a quarter before a violation is detected. Some are found only by the check after
+the run.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ GROWTH: Final = 1.25
 POLLS_MIN: Final = 200
 EVENTS_PER_POLL: Final = 20
 """A checker may poll its budget POLLS_MIN times, and once more for this many events."""
-FOLLOW_PAUSE_S: Final = 0.1
+FOLLOW_POLL_S: Final = 0.1
 
 
 class Watch(Protocol):
@@ -59,7 +60,7 @@ def can_watch(checker: Checker, header: Header) -> bool:
 
 
 class PrefixWatch:
-    """Runs a checker on the history so far, whenever that has grown by a quarter. Open operations are indeterminate."""
+    """Runs a checker on the history so far, whenever that has grown by a quarter. Pending ones are indeterminate."""
 
     def __init__(self, checker: Checker, header: Header) -> None:
         self._checker = checker
@@ -105,7 +106,7 @@ class Watcher:
                 self._watches.append(PrefixWatch(checker, header))
 
     def read(self, lines: bytes) -> str:
-        """Take the next events, as whole lines of JSON. Returns a description of a violation, or "".
+        """Take the next events, as complete lines of JSON. Returns a description of a violation, or "".
 
         Raises:
             MalformedError: An event is malformed.
@@ -127,7 +128,7 @@ def follow_file(path: Path, header: Header, checkers: Sequence[Checker], _budget
     """Watch a history file while another process writes it. Returns a violation, or "" when the final reads begin."""
     watcher = Watcher(header, checkers)
     while not path.exists() or not path.stat().st_size:  # the cluster is still starting
-        clock.sleep_s(FOLLOW_PAUSE_S)
+        clock.sleep_s(FOLLOW_POLL_S)
     with path.open("rb") as file:
         file.readline()  # the header
         unfinished_line = b""
@@ -136,7 +137,7 @@ def follow_file(path: Path, header: Header, checkers: Sequence[Checker], _budget
             violation = watcher.read(lines)
             if violation:
                 return violation
-            clock.sleep_s(FOLLOW_PAUSE_S)
+            clock.sleep_s(FOLLOW_POLL_S)
     return ""
 
 

@@ -38,7 +38,7 @@ def format_key(key: Any) -> str:
 
 
 def format_name(key: Any) -> str:
-    """Format a key to follow the kind of its object, as " k3" in "queue k3"; "" if the object has none."""
+    """Format a key to follow the type of its object, as " k3" in "queue k3"; "" if the object has none."""
     if key is None:
         return ""
     if isinstance(key, str):

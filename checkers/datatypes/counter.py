@@ -44,7 +44,7 @@ from splitbrain.verdicts.verdict import Anomaly, Answer, Verdict
 
 FS: Final = frozenset({"increment", "add", "read"})
 ADDS_SHOWN: Final = 4
-"""The most adds that an anomaly shows between two reads."""
+"""The maximum number of adds that an anomaly shows between two reads."""
 
 
 class _RunningTotals:
@@ -68,7 +68,7 @@ class Bounds:
     """The range of numbers that a call can return, whatever the amounts of the changes.
 
     Changes that ended before the call began must count. Those that began before it ended may count. If "add 5" has
-    ended and "add -2" is open, a read returns 3 to 5. Building takes O(n log n), and each query O(log n).
+    ended and "add -2" is pending, a read returns 3 to 5. Building takes O(n log n), and each query O(log n).
     """
 
     def __init__(self, changes: Sequence[Call], start: int) -> None:
@@ -82,13 +82,13 @@ class Bounds:
         ended = self._ended
         begun_count = bisect_left(begun.events, call.response)
         ended_count = bisect_left(ended.events, call.invoke)
-        least = self._start + ended.increases[ended_count] + begun.decreases[begun_count]
-        most = self._start + begun.increases[begun_count] + ended.decreases[ended_count]
+        lower_bound = self._start + ended.increases[ended_count] + begun.decreases[begun_count]
+        upper_bound = self._start + begun.increases[begun_count] + ended.decreases[ended_count]
         if call.f == "increment":
             # So far its own amount is among those that may count, but it must count.
-            least += max(call.argument, 0)
-            most += min(call.argument, 0)
-        return least, most
+            lower_bound += max(call.argument, 0)
+            upper_bound += min(call.argument, 0)
+        return lower_bound, upper_bound
 
 
 def _get_number(call: Call, start: int) -> Any:
@@ -98,11 +98,11 @@ def _get_number(call: Call, start: int) -> Any:
     return call.result
 
 
-def _explain_range(call: Call, number: int, least: int, most: int) -> str:
+def _explain_range(call: Call, number: int, lower_bound: int, upper_bound: int) -> str:
     verb = "read" if call.f == "read" else "got"
     return (
-        f"p{call.process} {verb} {number:,} from counter{format_name(call.key)}, which was at least {least:,} and at "
-        f"most {most:,} by then."
+        f"p{call.process} {verb} {number:,} from counter{format_name(call.key)}, which was at least {lower_bound:,} "
+        f"and at most {upper_bound:,} by then."
     )
 
 
@@ -140,11 +140,11 @@ class CounterBounds:
                     why_inconclusive = f"a read of counter{format_name(call.key)} is not an integer"
                     continue
                 read_count += 1
-                least, most = bounds.find_range(call)
-                if not least <= number <= most:
-                    sentence = _explain_range(call, number, least, most)
+                lower_bound, upper_bound = bounds.find_range(call)
+                if not lower_bound <= number <= upper_bound:
+                    sentence = _explain_range(call, number, lower_bound, upper_bound)
                     anomaly = record_anomaly("out-of-bounds", "counter-bounds", [], call, sentence)
-                    if number > most:
+                    if number > upper_bound:
                         anomaly = add_retry_note(anomaly)
                     anomalies.append(anomaly)
 
@@ -203,7 +203,7 @@ def _apply_rules(calls: Sequence[Call], start: Any) -> Decision:
     if all(call.status == FAIL or _find_non_integer_event(call) is None for call in calls):
         return _check_integers(calls, start)
 
-    # A violation before that value still counts. Failed calls matter for the cutoff: one that was still open then
+    # A violation before that value still counts. Failed calls matter for the cutoff: one that was still pending then
     # might have taken effect, as far as was known.
     cutoff = min(event for event in map(_find_non_integer_event, calls) if event is not None)
     earlier_calls = _truncate_at(calls, cutoff)
@@ -225,7 +225,7 @@ def _find_non_integer_event(call: Call) -> int | None:
 
 
 def _truncate_at(calls: Sequence[Call], cutoff: int) -> list[Call]:
-    """Return the calls as they were known before an event: those that were still open become indeterminate."""
+    """Return the calls as they were known before an event: those that were still pending become indeterminate."""
     known = []
     for call in calls:
         if call.response < cutoff:
@@ -348,11 +348,11 @@ class _NumberedCounter:
         anomalies = []
         for call in calls:
             number = _get_number(call, self.start)
-            least, most = bounds.find_range(call)
-            if least <= number <= most:
+            lower_bound, upper_bound = bounds.find_range(call)
+            if lower_bound <= number <= upper_bound:
                 continue
-            sentence = _explain_range(call, number, least, most)
-            if number < least:
+            sentence = _explain_range(call, number, lower_bound, upper_bound)
+            if number < lower_bound:
                 anomalies.append(self._build_anomaly("lost-increment", "counter-bounds", [call], sentence))
             else:
                 anomaly = self._build_anomaly("counted-twice", "counter-bounds", [call], sentence)
@@ -422,11 +422,11 @@ def _check_unnumbered(calls: Sequence[Call], start: int) -> Decision:
     bounds = Bounds(adds, start)
     for read in reads:
         number = _get_number(read, start)
-        least, most = bounds.find_range(read)
-        if not least <= number <= most:
-            sentence = _explain_range(read, number, least, most)
+        lower_bound, upper_bound = bounds.find_range(read)
+        if not lower_bound <= number <= upper_bound:
+            sentence = _explain_range(read, number, lower_bound, upper_bound)
             violation = build_anomaly_from_calls("out-of-bounds", [], read, sentence, rule="counter-range")
-            if number > most:
+            if number > upper_bound:
                 violation = add_retry_note(violation)
             return Decision(anomalies=[violation])
     return Decision(inapplicable=f"counter{format_name(calls[0].key)} is changed by different amounts")
@@ -436,13 +436,13 @@ class _UnnumberedCounter:
     """A counter whose adds all have the same amount. Its state is its *level*: how many adds were counted.
 
     One sweep over the events counts each add as late as possible, which is when it ends. If a read shows a higher
-    level, some open adds must have been counted early. The sweep does not decide which ones, but issues a *credit* for
-    each. An add that ends uses up the oldest credit that was issued while it was open, and raises the level only if
-    there is none. With c credits outstanding, that lookup takes O(log c).
+    level, some pending adds must have been counted early. The sweep does not decide which ones, but issues a *credit*
+    for each. An add that ends consumes the oldest credit that was issued while it was pending, and raises the level
+    only if there is none. With c credits outstanding, that lookup takes O(log c).
 
     If a read does not fit, the witness is another read (or the start), and the adds between the two:
 
-        counter-few       more adds lay wholly between the two than their levels differ by
+        counter-few       more adds lay entirely between the two than their levels differ by
         counter-excess    fewer adds can have been between the two than their levels differ by
         counter-step      the number is not the start plus a multiple of the amount
 
@@ -450,7 +450,7 @@ class _UnnumberedCounter:
         adds: The adds that may have happened, in order of invocation, without adds of 0.
         reads: The successful reads, in order of invocation. Adds of 0 are among them, as reads that fit any level.
         levels: The level at which each of `reads` took effect.
-        counted: The add that raised the counter to each level from 1 on; None for a credit that is not used up.
+        counted: The add that raised the counter to each level from 1 on; None for an unused credit.
     """
 
     def __init__(self, adds: Sequence[Call], reads: Sequence[Call], start: int, amount: int) -> None:
@@ -472,10 +472,10 @@ class _UnnumberedCounter:
             if remainder:
                 return Decision(anomalies=[self._describe_impossible_number(read)])
             self.levels.append(level)
-        misfit = self._sweep()
-        if misfit is None:
+        illegal_read = self._sweep()
+        if illegal_read is None:
             return Decision(order=self._build_order())
-        witness = self._find_witness(self.reads[misfit], self.levels[misfit])
+        witness = self._find_witness(self.reads[illegal_read], self.levels[illegal_read])
         if witness is None:
             return Decision(inapplicable="no pair of counter reads demonstrates the violation")
         return Decision(anomalies=[witness])
@@ -492,7 +492,7 @@ class _UnnumberedCounter:
         events.sort()
 
         credits: list[tuple[int, int]] = []  # (event at which it was issued, position in `counted`), oldest first
-        level_at_start: dict[int, int] = {}  # for each open read
+        level_at_start: dict[int, int] = {}  # for each pending read
         begun_adds = 0
         ended_adds = 0
         # Invariant: len(counted) is the lowest level that the counter can have at this event.
@@ -549,14 +549,14 @@ class _UnnumberedCounter:
         begun_count = sum(add.invoke < read.response for add in self.adds)
         for baseline in reversed(baselines):
             growth = level - baseline.level
-            # These adds lie wholly between the two reads, so they were counted in between.
-            least = len(starts_of_finished) - bisect_right(starts_of_finished, baseline.response)
-            if baseline.response < read.invoke and growth < least:
-                return self._describe_too_low(baseline, read, least)
+            # These adds lie entirely between the two reads, so they were counted in between.
+            lower_bound = len(starts_of_finished) - bisect_right(starts_of_finished, baseline.response)
+            if baseline.response < read.invoke and growth < lower_bound:
+                return self._describe_too_low(baseline, read, lower_bound)
             # Only these adds overlap the time from the start of one read to the end of the other.
-            most = begun_count - bisect_left(ends, baseline.invoke)
-            if growth > most:
-                return self._describe_too_high(baseline, read, most)
+            upper_bound = begun_count - bisect_left(ends, baseline.invoke)
+            if growth > upper_bound:
+                return self._describe_too_high(baseline, read, upper_bound)
         return None
 
     def _describe_too_low(self, baseline: _Baseline, read: Call, add_count: int) -> Anomaly:
@@ -568,8 +568,8 @@ class _UnnumberedCounter:
         if add_count == 0 and baseline.read is not None:
             sentence += f" after {since}: the counter went backwards."
         elif self.amount > 0:
-            least = number_before + add_count * self.amount
-            sentence += f", but after {adds} since {since} it was at least {least}."
+            lower_bound = number_before + add_count * self.amount
+            sentence += f", but after {adds} since {since} it was at least {lower_bound}."
         else:
             sentence += f" after {adds}."
         between = [add for add in self.adds if baseline.response < add.invoke and add.response < read.invoke]
@@ -595,7 +595,7 @@ class _UnnumberedCounter:
 
 
 class _Baseline(NamedTuple):
-    """What a read is compared with: an earlier read, or the start of the history, whose events are -1."""
+    """The reference point for a read: an earlier read, or the start of the history, whose events are -1."""
 
     read: Call | None
     invoke: int

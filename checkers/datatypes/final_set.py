@@ -23,7 +23,7 @@ from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.base.memory import gc_paused
 from splitbrain.checkers.certificates.invariants import verify_final_set
 from splitbrain.checkers.core.calls import Call, group_by_key, is_marked_final
@@ -38,7 +38,7 @@ from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 @dataclass(frozen=True)
 class FinalSet:
-    """Checks that the final reads of a set have no lost, unexpected or duplicate elements, like Jepsen's `set`."""
+    """Checks that the final reads of a set have no lost, unexpected or duplicate elements, like Jepsen's set."""
 
     info = CheckerInfo(
         name="set-final",
@@ -64,7 +64,7 @@ class FinalSet:
         }
         why_inconclusive = "" if keys else "the history has no adds or reads"
         for calls in keys.values():
-            checkpoint()
+            check_deadline()
             reads = [call for call in calls if call.f == "read" and call.ok]
             marked_reads = [read for read in reads if is_marked_final(history, read)]
             final_reads = marked_reads or reads[-1:]
@@ -93,7 +93,7 @@ def _compare_final_reads(
 ) -> list[Anomaly]:
     """Report each type of anomaly once per element, and add to `counts`.
 
-    An element counts as lost if any of the reads lacks it. The other counts come from the last read alone.
+    An element counts as lost if it is missing from any of the reads. The other counts come from the last read alone.
     """
     anomalies: dict[tuple[str, Hashable], Anomaly] = {}
     for read in reads:
@@ -113,7 +113,7 @@ def _compare_final_read(read: Call, adds_of: dict[Hashable, list[Call]], counts:
 
     # Every acknowledged add must be in the read.
     for token, adds in adds_of.items():
-        checkpoint()
+        check_deadline()
         acknowledged = [add for add in adds if add.ok]
         if not acknowledged:
             if token in shown and any(add.indeterminate for add in adds):

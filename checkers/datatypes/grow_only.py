@@ -11,19 +11,19 @@ that order against real time; see `ranks`. Each rule has a small witness:
     grown-garbage    a read shows an element that was never inserted
     grown-early      a read shows an element before any client began to insert it
     grown-twice      a read shows an element more often than it was inserted
-    grown-missing    an element was acknowledged, or seen, and a later read lacks it
+    grown-missing    an element was acknowledged, or seen, and is missing from a later read
     grown-reads      two reads disagree: neither is a subset (for lists: a prefix) of the other
     grown-order      an element was acknowledged before another one began, and a read shows the other without it
 
-The rules are exact, and take O(n log n) plus the total size of the reads. The search decides what they cannot: objects
-that do not start empty, and some lists to which an element is appended twice.
+The rules are exact, and take O(n log n) plus the total size of the reads. The search decides the remaining cases:
+objects that do not start empty, and some lists to which an element is appended twice.
 
 Adding an element again does not change a set. The add that inserted it is the one that returned true, or else the
 first to begin that did not return false. The other adds may come anywhere after it.
 
-A missing element is *lost* if the last read lacks it too; otherwise the earlier read was *stale*. If an acknowledged
-element was never read afterwards, the result is "unknown". A read of null shows an empty object, since some products
-return null if the key does not exist.
+A missing element is *lost* if it is also missing from the last read; otherwise the earlier read was *stale*. If an
+acknowledged element was never read afterwards, the result is "unknown". A read of null shows an empty object, since
+some products return null if the key does not exist.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ from operator import attrgetter, itemgetter
 from types import NoneType
 from typing import Any, Final
 
-from splitbrain.base.deadline import TimeIsUp, checkpoint
+from splitbrain.base.deadline import DeadlineExceeded, check_deadline
 from splitbrain.base.memory import gc_paused
 from splitbrain.checkers.certificates.objects import verify_objects
 from splitbrain.checkers.core.calls import Call
@@ -131,17 +131,17 @@ def _check_objects(checker: str, history: History, budget: Budget, *, f: str, mo
 
 def _summarize(answer: Answer, counts: Mapping[str, int]) -> str:
     acknowledged = f"{counts['acknowledged_elements']:,} acknowledged elements"
-    damage = []
+    findings = []
     if counts["lost"]:
-        damage.append(f"{counts['lost']:,} of {acknowledged} were lost")
+        findings.append(f"{counts['lost']:,} of {acknowledged} were lost")
     if counts["stale"]:
-        damage.append(f"{counts['stale']:,} were missing from some reads")
+        findings.append(f"{counts['stale']:,} were missing from some reads")
     if counts["duplicated"]:
-        damage.append(f"{counts['duplicated']:,} were duplicated")
-    if not damage:
-        damage.append(f"{counts['anomalies']:,} inconsistencies between adds and reads")
+        findings.append(f"{counts['duplicated']:,} were duplicated")
+    if not findings:
+        findings.append(f"{counts['anomalies']:,} inconsistencies between adds and reads")
     return choose_summary(
-        answer, invalid="; ".join(damage) + ".", valid=f"All {acknowledged} are present exactly once."
+        answer, invalid="; ".join(findings) + ".", valid=f"All {acknowledged} are present exactly once."
     )
 
 
@@ -199,7 +199,7 @@ class GrowOnlyObject:
         self.reporting_adds: dict[Hashable, Call] = {}
         self.inapplicable = f"{self.name} does not start empty" if initial else ""
         for call in calls:
-            checkpoint()
+            check_deadline()
             if call.f == f:
                 self._record_insert(call)
             elif call.f == "read" and call.ok:
@@ -228,7 +228,7 @@ class GrowOnlyObject:
             self.inapplicable = f"a read of {self.name} is not a list"
 
     def _get_reported_change(self, insert: Call) -> bool | None:
-        """Whether an add reports that it changed the set; None if it does not say."""
+        """Whether an add reports that it changed the set; None if it does not report that."""
         if self.is_list or not insert.ok:
             return None
         return parse_reported_change(insert.argument, insert.result)
@@ -241,8 +241,8 @@ class GrowOnlyObject:
         rules = (self._find_wrong_results, self._find_unexpected, self._find_missing, self._find_incomparable_reads)
         try:
             for rule in rules:
-                anomalies.extend(rule())  # keeps what the rule yielded before a timeout
-        except TimeIsUp:
+                anomalies.extend(rule())  # retains anomalies yielded before a timeout
+        except DeadlineExceeded:
             if not anomalies:
                 raise
         if anomalies:
@@ -290,7 +290,7 @@ class GrowOnlyObject:
         reported_unexpected: set[Hashable] = set()
         reported_duplicates: set[Hashable] = set()
         for read in self.reads:
-            checkpoint()
+            check_deadline()
             for token, position in read.positions.items():
                 insert = self.inserts.get(token)
                 is_unexpected = insert is None or insert.invoke > read.call.response
@@ -322,7 +322,7 @@ class GrowOnlyObject:
         reads = self.reads
         read_starts = [read.call.invoke for read in reads]
         for token, proof in self._find_first_proofs().items():
-            checkpoint()
+            check_deadline()
             first_later_read = bisect_left(read_starts, proof.response)
             for index in range(first_later_read, len(reads)):
                 if token not in reads[index].positions:
@@ -343,7 +343,7 @@ class GrowOnlyObject:
     def _find_incomparable_reads(self) -> Iterator[Anomaly]:
         """Check that each read is contained in the next larger one."""
         for smaller, larger in pairwise(sorted(self.reads, key=self._measure_read)):
-            checkpoint()
+            check_deadline()
             if not self._is_part(smaller, larger):
                 sentence = (
                     f"Two reads saw {self.name} in conflicting versions: p{smaller.call.process} read "

@@ -2,14 +2,14 @@
 
 Acquires and releases must alternate, and any client may release, so calls of one type are interchangeable. The
 algorithm is greedy. It places a call only when that call ends. If the lock is in the wrong state for it, it first
-places the open call of the other type that will end first. Waiting loses nothing, because every call that could be
-placed earlier is still open. Indeterminate calls never end, so they are used last. This takes O(n log n).
+places the pending call of the other type that will end first. Waiting loses nothing, because every call that could be
+placed earlier is still pending. Indeterminate calls never end, so they are used last. This takes O(n log n).
 
 If a call cannot be placed, an interval usually proves it: at least two more calls of one type lie within it than calls
 of the other type overlap it. (One more is enough if the interval includes the start, where the state is known.)
 Otherwise, the witness is the whole history up to that call.
 
-    p1: acquire → ok       p2: acquire → ok         and no release was open between the two
+    p1: acquire → ok       p2: acquire → ok         and no release was pending between the two
 
 An acquire that failed with "held" saw the lock held at some point. Other failures reveal nothing.
 
@@ -70,7 +70,7 @@ class _LazyOrder:
         self._held = held
         self._is_placed = bytearray(len(calls))
         # For ACQUIRE and for RELEASE, a heap of (response, index) of the calls that have begun.
-        self._open: tuple[list[tuple[int, int]], list[tuple[int, int]]] = ([], [])
+        self._pending: tuple[list[tuple[int, int]], list[tuple[int, int]]] = ([], [])
         self._waiting_rejections: list[int] = []  # placed as soon as the lock is held
 
     def place_all(self) -> Call | None:
@@ -84,7 +84,7 @@ class _LazyOrder:
         for now, ending in ends:
             while begun < call_count and calls[begun].invoke < now:
                 if kinds[begun] != REJECTION:
-                    heappush(self._open[kinds[begun]], (calls[begun].response, begun))
+                    heappush(self._pending[kinds[begun]], (calls[begun].response, begun))
                 elif self._held:
                     self._place(begun)
                 else:
@@ -101,11 +101,11 @@ class _LazyOrder:
         needs_held = kind == RELEASE
         if self._held != needs_held and not self._toggle():
             return False
-        return self._toggle()  # picks the ending call, since no open call ends earlier
+        return self._toggle()  # picks the ending call, since no pending call ends earlier
 
     def _toggle(self) -> bool:
-        """Place the open call that can change the lock's state and ends first. Returns False if there is none."""
-        candidates = self._open[RELEASE if self._held else ACQUIRE]
+        """Place the pending call that can change the lock's state and ends first. Returns False if there is none."""
+        candidates = self._pending[RELEASE if self._held else ACQUIRE]
         if not candidates:
             return False
         _, index = heappop(candidates)
@@ -131,7 +131,7 @@ def _find_unbalanced_interval(calls: Sequence[Call], culprit: Call, starts_held:
     same_kind = [call for call in effective if call.f == culprit.f and call.response <= until]
     opposite = [call for call in effective if call.f != culprit.f and call.invoke < until]
 
-    # Move the start of the interval back, one call at a time. Invariant: `inside` calls of the culprit's kind lie
+    # Move the start of the interval back, one call at a time. Invariant: `inside` calls of the culprit's type lie
     # within the interval, and `overlapping` calls of the opposite type overlap it.
     not_overlapping = sorted(opposite, key=attrgetter("response"))
     overlapping = 0
@@ -142,7 +142,7 @@ def _find_unbalanced_interval(calls: Sequence[Call], culprit: Call, starts_held:
         if inside >= overlapping + 2:
             return _describe_imbalance(same_kind, opposite, since=first.invoke, until=until)
 
-    # From the start, the kind that has the first turn may be one call ahead.
+    # From the start, the function that must come first may be one call ahead.
     first_turn = "release" if starts_held else "acquire"
     allowed_lead = 1 if culprit.f == first_turn else 0
     if len(same_kind) > len(opposite) + allowed_lead:

@@ -36,7 +36,7 @@ from splitbrain.verdicts.verdict import Anomaly
 SHOWN_MAX: Final = 20
 """The witness of a false empty take shows at most this many values. The certificate has all of them."""
 NAMED_MAX: Final = 4
-"""Its message names at most this many."""
+"""Its message lists at most this many."""
 
 Span = tuple[int, int, int]
 """(start, end, value): the value is certainly present between these two events."""
@@ -198,8 +198,8 @@ def find_empty_points(matched: PutsAndTakes) -> list[EmptyPoint] | Anomaly | Non
     """Find a point outside all spans for every empty take.
 
     Returns:
-        The points in ascending order; a violation if a take has no such point; or None if the only values in the way
-        may have gone to an indeterminate take.
+        The points in ascending order; a violation if a take has no such point; or None if an indeterminate take may
+        have removed the only values that block it.
     """
     if not matched.empty_takes:
         return []

@@ -11,12 +11,12 @@ legal order, and the two values that set the limits show it:
 
     enqueue 1 → ok, enqueue 2 → ok, dequeue → 2, dequeue → 1          2 overtook 1
 
-If the value in the way was never dequeued, an indeterminate dequeue may have taken it, provided that it began in time.
+If the blocking value was never dequeued, an indeterminate dequeue may have taken it, provided that it began in time.
 
 Sorting takes O(n log n), everything else O(n). After Lee and Mathur (OOPSLA 2025) and Abdulla et al. (PLDI 2025).
 
 Limitations: the rule may not apply to a queue that has indeterminate dequeues, empty dequeues, and values that no
-client received, all at once. `puts_and_takes` explains these terms, and has further limitations.
+client received, all together. `puts_and_takes` explains these terms, and has further limitations.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
 
 def _decide_without_indeterminate_takes(queue: PutsAndTakes, empty_points: list[EmptyPoint] | None) -> Decision:
     """Decide a queue if its indeterminate dequeues cannot help, or are not needed."""
-    # They cannot help if the values that clients did dequeue have no legal order by themselves.
+    # They cannot help if the values that clients did dequeue have no legal order on their own.
     inversion = _ExitOrder(queue.without(queue.find_untaken())).build()
     if inversion is not None:
         return Decision(anomalies=[inversion])
@@ -97,7 +97,7 @@ class _ExitOrder:
         self.assumed_takes: dict[int, Call] = {}
         self._queue = queue
         self._has_left = bytearray(len(queue))
-        self._excused_pairs: list[tuple[int, int]] = []  # (overtaken, overtaker) for each assumed take
+        self._assumed_pairs: list[tuple[int, int]] = []  # (overtaken, overtaker) for each assumed take
 
     def build(self) -> Anomaly | None:
         """Remove the values one by one. Returns a violation if none can leave next."""
@@ -168,7 +168,7 @@ class _ExitOrder:
         if take.invoke > queue.take_until[overtaker]:
             return False
         self.assumed_takes[overtaken] = take
-        self._excused_pairs.append((overtaken, overtaker))
+        self._assumed_pairs.append((overtaken, overtaker))
         self._has_left[overtaken] = True
         self.values.append(overtaken)
         return True
@@ -192,10 +192,10 @@ class _ExitOrder:
         if not indeterminate:
             return queue.report_values("fifo-inversion", [overtaken, overtaker], take, sentence)
 
-        # Earlier inversions have used up the indeterminate dequeues, so the witness needs those inversions too.
+        # Earlier inversions have consumed the indeterminate dequeues, so the witness needs those inversions too.
         dequeues = format_count(len(indeterminate), "indeterminate dequeue")
         sentence += f" Too many elements were overtaken for {dequeues} to have taken them."
-        pairs = [*self._excused_pairs, (overtaken, overtaker)]
+        pairs = [*self._assumed_pairs, (overtaken, overtaker)]
         values = list(dict.fromkeys(value for pair in pairs for value in pair))
         return queue.report_values("fifo-inversion", values, take, sentence, *indeterminate)
 
@@ -206,12 +206,12 @@ def _build_order(queue: PutsAndTakes, exit_order: _ExitOrder, empty_points: Sequ
     The points at which the queue is empty divide time into periods. Each value goes into the first period that its
     dequeue allows, and within a period everything happens as early as possible.
     """
-    cuts = [point for point, _ in empty_points]
-    period_starts = [-1, *cuts]
+    boundaries = [point for point, _ in empty_points]
+    period_starts = [-1, *boundaries]
     period_of = [0] * len(queue)
     exits = exit_order.values
-    if cuts:
-        period_of = [bisect_left(cuts, point) for point in queue.take_from]
+    if boundaries:
+        period_of = [bisect_left(boundaries, point) for point in queue.take_from]
         exits = sorted(exits, key=period_of.__getitem__)
 
     # Values enter in the order in which they leave. entry_times[i] is the earliest time for exits[i].

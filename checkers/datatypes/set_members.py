@@ -27,7 +27,7 @@ from operator import attrgetter
 from typing import Any, Final
 
 from splitbrain.checkers.core.calls import Call
-from splitbrain.checkers.core.json_values import Truth, is_false, parse_reported_change, to_token
+from splitbrain.checkers.core.json_values import JsonBool, is_false, parse_reported_change, to_token
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.models.decision import Decision, build_anomaly_from_calls
 from splitbrain.history.operations import FAIL, INFO, NEVER
@@ -95,7 +95,7 @@ class _ElementCalls:
     def record(self, call: Call) -> None:
         """Classify a call that did not fail."""
         if call.f == "contains":
-            if type(call.result) not in (bool, Truth):
+            if type(call.result) not in (bool, JsonBool):
                 self.needs_search = True
             elif call.result:
                 self.found_present.append(call)
@@ -125,21 +125,21 @@ class _ElementCalls:
         add = self.add
         remove = self.remove
 
-        # An acknowledged remove proves that the element was there, unless it is *blind*: it does not say whether it
+        # An acknowledged remove proves that the element was there, unless it is *blind*: it does not report whether it
         # changed the set, and it may have come before the add.
-        observations = self.found_present
+        sightings = self.found_present
         blind_removes = []
         if remove is not None and remove.ok:
             may_precede_add = add is None or remove.invoke < add.response
             if may_precede_add and parse_reported_change(remove.argument, remove.result) is None:
                 blind_removes = [remove]
             else:
-                observations = [*observations, remove]
+                sightings = [*sightings, remove]
 
-        if add is None and observations:
-            culprit = min(observations, key=_END)
+        if add is None and sightings:
+            culprit = min(sightings, key=_END)
             return _describe_phantom([], culprit, ", although it was never added")
-        if add is None or (add.status == INFO and not observations):
+        if add is None or (add.status == INFO and not sightings):
             # The element was never there, so each call can take effect as soon as it begins.
             return [(call.invoke, _BEFORE_ADD, call.invoke) for call in self.found_absent + blind_removes]
 
@@ -150,7 +150,7 @@ class _ElementCalls:
 
     def _check_added(self, add: Call, remove: Call | None) -> list[Placement] | Anomaly:
         """Check an element that was added, assuming that an acknowledged remove found it."""
-        # Each of these calls shows that the element was present at some point while the call was open.
+        # Each of these calls shows that the element was present at some point while the call was pending.
         if remove is not None and remove.ok:
             proofs = [*self.found_present, remove, add]
         else:
@@ -208,14 +208,14 @@ def _report_element(name: str, ops: Sequence[Call], culprit: Call, sentence: str
     )
 
 
-def _describe_phantom(ops: Sequence[Call], observation: Call, ending: str) -> Anomaly:
+def _describe_phantom(ops: Sequence[Call], call: Call, ending: str) -> Anomaly:
     """Report a call that found the element when it cannot have been there. `ending` completes the sentence."""
-    element = format_value(observation.argument)
-    if observation.f == "remove":
-        sentence = f"p{observation.process} removed {element}, which was in the set{ending}."
+    element = format_value(call.argument)
+    if call.f == "remove":
+        sentence = f"p{call.process} removed {element}, which was in the set{ending}."
     else:
-        sentence = f"p{observation.process} found {element} in the set{ending}."
-    return _report_element("phantom-element", ops, observation, sentence)
+        sentence = f"p{call.process} found {element} in the set{ending}."
+    return _report_element("phantom-element", ops, call, sentence)
 
 
 def _describe_loss(add: Call, first: Call, absence: Call) -> Anomaly:

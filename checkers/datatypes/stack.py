@@ -25,7 +25,7 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import ArrayLike
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.datatypes.puts_and_takes import (
@@ -43,7 +43,7 @@ from splitbrain.verdicts.verdict import Anomaly
 SHOWN_MAX: Final = 40
 """Minimizing a witness stops after this many values; all remaining candidates are then included."""
 NAMED_MAX: Final = 6
-"""A message names at most this many values."""
+"""A message lists at most this many values."""
 
 Peeled = tuple[int, int, int]
 """(value, a free position for its push, a free position for its pop)."""
@@ -64,7 +64,7 @@ def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
     if isinstance(empty_points, Anomaly):
         return Decision(anomalies=[empty_points])
 
-    # A value whose push and pop overlap can come and go at one point, so it constrains nothing.
+    # A value whose push and pop overlap can be pushed and popped at one point, so it constrains nothing.
     brief_values = [value for value in range(len(stack)) if stack.take_from[value] <= stack.put_until[value]]
     lasting = stack.without(frozenset(brief_values)) if brief_values else stack
 
@@ -135,7 +135,7 @@ def _peel(timeline: _CompressedTimes) -> list[Peeled]:
     peeled: list[Peeled] = []
     half_placed: dict[int, int] = {}
     while to_visit:
-        checkpoint()
+        check_deadline()
         position = to_visit.pop()
         for call_id in calls.take_containing(position, follows_free=is_free[position - 1]):
             value = call_id // 2
@@ -279,10 +279,10 @@ def _minimize(values: Sequence[int], is_invalid: Callable[[Sequence[int]], bool]
     """Find a minimal invalid subset. Every superset of an invalid set must be invalid."""
     needed: list[int] = []
     candidates = list(values)
-    # Invariant: `needed` and `candidates` together are invalid. Each round finds the shortest prefix of the candidates
-    # that keeps this true. The last value of that prefix is needed, and the values after it are not.
+    # Invariant: `needed` and `candidates` together are invalid. Each iteration finds the shortest prefix of the
+    # candidates that keeps this true. The last value of that prefix is needed, and the values after it are not.
     while not needed or not is_invalid(needed):
-        checkpoint()
+        check_deadline()
         if len(needed) == SHOWN_MAX:
             return needed + candidates
 

@@ -82,7 +82,7 @@ class SpanCover:
         return self._keep_free(uncovered) if uncovered else []
 
     def _keep_free(self, positions: Iterable[int]) -> list[int]:
-        """Keep the positions that no span of any kind covers."""
+        """Keep the positions that no span of any type covers."""
         short_counts = self._short_counts
         has_no_long_span = self._has_no_long_span
         endless_from = self._endless_from

@@ -19,8 +19,8 @@ by earliest deadline first is optimal, and takes O(n log n).
 An element that was dequeued although its enqueue was indeterminate counts as "recovered".
 
 `AtLeastOnce` is the total-queue test of Jepsen, with real time taken into account. It allows and counts redeliveries.
-It also allows an element whose enqueue failed: a broker may deliver what it did not acknowledge. Such a queue looks
-empty while an element is in flight to a consumer, and delivers it later. So only a *drain* shows a loss: the last
+It also allows an element whose enqueue failed: a broker may deliver a message that it did not acknowledge. Such a queue
+looks empty while an element is in flight to a consumer, and delivers it later. So only a *drain* shows a loss: the last
 dequeue that found the queue empty, if no later one got an element. In a run, it must be a final read.
 
 Limitations: the rules are exact for elements that are enqueued once; for others, anomalies may be missed. If the queue
@@ -47,7 +47,7 @@ from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.wording import add_retry_note, format_name, format_times, format_value
 from splitbrain.history import History
 from splitbrain.history.infer_model import DRAIN
-from splitbrain.history.op import FINAL_READS, READS_CUT
+from splitbrain.history.op import FINAL_READS, FINAL_READS_TIMED_OUT
 from splitbrain.history.operations import FAIL, NEVER, OK
 from splitbrain.verdicts.guarantees import AT_LEAST_ONCE, EXACTLY_ONCE
 from splitbrain.verdicts.verdict import Anomaly, Verdict
@@ -103,7 +103,7 @@ class ExactlyOnce:
         acknowledged = sum(call.ok and call.f == "enqueue" for calls in keys.values() for call in calls)
         counts = {"anomalies": len(anomalies), "keys": len(keys), "acknowledged_elements": acknowledged, **totals}
         if anomalies:
-            summary = _summarize_damage(totals, acknowledged, allows_redelivery=self.allows_redelivery)
+            summary = _summarize_anomalies(totals, acknowledged, allows_redelivery=self.allows_redelivery)
             verdict = Verdict(checker=name, answer="invalid", summary=summary, counts=counts)
             return with_anomalies(verdict, anomalies, select_anomalies(anomalies))
         if why_inconclusive:
@@ -142,11 +142,11 @@ def _find_start_of_drains(history: History) -> int:
 
 def _timed_out_while_delivering(history: History) -> bool:
     """Whether the final reads ran out of time less than `DRAINED_AFTER_NS` after an element was delivered."""
-    cut = next((op for op in history.fault_events if op.f == READS_CUT), None)
-    if cut is None:
+    timeout_event = next((op for op in history.fault_events if op.f == FINAL_READS_TIMED_OUT), None)
+    if timeout_event is None:
         return False
     deliveries = (op for op in history.events if op.f == "dequeue" and op.type == "ok" and op.value is not None)
-    return any((cut.time or 0) - (op.time or 0) < DRAINED_AFTER_NS for op in deliveries)
+    return any((timeout_event.time or 0) - (op.time or 0) < DRAINED_AFTER_NS for op in deliveries)
 
 
 def _summarize_deliveries(acknowledged: int, unaccounted: int, redeliveries: int) -> str:
@@ -157,15 +157,15 @@ def _summarize_deliveries(acknowledged: int, unaccounted: int, redeliveries: int
     return summary
 
 
-def _summarize_damage(totals: dict[str, int], acknowledged: int, *, allows_redelivery: bool) -> str:
-    damage = []
+def _summarize_anomalies(totals: dict[str, int], acknowledged: int, *, allows_redelivery: bool) -> str:
+    findings = []
     if totals["lost"]:
-        damage.append(f"{totals['lost']:,} of {acknowledged:,} acknowledged elements were lost")
+        findings.append(f"{totals['lost']:,} of {acknowledged:,} acknowledged elements were lost")
     if totals["duplicates"]:
-        damage.append(f"{totals['duplicates']:,} redelivered" + (", which is allowed" if allows_redelivery else ""))
+        findings.append(f"{totals['duplicates']:,} redelivered" + (", which is allowed" if allows_redelivery else ""))
     if totals["invented"]:
-        damage.append(f"{totals['invented']:,} were never enqueued")
-    return "; ".join(damage) + "."
+        findings.append(f"{totals['invented']:,} were never enqueued")
+    return "; ".join(findings) + "."
 
 
 def _found_empty(dequeue: Call) -> bool:
@@ -200,7 +200,7 @@ class _QueueCalls:
     """
 
     guarantee = EXACTLY_ONCE
-    lacking_evidence = "was not seen empty afterwards"
+    undrained_reason = "was not seen empty afterwards"
     allows_redelivery = False
 
     def __init__(self, calls: Sequence[Call]) -> None:
@@ -302,7 +302,7 @@ class _QueueCalls:
         if not self.undrained_count:
             return ""
         elements = format_count(self.undrained_count, "element")
-        return f"{elements} never left queue{format_name(self.key)}, which {self.lacking_evidence}."
+        return f"{elements} never left queue{format_name(self.key)}, which {self.undrained_reason}."
 
     # ── anomalies ────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -364,7 +364,7 @@ class _RedeliveringQueueCalls(_QueueCalls):
     """The calls on an at-least-once queue. Of the dequeues that found it empty, only its drain counts."""
 
     guarantee = AT_LEAST_ONCE
-    lacking_evidence = "was not drained at the end"
+    undrained_reason = "was not drained at the end"
     allows_redelivery = True
 
     def __init__(self, calls: Sequence[Call], drains_begin: int) -> None:

@@ -11,7 +11,7 @@ from collections.abc import Hashable
 from dataclasses import dataclass
 from typing import Final
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.base.memory import gc_paused
 from splitbrain.checkers.certificates.invariants import verify_unique_ids
 from splitbrain.checkers.core.calls import Call, iterate_calls
@@ -82,7 +82,7 @@ class UniqueIds:
 
         anomalies = []
         for token, repeats in repeats_of.items():
-            checkpoint()
+            check_deadline()
             first = first_call_of[token]
             second = repeats[0]
             times = format_times(1 + len(repeats))
@@ -97,7 +97,7 @@ class UniqueIds:
 
 
 def _name_receivers(first: Call, second: Call) -> str:
-    """If the keys differ, name them too: they say what the ID was for, such as two Kubernetes nodes."""
+    """Describe the two receivers, with their keys if these differ, such as two Kubernetes nodes."""
     if first.key == second.key:
         return f"to p{first.process}, then to p{second.process}"
     return (

@@ -19,21 +19,21 @@ from itertools import combinations
 from operator import itemgetter
 from typing import Any, NamedTuple
 
-from splitbrain.base.deadline import with_checkpoints
+from splitbrain.base.deadline import with_deadline_checks
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import Token, to_token
 from splitbrain.history.operations import FAIL, NEVER
 
 
 class ConsumerCall(NamedTuple):
-    """A call that does more than send, with the index of its completion (or -1) and the steps that have a response."""
+    """A call that does more than send, with the index of its completion (or -1) and its completed micro-ops."""
 
     call: Call
     end: int
-    steps: Any
+    micro_ops: Any
 
 
-class Reading(NamedTuple):
+class MemberRead(NamedTuple):
     """The offsets of one log that a member's call read. `end` is the index of its completion."""
 
     call: Call
@@ -52,7 +52,7 @@ class Skip(NamedTuple):
     """A member read an offset although its group had not consumed the messages before it.
 
     Attributes:
-        last_mover: The call that had last moved the group's frontier.
+        last_advance: The call that had last moved the group's frontier.
         explanation: An explanation that the history cannot rule out, or "".
     """
 
@@ -60,17 +60,17 @@ class Skip(NamedTuple):
     offset: int
     first_skipped: int
     skipped_count: int
-    last_mover: Call | None
+    last_advance: Call | None
     explanation: str
 
 
 @dataclass
 class GroupLog:
-    """What one group did with one log.
+    """The reads and commits of one group in one log.
 
     Attributes:
         name: The name of the group, or None.
-        advances, rewinds: The moves that may have passed messages, and those that may have reopened some.
+        advances, rewinds: The moves that may have passed messages, and those that may have rewound the group.
         indeterminate_poll: The first indeterminate call of a member whose response does not record what it read.
         processed: For each offset, the transactions that read it and would commit it.
         starts_at_beginning: Whether a member's subscription said that the group starts at offset 0.
@@ -79,11 +79,11 @@ class GroupLog:
 
     name: Any
     key: str
-    readings: list[Reading] = field(default_factory=list)
+    reads: list[MemberRead] = field(default_factory=list)
     advances: list[OffsetMove] = field(default_factory=list)
     rewinds: list[OffsetMove] = field(default_factory=list)
     indeterminate_poll: Call | None = None
-    processed: defaultdict[int, list[Reading]] = field(default_factory=lambda: defaultdict(list))
+    processed: defaultdict[int, list[MemberRead]] = field(default_factory=lambda: defaultdict(list))
     has_members: bool = False
     starts_at_beginning: bool = False
     frontier: int = 0
@@ -91,22 +91,22 @@ class GroupLog:
     def find_skips(self, offsets: Sequence[int]) -> Iterator[Skip]:
         """Move the frontier through time. `offsets` lists the offsets of all the log's messages, in order."""
         # A call may have had its effect as soon as it began, and must be explained when it ends.
-        timeline: list[tuple[int, OffsetMove | Reading]] = [(move.call.invoke, move) for move in self.advances]
-        for reading in self.readings:
-            timeline += [(reading.call.invoke, reading), (reading.end, reading)]
+        timeline: list[tuple[int, OffsetMove | MemberRead]] = [(move.call.invoke, move) for move in self.advances]
+        for read in self.reads:
+            timeline += [(read.call.invoke, read), (read.end, read)]
         timeline.sort(key=itemgetter(0))
 
         # Like the frontier, `origin` and `wanted` are indices into `offsets`.
         origin = bisect_left(offsets, self._find_origin())
-        reader_of: dict[int, Call] = {}  # by offset, for the readings that have begun
-        last_mover = None
+        reader_of: dict[int, Call] = {}  # by offset, for the reads that have begun
+        last_advance = None
         # Invariant: each message below the frontier was read, passed by a commit, or yielded in a skip.
-        for event, entry in with_checkpoints(timeline):
+        for event, entry in with_deadline_checks(timeline):
             if isinstance(entry, OffsetMove):
                 passed_count = bisect_left(offsets, entry.offset)
                 if passed_count >= self.frontier:
                     self.frontier = passed_count
-                    last_mover = entry.call
+                    last_advance = entry.call
                 continue
             if event == entry.call.invoke:
                 reader_of.update(dict.fromkeys(entry.offsets, entry.call))
@@ -115,7 +115,7 @@ class GroupLog:
                 wanted = bisect_left(offsets, offset)
                 while self.frontier <= wanted:
                     if offsets[self.frontier] in reader_of:
-                        last_mover = reader_of[offsets[self.frontier]]
+                        last_advance = reader_of[offsets[self.frontier]]
                         self.frontier += 1
                         continue
                     if self.frontier < origin:
@@ -130,16 +130,16 @@ class GroupLog:
                         offset=offset,
                         first_skipped=offsets[self.frontier],
                         skipped_count=sum(skipped not in reader_of for skipped in gap),
-                        last_mover=last_mover,
+                        last_advance=last_advance,
                         explanation=explanation,
                     )
                     self.frontier = gap_end
 
     def find_repeats(self, committed: set[int]) -> Iterator[tuple[int, Call, Call]]:
         """Yield each offset that two of the `committed` transactions processed, with these two."""
-        for offset, readings in with_checkpoints(self.processed.items()):
-            certain = [reading for reading in readings if reading.call.ok or reading.call.invoke in committed]
-            for first, second in with_checkpoints(combinations(certain, 2)):
+        for offset, reads in with_deadline_checks(self.processed.items()):
+            certain = [read for read in reads if read.call.ok or read.call.invoke in committed]
+            for first, second in with_deadline_checks(combinations(certain, 2)):
                 if not self._is_rewound(offset, first.call.invoke, max(first.end, second.end)):
                     yield offset, first.call, second.call
                     break
@@ -154,13 +154,13 @@ class GroupLog:
         return False
 
     def _find_origin(self) -> int:
-        """Return the highest offset at which the group may have begun: where one of its earliest readings starts."""
+        """Return the highest offset at which the group may have begun: where one of its earliest reads starts."""
         if self.starts_at_beginning:
             return 0
-        ends = [reading.end for reading in self.readings] + [move.call.response for move in self.advances]
+        ends = [read.end for read in self.reads] + [move.call.response for move in self.advances]
         first_end = min(ends, default=NEVER)
-        earliest_readings = [reading for reading in self.readings if reading.call.invoke < first_end]
-        return max((reading.offsets[0] for reading in earliest_readings), default=0)
+        earliest_reads = [read for read in self.reads if read.call.invoke < first_end]
+        return max((read.offsets[0] for read in earliest_reads), default=0)
 
     def _describe_indeterminate_poll(self, event: int) -> str:
         if self.indeterminate_poll is None or self.indeterminate_poll.invoke > event:
@@ -178,7 +178,7 @@ class ConsumerGroups:
     def __init__(self, consumer_calls: Iterable[ConsumerCall]) -> None:
         self.logs: dict[tuple[Token, str], GroupLog] = {}
         subscriptions: dict[Any, Call] = {}  # by process
-        for call, end, steps in with_checkpoints(consumer_calls):
+        for call, end, micro_ops in with_deadline_checks(consumer_calls):
             if call.status == FAIL:
                 continue
             if call.f == "assign":
@@ -187,7 +187,7 @@ class ConsumerGroups:
                 subscriptions[call.process] = call
                 self._note_subscription(call)
             elif call.f in ("poll", "txn", "commit"):
-                self._note_call(call, end, steps, subscriptions.get(call.process))
+                self._note_call(call, end, micro_ops, subscriptions.get(call.process))
 
     def _get_log(self, group: Any, key: str) -> GroupLog:
         if (to_token(group), key) not in self.logs:
@@ -207,15 +207,15 @@ class ConsumerGroups:
                 log.advances.append(OffsetMove(call, NEVER))
                 log.rewinds.append(OffsetMove(call, 0))
 
-    def _note_call(self, call: Call, end: int, steps: Any, subscription: Call | None) -> None:
+    def _note_call(self, call: Call, end: int, micro_ops: Any, subscription: Call | None) -> None:
         """Record a poll, a commit or a transaction. `subscription` is None unless its process is in a group."""
         offsets_read: defaultdict[str, list[int]] = defaultdict(list)
-        polls = [step[1] for step in steps if step[0] == "poll"]
+        polls = [micro_op[1] for micro_op in micro_ops if micro_op[0] == "poll"]
         for records_by_key in polls:
             for key, records in records_by_key.items():
                 offsets_read[key] += [offset for offset, _ in records]
 
-        commits = list_commits(call, steps)
+        commits = list_commits(call, micro_ops)
         group = call.key
         if group is None and subscription:
             group = subscription.key
@@ -223,36 +223,36 @@ class ConsumerGroups:
             log = self._get_log(group, key)
             if not offsets_read[key]:
                 log.rewinds.append(OffsetMove(call, offset))
-            # What a member read moves the group anyway, and its commit must not mask a skip.
+            # A member's reads advance the group anyway, and its commit must not mask a skip.
             if subscription is None or not offsets_read[key] or offset > max(offsets_read[key]) + 1:
                 log.advances.append(OffsetMove(call, offset))
 
-        # A transaction processes the offsets below its committed ones. If it names none, it commits all.
+        # A transaction processes the offsets below its committed ones. If it specifies none, it commits all.
         is_processing = call.f == "txn" and (subscription is not None or commits is not None)
         for key, offsets in offsets_read.items():
-            reading = Reading(call, end, offsets)
+            read = MemberRead(call, end, offsets)
             if subscription and offsets:
-                self._get_log(subscription.key, key).readings.append(reading)
+                self._get_log(subscription.key, key).reads.append(read)
             if is_processing:
                 limit = NEVER if commits is None else commits.get(key, 0)
                 processed = self._get_log(group, key).processed
                 for offset in {offset for offset in offsets if offset < limit}:
-                    processed[offset].append(reading)
+                    processed[offset].append(read)
 
         if subscription and call.indeterminate and call.f != "commit":
-            asked_count = sum(step[0] == "poll" for step in call.argument)
-            if len(polls) < asked_count:
+            requested_count = sum(micro_op[0] == "poll" for micro_op in call.argument)
+            if len(polls) < requested_count:
                 for key in subscription.argument:
                     log = self._get_log(subscription.key, key)
                     log.indeterminate_poll = log.indeterminate_poll or call
 
 
-def list_commits(call: Call, response_steps: Any) -> dict[str, int] | None:
-    """Return the offsets that a call commits, by key; None if it names none."""
+def list_commits(call: Call, response_micro_ops: Any) -> dict[str, int] | None:
+    """Return the offsets that a call commits, by key; None if it specifies none."""
     if call.f == "commit":
         return dict(call.argument)
     commits: dict[str, int] = {}
-    for step in (*call.argument, *response_steps):
-        if step[0] == "commit" and len(step) > 1 and step[1]:
-            commits.update(step[1])
+    for micro_op in (*call.argument, *response_micro_ops):
+        if micro_op[0] == "commit" and len(micro_op) > 1 and micro_op[1]:
+            commits.update(micro_op[1])
     return commits or None

@@ -5,9 +5,9 @@
 Values are unique within a log, so each read identifies its send, and no search is needed. The checker makes these
 passes:
 
-1. Record the producer and the consumers of each message, at which offset, and by which event it must have been
-committed. 2. Follow each producer and each consumer through the logs, and report where one goes back or skips a
-message. 3. Check that reads form no cycle, and that offsets agree with real time.
+1. Record each message's producer, consumers and offset, and the event by which it was committed.
+2. Follow each producer and consumer through the logs, and report non-monotonic offsets and skips.
+3. Check that reads form no cycle, and that offsets agree with real time.
 4. Follow the consumer groups (`groups`).
 
 An unread message is lost only if a reader skipped it or a drain lacks it, because a consumer may have read it and
@@ -30,7 +30,7 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.base.deadline import checkpoint, with_checkpoints
+from splitbrain.base.deadline import check_deadline, with_deadline_checks
 from splitbrain.base.errors import HistoryError
 from splitbrain.base.memory import gc_paused
 from splitbrain.base.words import format_count
@@ -46,7 +46,7 @@ from splitbrain.history.op import FINAL_READS, process_name
 from splitbrain.history.operations import FAIL, NEVER, OK
 from splitbrain.verdicts.verdict import USUAL_SEVERITY, Anomaly, AnomalyKind, Verdict
 
-_WITH_STEPS: Final = frozenset({"send", "poll", "txn"})
+_WITH_MICRO_OPS: Final = frozenset({"send", "poll", "txn"})
 _offset: Final = itemgetter(0)
 _committed: Final = attrgetter("committed")
 ReaderPosition = tuple[int, Call | None]
@@ -196,7 +196,7 @@ class LogConsistency:
 
 
 class _LogMessage(msgspec.Struct, gc=False, eq=False):
-    """What is known of one value in one log.
+    """A message: one value in one log.
 
     Attributes:
         acknowledged_offset: The offset in the response to its send.
@@ -255,26 +255,26 @@ class _KeyLog:
         self.due = sorted(self.messages.values(), key=_committed)
 
 
-def _list_completed_steps(call: Call) -> Any:
-    """Return the steps that have a response. A call that did not succeed may have some, too.
+def _list_completed_micro_ops(call: Call) -> Any:
+    """Return the micro-ops that have a response. A call that did not succeed may have some, too.
 
     They are ["send", key, [offset, value]], ["poll", {key: [[offset, value], …]}], ["commit", …] and ["rebalance", …].
     """
-    if call.f in _WITH_STEPS:
-        steps = call.result
+    if call.f in _WITH_MICRO_OPS:
+        micro_ops = call.result
     elif call.f == "drain":
-        steps = [["poll", call.result]]
+        micro_ops = [["poll", call.result]]
     else:
         return []
     if call.status == OK:
-        return steps
-    if not isinstance(steps, list):
+        return micro_ops
+    if not isinstance(micro_ops, list):
         return []
-    return [step for step in steps if shapes.fits(shapes.LOG_RESPONSE, [step])]
+    return [micro_op for micro_op in micro_ops if shapes.fits(shapes.LOG_RESPONSE, [micro_op])]
 
 
 def _find_offset_witness(message: _LogMessage) -> Call | None:
-    """Return the call that shows best where a message is: its acknowledged send, or else a read."""
+    """Return the best witness of a message's offset: its acknowledged send, or else a read."""
     if message.writer is not None and message.writer.ok and message.acknowledged_offset == message.offset:
         return message.writer
     return message.witness
@@ -302,18 +302,18 @@ class _LogAnalysis:
 
         # These name a call by its invocation.
         self._relays: set[int] = set()
-        self._relay_inputs: dict[int, list[_LogMessage]] = {}  # what each transaction among the relays read
+        self._relay_inputs: dict[int, list[_LogMessage]] = {}  # the messages that each relay transaction read
         self._reads_from: dict[int, tuple[Call, dict[int, Call]]] = {}  # relays and their readers, with their writers
         self._relay_order: list[int] = []  # the same calls, each after the relays that it read from
 
     def run(self) -> None:
         self._note_calls()
-        for call, end, steps in with_checkpoints(self._consumer_calls):
-            self._note_reads(call, end, steps)
-        self._spread_commits()
+        for call, end, micro_ops in with_deadline_checks(self._consumer_calls):
+            self._note_reads(call, end, micro_ops)
+        self._propagate_commits()
         self._check_sends()
         for log in self.logs.values():
-            checkpoint()
+            check_deadline()
             log.sort()
         self._follow_readers()
         self._check_cycles()
@@ -344,47 +344,47 @@ class _LogAnalysis:
     def _note_calls(self) -> None:
         """Record all sends, and collect the calls that do anything else."""
         for call, end in zip(iterate_calls(self._history), self._history.operations.completion.tolist(), strict=True):
-            steps = _list_completed_steps(call)
-            sent_count = self._note_sends(call, steps) if call.f in _WITH_STEPS else 0
-            only_sends = sent_count > 0 and sent_count == len(call.argument) and sent_count >= len(steps)
+            micro_ops = _list_completed_micro_ops(call)
+            sent_count = self._note_sends(call, micro_ops) if call.f in _WITH_MICRO_OPS else 0
+            only_sends = sent_count > 0 and sent_count == len(call.argument) and sent_count >= len(micro_ops)
             if only_sends:
                 continue
-            self._consumer_calls.append(ConsumerCall(call, end, steps))
-            if steps:
+            self._consumer_calls.append(ConsumerCall(call, end, micro_ops))
+            if micro_ops:
                 self._completed_at[end] = call
             if sent_count:
                 self._relays.add(call.invoke)
 
-    def _note_sends(self, call: Call, response_steps: Any) -> int:
+    def _note_sends(self, call: Call, response_micro_ops: Any) -> int:
         """Record the messages of a call, and return their number."""
         committed = call.response if call.status == OK else NEVER
         sent = []
-        for step in call.argument:
-            if step[0] != "send":
+        for micro_op in call.argument:
+            if micro_op[0] != "send":
                 continue
-            key = step[1]
-            message = _LogMessage(key, step[2], writer=call, committed=committed)
+            key = micro_op[1]
+            message = _LogMessage(key, micro_op[2], writer=call, committed=committed)
             if self.logs[key].messages.setdefault(to_token(message.value), message) is not message:
                 raise HistoryError(f"{message} is sent twice; values must be unique within a log.")
             sent.append(message)
-        for step in response_steps:
-            if step[0] != "send":
+        for micro_op in response_micro_ops:
+            if micro_op[0] != "send":
                 continue
-            offset, value = step[2]
-            known = self.logs[step[1]].messages.get(to_token(value))
+            offset, value = micro_op[2]
+            known = self.logs[micro_op[1]].messages.get(to_token(value))
             if known is not None and known.writer is call:
                 known.acknowledged_offset = offset
             elif call.status == OK:
-                raise HistoryError(f"event {call.response} acknowledges {format_value(step)}, which it never sent.")
+                raise HistoryError(f"event {call.response} acknowledges {format_value(micro_op)}, which it never sent.")
         if sent:
             self._senders.append((call, sent))
         return len(sent)
 
-    def _note_reads(self, call: Call, end: int, steps: Any) -> None:
+    def _note_reads(self, call: Call, end: int, micro_ops: Any) -> None:
         """Record the messages that a call read, and report those that it must not have seen."""
         writers: dict[int, Call] = {}
         inputs = []
-        for key, records in _walk_polled(steps):
+        for key, records in _walk_polled(micro_ops):
             messages = self.logs[key].messages
             for offset, value in records:
                 message = messages.get(to_token(value))
@@ -439,7 +439,7 @@ class _LogAnalysis:
             self._report("duplicate", [message.writer, message.witness, call], sentence, message)
             self.anomalies[-1] = add_retry_note(self.anomalies[-1])
 
-    def _spread_commits(self) -> None:
+    def _propagate_commits(self) -> None:
         """When a message is committed, so are the others of its transaction, and all that the transaction read."""
         if not self._is_isolated:
             return
@@ -447,7 +447,7 @@ class _LogAnalysis:
         earliest_commits = [(min(map(_committed, sent)), invoke) for invoke, sent in pending.items()]
         # Invariant: the earliest commits go first, so a transaction that has left `pending` has its final commit time.
         for committed, first_invoke in sorted(earliest_commits):
-            checkpoint()
+            check_deadline()
             stack = [first_invoke]
             while stack:
                 invoke = stack.pop()
@@ -466,7 +466,7 @@ class _LogAnalysis:
         """Place the committed messages, and check that the offsets of each producer grow."""
         # For each process and key, the acknowledged message with the highest offset, as (offset, message).
         highest_by_process: defaultdict[Any, dict[str, tuple[int, _LogMessage]]] = defaultdict(dict)
-        for call, sent in with_checkpoints(self._senders):
+        for call, sent in with_deadline_checks(self._senders):
             highest_before = highest_by_process[call.process]
             highest_in_call: dict[str, tuple[int, _LogMessage]] = {}
             for message in sent:
@@ -477,19 +477,19 @@ class _LogAnalysis:
                     continue
                 offset, earlier = highest_in_call.get(message.key) or (-1, message)
                 if message.offset < offset:
-                    self._report_overtaking("int-nonmonotonic-send", message, earlier)
+                    self._report_reordered_send("int-nonmonotonic-send", message, earlier)
                 else:
                     highest_in_call[message.key] = (message.offset, message)
                 offset, earlier = highest_before.get(message.key) or (-1, message)
                 if message.offset < offset:
-                    self._report_overtaking("nonmonotonic-send", message, earlier)
+                    self._report_reordered_send("nonmonotonic-send", message, earlier)
             if call.status != OK:
                 continue
             for key, (offset, message) in highest_in_call.items():
                 if key not in highest_before or offset >= _offset(highest_before[key]):
                     highest_before[key] = (offset, message)
 
-    def _report_overtaking(self, name: str, message: _LogMessage, earlier: _LogMessage) -> None:
+    def _report_reordered_send(self, name: str, message: _LogMessage, earlier: _LogMessage) -> None:
         sentence = (
             f"sent {earlier} and then message {format_value(message.value)}, "
             f"but they got the offsets {earlier.offset} and {message.offset}."
@@ -501,7 +501,7 @@ class _LogAnalysis:
         """Check that no message lies before one that was committed before its own send began."""
         oldest = None
         # Invariant: of the messages at higher offsets, `oldest` was the first to be committed.
-        for offset in with_checkpoints(sorted(log.slots, reverse=True)):
+        for offset in with_deadline_checks(sorted(log.slots, reverse=True)):
             message = log.slots[offset]
             writer = message.writer
             if writer is None or message.is_duplicate or message.committed < writer.invoke:
@@ -522,12 +522,12 @@ class _LogAnalysis:
         """Track each consumer's position in each log, and forget it whenever it may have moved unobserved."""
         positions_by_process: defaultdict[Any, dict[str, ReaderPosition]] = defaultdict(dict)
         subscribed = set()
-        for call, _, steps in with_checkpoints(self._consumer_calls):
+        for call, _, micro_ops in with_deadline_checks(self._consumer_calls):
             positions = positions_by_process[call.process]
             if call.process in subscribed:  # the group may have moved its keys away and back
                 positions.clear()
             if call.f == "drain":
-                self._follow_drain(call, steps)
+                self._follow_drain(call, micro_ops)
             elif call.f == "subscribe" and call.status != FAIL:
                 subscribed.add(call.process)
             elif call.f == "assign" and call.ok:
@@ -536,25 +536,25 @@ class _LogAnalysis:
                 subscribed.discard(call.process)
                 positions |= {key: (start - 1, call) for key, start in call.argument.items() if start is not None}
                 positions_by_process[call.process] = {key: positions[key] for key in call.argument if key in positions}
-            elif call.f in _WITH_STEPS and call.status == FAIL:
+            elif call.f in _WITH_MICRO_OPS and call.status == FAIL:
                 # Its responses are checked on a copy. It did not happen, so only a rebalance moves the reader.
-                self._advance(call, steps, dict(positions))
-                self._advance(call, [step for step in steps if step[0] == "rebalance"], positions)
-                if any(step[0] == "poll" for step in call.argument):
+                self._advance(call, micro_ops, dict(positions))
+                self._advance(call, [micro_op for micro_op in micro_ops if micro_op[0] == "rebalance"], positions)
+                if any(micro_op[0] == "poll" for micro_op in call.argument):
                     self._last_failed_poll[call.process] = call
-            elif call.f in _WITH_STEPS or (call.f == "assign" and call.indeterminate):
-                self._advance(call, steps, positions)
+            elif call.f in _WITH_MICRO_OPS or (call.f == "assign" and call.indeterminate):
+                self._advance(call, micro_ops, positions)
                 if call.indeterminate:
                     positions.clear()
 
-    def _advance(self, call: Call, steps: Any, positions: dict[str, ReaderPosition]) -> None:
+    def _advance(self, call: Call, micro_ops: Any, positions: dict[str, ReaderPosition]) -> None:
         """Move a reader through the records that it polled, and check each jump."""
-        for step in steps:
-            if step[0] == "rebalance":
-                for key in step[1]:
+        for micro_op in micro_ops:
+            if micro_op[0] == "rebalance":
+                for key in micro_op[1]:
                     positions.pop(key, None)
-            elif step[0] == "poll":
-                for key, records in step[1].items():
+            elif micro_op[0] == "poll":
+                for key, records in micro_op[1].items():
                     log = self.logs[key]
                     for offset, value in records:
                         position = positions.get(key)
@@ -598,9 +598,9 @@ class _LogAnalysis:
         self._report_lost((message for _, message in log.unread[first:stop]), [previous, call], jump)
         del log.unread[first:stop]
 
-    def _follow_drain(self, call: Call, steps: Any) -> None:
+    def _follow_drain(self, call: Call, micro_ops: Any) -> None:
         """Check that a drain has no gaps from the beginning on, and all that was committed before it began."""
-        self._advance(call, steps, dict.fromkeys(call.argument, (-1, None)))
+        self._advance(call, micro_ops, dict.fromkeys(call.argument, (-1, None)))
         if not call.ok:
             return
         for key in call.argument:
@@ -618,7 +618,7 @@ class _LogAnalysis:
         """Report each message as lost, once.
 
         Args:
-            action: What the reader did, such as "read the whole log".
+            action: The reader's action, such as "read the whole log".
             acknowledged_by: An acknowledgement after this event proves nothing against that reader.
         """
         for message in messages:
@@ -647,9 +647,9 @@ class _LogAnalysis:
         if self._is_isolated:
             committed = {call.invoke for call, sent in self._senders if sent[0].committed != NEVER}
         group_logs = ConsumerGroups(self._consumer_calls).logs.values()
-        is_own_run = any(op.f == FINAL_READS for op in self._history.fault_events)
+        has_final_reads = any(op.f == FINAL_READS for op in self._history.fault_events)
         has_members = any(group_log.has_members for group_log in group_logs)
-        if is_own_run and has_members and not any(group_log.readings for group_log in group_logs):
+        if has_final_reads and has_members and not any(group_log.reads for group_log in group_logs):
             self.why_inconclusive = "no consumer group member received a message."
 
         for group_log in group_logs:
@@ -686,7 +686,7 @@ class _LogAnalysis:
                 self.why_inconclusive or f"{process_name(skip.call.process)} {sentence}; {skip.explanation}."
             )
             return
-        ops = [skip.last_mover, _find_offset_witness(message), skip.call]
+        ops = [skip.last_advance, _find_offset_witness(message), skip.call]
         self._report("group-skip", ops, f"{sentence}. No commit had moved the group there.", message)
 
     # ── circular reads ───────────────────────────────────────────────────────────────────────────────────────────────
@@ -731,8 +731,8 @@ class _LogAnalysis:
         self._report("circular-read", [*chain], f"{reads}. {conclusion}", chain=[call.invoke for call in chain])
 
 
-def _walk_polled(steps: Any) -> Iterator[tuple[str, list[Any]]]:
-    """Yield each key that a poll among these steps returned, with its records [offset, value]."""
-    for step in steps:
-        if step[0] == "poll":
-            yield from step[1].items()
+def _walk_polled(micro_ops: Any) -> Iterator[tuple[str, list[Any]]]:
+    """Yield each key that a poll among these micro-ops returned, with its records [offset, value]."""
+    for micro_op in micro_ops:
+        if micro_op[0] == "poll":
+            yield from micro_op[1].items()

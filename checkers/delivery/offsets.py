@@ -3,7 +3,7 @@
     commit {"a": 5}, then committed ["a"] → {"a": 3}        the commit is lost
 
 The `key` of an operation names its group; without one, it is the group that its process joined. An operation on
-several logs counts as one operation for each of them. A transaction's step ["commit", offsets] is a commit, too.
+several logs counts as one operation for each of them. A transaction's micro-op ["commit", offsets] is a commit, too.
 This module translates the history into one of registers, and `checkers.linearizability` decides that.
 
 Limitations: if a transaction may have committed offsets that the history lacks, no response of its group is a
@@ -102,7 +102,7 @@ def _translate_history(history: History) -> _OffsetRegisters:
             offsets = list_commits(call, call.result if has_response else [])
             if offsets:
                 translated += _split_by_log(history, call, end, group, "write", offsets)
-            elif call.f == "txn" and call.indeterminate and any(step[0] == "commit" for step in call.argument):
+            elif call.f == "txn" and call.indeterminate and any(micro_op[0] == "commit" for micro_op in call.argument):
                 uncertain_groups.add(to_token(group))
 
     uncertain: set[Token] = set()
@@ -157,7 +157,7 @@ def _split_by_log(
         for log in sorted(offsets):
             register_event = Op(
                 time=event.time,
-                process=f"{call.invoke}/{log}",  # the parts of one call overlap, so each needs a process of its own
+                process=f"{call.invoke}/{log}",  # the parts of one call overlap, so each needs a separate process
                 type=event.type,
                 f=f,
                 key=_name_register(group, log),

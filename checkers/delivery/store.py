@@ -9,7 +9,7 @@ write only to reach a goal, and there are three types of goal:
     a `Write`       it was acknowledged without a revision, so it must have happened somewhere
     a `Fact`        a key had a certain state at some point, so the last write before that must have left it
 
-A placed write can bring new facts and disturb old ones. At a dead end, the search undoes the latest placement that
+A placed write can add facts and invalidate existing ones. At a dead end, the search undoes the latest placement that
 contributed to it, and skips the placements in between. So unrelated timeouts cost nothing.
 
 Cost: O(n log n), plus a search that is exponential at worst in the number of floating writes that compete.
@@ -31,7 +31,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from splitbrain.base.deadline import checkpoint, with_checkpoints
+from splitbrain.base.deadline import check_deadline, with_deadline_checks
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import Token
 from splitbrain.checkers.core.wording import format_plain, format_value
@@ -40,11 +40,11 @@ from splitbrain.history.operations import NEVER
 Position = tuple[int, int | Fraction]
 """A place in the order of writes: (revision, rank).
 
-(5, AT) is the write that got revision 5. (5, IDLE) are the writes that changed nothing while the store was at 5. Higher
+(5, AT) is the write that got revision 5. (5, NOOP) are the writes that changed nothing while the store was at 5. Higher
 ranks are floating writes in the unused revisions after 5; they get their numbers when the search is over.
 """
 AT: Final = 0
-IDLE: Final = 1
+NOOP: Final = 1
 FIRST: Final[Position] = (-1, AT)
 LAST: Final[Position] = (NEVER, AT)
 
@@ -54,7 +54,7 @@ _invoke: Final = attrgetter("call.invoke")
 
 
 class Presence(Enum):
-    """What may be known of a key instead of its value."""
+    """The state of a key whose value is unknown or absent."""
 
     ABSENT = "absent"
     PRESENT = "present"
@@ -84,7 +84,7 @@ class Change(msgspec.Struct, gc=False, eq=False):
 
 
 class KeyEffect(NamedTuple):
-    """What a write does to one key. `existed` is the response to a delete, if there is one."""
+    """The effect of a write on one key. `existed` is the response to a delete, if there is one."""
 
     state: Token
     existed: bool | None = None
@@ -104,7 +104,7 @@ class Write(msgspec.Struct, gc=False, eq=False):
         floor: The highest revision that any client had seen when it began.
         ceiling: For a floating write, the first position of a fixed write that began after it had ended.
         position: None while it is not placed.
-        is_idle: Whether it is placed as a write that changes nothing.
+        is_noop: Whether it is placed as a write that changes nothing.
     """
 
     call: Call
@@ -113,7 +113,7 @@ class Write(msgspec.Struct, gc=False, eq=False):
     floor: int = -1
     ceiling: Position = LAST
     position: Position | None = None
-    is_idle: bool = False
+    is_noop: bool = False
 
     @property
     def is_change(self) -> bool:
@@ -166,20 +166,20 @@ class DeadEnd(NamedTuple):
 
     Attributes:
         before: For a fact, the version that contradicts it.
-        rivals: The placed writes that conflict with it.
+        conflicts: The placed writes that conflict with it.
     """
 
     goal: Goal
     before: KeyVersion | None
-    rivals: list[Write]
+    conflicts: list[Write]
 
 
 class _Placement(NamedTuple):
-    """A position for a floating write. An idle write changes nothing, and so uses up no revision."""
+    """A position for a floating write. A no-op write changes nothing, and so uses up no revision."""
 
     write: Write
     position: Position
-    is_idle: bool = False
+    is_noop: bool = False
 
 
 @dataclass
@@ -190,7 +190,7 @@ class _ChoicePoint:
         rest: The goals that were left when this one was taken.
         conflict_set: The placed writes that created the goal, or that made one of its options fail.
         write: The write of the option that is being tried.
-        dead_end: What to report if all options fail: the dead end to which the first one led.
+        dead_end: The dead end of the first option, which is reported if all options fail.
     """
 
     goal: Goal
@@ -246,7 +246,7 @@ class StoreSearch:
     Args:
         writes: In order of invocation, with their floors. The fixed ones have their positions.
         known: The known changes, by revision and key.
-        facts: What the events and the historical reads report.
+        facts: The key states that events and historical reads report.
         is_watched: Whether a stream would have delivered a change of this key at this revision.
         bounds: The revisions after which a stream begins or ends, and those that were read.
     """
@@ -273,7 +273,7 @@ class StoreSearch:
         self._placed_by_position: list[Write] = []
         self._placed_by_invoke: list[Write] = []
 
-        for revision, changes in with_checkpoints(known.items()):
+        for revision, changes in with_deadline_checks(known.items()):
             for change in changes.values():
                 self._timelines[change.key].versions.append(KeyVersion((revision, AT), change.state, change))
         for fact in facts:
@@ -295,18 +295,18 @@ class StoreSearch:
 
     def _index_writes(self) -> None:
         """Record the effects of the fixed writes, and index the floating ones."""
-        for write in with_checkpoints(self._writes):
+        for write in with_deadline_checks(self._writes):
             if write.position is None:
                 for key, effect in write.effects.items():
                     self._timelines[key].floating.add(write)
                     self._candidates[key, effect.state].add(write)
                 continue
-            if not write.is_idle:
+            if not write.is_noop:
                 revision, _ = write.position
                 self._fixed_revisions.add(revision)
             for key, version in self._list_versions(write):
                 self._timelines[key].versions.append(version)
-            for fact in self._list_facts(_Placement(write, write.position, write.is_idle)):
+            for fact in self._list_facts(_Placement(write, write.position, write.is_noop)):
                 self._timelines[fact.key].facts.append(fact)
 
     def search(self) -> DeadEnd | None:
@@ -346,7 +346,7 @@ class StoreSearch:
         for write in sorted(happened, key=_position):
             base_revision, rank = _position(write)
             revision = max(revision, base_revision)
-            if rank > IDLE and not write.is_idle:  # it takes the next unused revision
+            if rank > NOOP and not write.is_noop:  # it takes the next unused revision
                 revision += 1
             execution.append([write.call.invoke, revision])
         return execution
@@ -375,11 +375,11 @@ class StoreSearch:
             return goal.allows(self._timelines[goal.key].find_version_before(goal.position).state)
         if isinstance(goal, Write):
             return goal.position is not None
-        return bool(self._list_placed((goal, AT), (goal, IDLE)))
+        return bool(self._list_placed((goal, AT), (goal, NOOP)))
 
     def _jump_back(self, choices: list[_ChoicePoint]) -> DeadEnd:
         """Drop the last, exhausted choice, and backjump to the latest placement in its conflict set."""
-        checkpoint()
+        check_deadline()
         failed = choices.pop()
         dead_end = failed.dead_end or self._build_dead_end(failed)
         while choices:
@@ -402,7 +402,7 @@ class StoreSearch:
         before = None
         if isinstance(goal, Fact):
             before = self._timelines[goal.key].find_version_before(goal.position)
-        return DeadEnd(goal=goal, before=before, rivals=sorted(choice.conflict_set, key=_invoke))
+        return DeadEnd(goal=goal, before=before, conflicts=sorted(choice.conflict_set, key=_invoke))
 
     def _list_options(self, goal: Goal, conflict_set: set[Write]) -> Iterator[_Placement]:
         """Yield each placement that would reach a goal, and add to `conflict_set` what rules out the others."""
@@ -414,16 +414,16 @@ class StoreSearch:
             if write.position is not None:  # it is used elsewhere
                 conflict_set.add(write)
                 continue
-            placements = self._list_placements(write, after, before, may_be_idle=write is goal)
+            placements = self._list_placements(write, after, before, may_be_noop=write is goal)
             for placement in self._put_easy_first(placements):
-                checkpoint()
-                # Of indeterminate writes that are alike, try only the latest: the others fit wherever it does.
-                signature = (self._classify(write), placement.position, placement.is_idle)
+                check_deadline()
+                # Of indeterminate writes that are equivalent, try only the latest: the others fit wherever it does.
+                signature = (self._classify(write), placement.position, placement.is_noop)
                 if signature in tried:
                     continue
-                rivals = self._list_rivals(placement)
-                conflict_set.update(rivals)
-                if not rivals:
+                conflicts = self._list_conflicts(placement)
+                conflict_set.update(conflicts)
+                if not conflicts:
                     tried.add(signature)
                     yield placement
 
@@ -448,12 +448,12 @@ class StoreSearch:
 
         # The goal is a revision. Only (goal, AT) lies between these two positions.
         after = (goal - 1, NEVER)
-        before = (goal, IDLE)
+        before = (goal, NOOP)
         change = next(iter(self._known[goal].values()))
         return self._candidates[change.key, change.state].list_between(after, before), after, before
 
     def _put_easy_first(self, placements: Iterable[_Placement]) -> Iterator[_Placement]:
-        """Hold back the placements that need further writes, since they may use up one that is needed elsewhere."""
+        """Defer the placements that need further writes, since they may use up one that is needed elsewhere."""
         hard = []
         for placement in placements:
             if all(map(self._is_reached, self._list_facts(placement))):
@@ -469,55 +469,55 @@ class StoreSearch:
         return frozenset(write.effects.items()), bisect_left(self._floating_ends, write.call.invoke)
 
     def _list_placements(
-        self, write: Write, after: Position, before: Position, *, may_be_idle: bool
+        self, write: Write, after: Position, before: Position, *, may_be_noop: bool
     ) -> Iterator[_Placement]:
         """Yield the placements strictly between two positions that the fixed writes and the streams allow."""
         after_revision, _ = after
-        lowest_cut = max(write.floor, after_revision)
-        if write.revision is not None:  # it either got that revision, or was idle at it
-            lowest_cut = max(lowest_cut, write.revision - 1)
-            before = min(before, (write.revision, IDLE + 1))
-        for index in range(bisect_left(self._cuts, lowest_cut), len(self._cuts) - 1):
-            cut = self._cuts[index]
-            if (cut, AT) >= min(before, write.ceiling):
+        lowest_boundary = max(write.floor, after_revision)
+        if write.revision is not None:  # it either got that revision, or was a no-op at it
+            lowest_boundary = max(lowest_boundary, write.revision - 1)
+            before = min(before, (write.revision, NOOP + 1))
+        for index in range(bisect_left(self._boundaries, lowest_boundary), len(self._boundaries) - 1):
+            boundary = self._boundaries[index]
+            if (boundary, AT) >= min(before, write.ceiling):
                 return
-            placements = self._list_changes_after(write, cut)
-            if may_be_idle and not write.is_change:
-                placements = self._list_idles_after(write, cut) + placements
+            placements = self._list_changes_after(write, boundary)
+            if may_be_noop and not write.is_change:
+                placements = self._list_noops_after(write, boundary) + placements
             for placement in placements:
                 if after < placement.position < before and placement.position <= write.ceiling:
                     yield placement
 
-    def _list_changes_after(self, write: Write, cut: int) -> list[_Placement]:
-        """Return the placements between this cut and the next at which a write changes the store."""
-        revision = cut + 1
+    def _list_changes_after(self, write: Write, boundary: int) -> list[_Placement]:
+        """Return the placements between this boundary and the next at which a write changes the store."""
+        revision = boundary + 1
         if revision in self._fixed_revisions or write.revision not in (None, revision):
             return []
         if write.found_nothing or self.find_incompatibility(write, revision) is not None:
             return []
         if revision in self._known:
             return [_Placement(write, (revision, AT))]
-        return [_Placement(write, position) for position in self._list_openings(cut)]
+        return [_Placement(write, position) for position in self._list_gaps(boundary)]
 
-    def _list_idles_after(self, write: Write, cut: int) -> list[_Placement]:
-        """Return the placements between this cut and the next at which a write changes nothing."""
+    def _list_noops_after(self, write: Write, boundary: int) -> list[_Placement]:
+        """Return the placements between this boundary and the next at which a write changes nothing."""
         positions: list[Position] = []
-        if write.revision in (None, cut):
-            positions.append((cut, IDLE))
-        if write.revision is None and cut + 1 not in self._known:
-            positions += self._list_openings(cut)
-        return [_Placement(write, position, is_idle=True) for position in positions]
+        if write.revision in (None, boundary):
+            positions.append((boundary, NOOP))
+        if write.revision is None and boundary + 1 not in self._known:
+            positions += self._list_gaps(boundary)
+        return [_Placement(write, position, is_noop=True) for position in positions]
 
-    def _list_openings(self, cut: int) -> list[Position]:
-        """Return the positions before, between and after the writes in the unused revisions that follow a cut.
+    def _list_gaps(self, boundary: int) -> list[Position]:
+        """Return the positions before, between and after the writes in the unused revisions that follow a boundary.
 
-        Their ranks are fractions between IDLE and IDLE + 1. With one write at rank 3/2, they are 5/4 and 7/4.
+        Their ranks are fractions between NOOP and NOOP + 1. With one write at rank 3/2, they are 5/4 and 7/4.
         """
-        placed = self._list_placed((cut, IDLE), (cut + 1, AT))
-        ranks = [rank for _, rank in map(_position, placed) if rank > IDLE]
-        return [(cut, Fraction(low + high, 2)) for low, high in pairwise([IDLE, *ranks, IDLE + 1])]
+        placed = self._list_placed((boundary, NOOP), (boundary + 1, AT))
+        ranks = [rank for _, rank in map(_position, placed) if rank > NOOP]
+        return [(boundary, Fraction(low + high, 2)) for low, high in pairwise([NOOP, *ranks, NOOP + 1])]
 
-    def _list_rivals(self, placement: _Placement) -> list[Write]:
+    def _list_conflicts(self, placement: _Placement) -> list[Write]:
         """Return placed writes that rule a placement out: by real time, or because they use up the revisions."""
         call = placement.write.call
         position = placement.position
@@ -530,14 +530,14 @@ class StoreSearch:
             if _position(write) < position:
                 return [write]
 
-        if placement.is_idle:
+        if placement.is_noop:
             return []
         revision, rank = position
         if rank == AT:
-            return self._list_placed(position, (revision, IDLE))
-        neighbours = self._list_placed((revision, IDLE), (revision + 1, AT))
-        changers = [write for write in neighbours if not write.is_idle]
-        unused_count = self._cuts[bisect_right(self._cuts, revision)] - revision
+            return self._list_placed(position, (revision, NOOP))
+        neighbours = self._list_placed((revision, NOOP), (revision + 1, AT))
+        changers = [write for write in neighbours if not write.is_noop]
+        unused_count = self._boundaries[bisect_right(self._boundaries, revision)] - revision
         return changers if len(changers) >= unused_count else []
 
     def _list_placed(self, first: Position, before: Position) -> list[Write]:
@@ -551,20 +551,20 @@ class StoreSearch:
         return frozenset(self._floating)
 
     @cached_property
-    def _cuts(self) -> list[int]:
-        """The revisions after which something changes for a floating write. All between two cuts are alike."""
-        cuts = {-1, NEVER, *self._bounds}
-        cuts.update(write.floor for write in self._floating)
+    def _boundaries(self) -> list[int]:
+        """The revisions after which something changes for a floating write. Those in between are equivalent."""
+        boundaries = {-1, NEVER, *self._bounds}
+        boundaries.update(write.floor for write in self._floating)
         acknowledged_revisions = [write.revision for write in self._writes if write.revision is not None]
         for revision in (*self._known, *acknowledged_revisions):
-            cuts.update((revision - 1, revision))
-        return sorted(cut for cut in cuts if cut >= -1)
+            boundaries.update((revision - 1, revision))
+        return sorted(boundary for boundary in boundaries if boundary >= -1)
 
     # ── placing and removing ─────────────────────────────────────────────────────────────────────────────────────────
 
     def _list_versions(self, write: Write) -> Iterator[tuple[str, KeyVersion]]:
         """Yield the versions that a placed write adds to the known changes, each with its key."""
-        if write.is_idle:
+        if write.is_noop:
             return
         position: Position = _position(write)
         revision, rank = position
@@ -574,26 +574,26 @@ class StoreSearch:
                 yield key, KeyVersion(position, effect.state, write)
 
     def _list_facts(self, placement: _Placement) -> Iterator[Fact]:
-        """Yield what the deletes of a write imply about their keys."""
-        write, position, is_idle = placement
+        """Yield the facts that the deletes of a write imply."""
+        write, position, is_noop = placement
         revision, rank = position
         if rank != AT:
-            revision += 1  # the first unused one; the others up to the next cut are alike
+            revision += 1  # the first unused one; the others up to the next boundary are equivalent
         for key, effect in write.effects.items():
             if effect.state is not ABSENT:
                 continue
             if effect.existed:
                 yield Fact(key, position, PRESENT, write)
-            elif effect.existed is False or is_idle:
+            elif effect.existed is False or is_noop:
                 yield Fact(key, position, ABSENT, write)
             elif key not in self._known.get(revision, {}) and self._is_watched(key, revision):
                 yield Fact(key, position, ABSENT, write)  # otherwise the deletion would have an event
 
     def _place(self, placement: _Placement) -> list[Goal]:
-        """Place a write, and return the facts that it adds or may disturb."""
+        """Place a write, and return the facts that it adds or may invalidate."""
         write = placement.write
         write.position = placement.position
-        write.is_idle = placement.is_idle
+        write.is_noop = placement.is_noop
         insort(self._placed_by_position, write, key=_position)
         insort(self._placed_by_invoke, write, key=_invoke)
         goals: list[Goal] = []
@@ -605,7 +605,7 @@ class StoreSearch:
             index = bisect_left(timeline.versions, version.position, key=_position)
             next_position = timeline.versions[index].position if index < len(timeline.versions) else LAST
             timeline.versions.insert(index, version)
-            # The facts up to the next version now speak about this one.
+            # The facts up to the next version now refer to this one.
             start = bisect_right(timeline.facts, version.position, key=_position)
             stop = bisect_right(timeline.facts, next_position, key=_position)
             goals += timeline.facts[start:stop]
@@ -620,7 +620,7 @@ class StoreSearch:
         del self._placed_by_position[self._placed_by_position.index(write, first_at_position)]
         del self._placed_by_invoke[bisect_left(self._placed_by_invoke, write.call.invoke, key=_invoke)]
         write.position = None
-        write.is_idle = False
+        write.is_noop = False
 
 
 def _remove_from(items: list[Any], write: Write) -> None:

@@ -25,7 +25,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from splitbrain.base.deadline import checkpoint, with_checkpoints
+from splitbrain.base.deadline import check_deadline, with_deadline_checks
 from splitbrain.base.errors import HistoryError
 from splitbrain.base.memory import gc_paused
 from splitbrain.base.words import format_count
@@ -38,7 +38,7 @@ from splitbrain.checkers.core.wording import format_plain, format_value
 from splitbrain.checkers.delivery.store import (
     ABSENT,
     AT,
-    IDLE,
+    NOOP,
     PRESENT,
     Change,
     DeadEnd,
@@ -53,7 +53,7 @@ from splitbrain.history.op import FINAL_READS, process_name
 from splitbrain.history.operations import FAIL, NEVER
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
-RIVALS_MAX: Final = 3
+CONFLICTS_SHOWN_MAX: Final = 3
 """How many of the floating writes that contribute to an anomaly are shown."""
 _WRITES: Final = ("put", "delete", "txn")
 _PREVIOUS_VALUE: Final = 4
@@ -216,8 +216,8 @@ class WatchConsistency:
             f"{format_count(stream_count, 'stream')} delivered {format_count(event_count, 'event')}; "
             "none was lost, duplicated or reordered, and one order of the writes explains them all."
         )
-        if analysis.old_reads:
-            summary += f" It also explains {format_count(len(analysis.old_reads), 'historical read')}."
+        if analysis.historical_reads:
+            summary += f" It also explains {format_count(len(analysis.historical_reads), 'historical read')}."
         why_inconclusive = analysis.describe_lag()
         if not why_inconclusive and not event_count:
             why_inconclusive = "no stream delivered an event."
@@ -234,7 +234,7 @@ class _RevisionSeen(NamedTuple):
 
 @dataclass
 class _StreamState:
-    """What one stream watches, and what it delivered.
+    """The filter and the delivered events of one stream.
 
     Attributes:
         watch: The call that opened it.
@@ -257,7 +257,7 @@ class _StreamState:
             return self.start - 1
         return max(self.start - 1, self.progress[-1])
 
-    def wants(self, key: str) -> bool:
+    def matches(self, key: str) -> bool:
         request = self.watch.argument
         if "key" in request:
             return bool(key == request["key"])
@@ -268,8 +268,8 @@ class _StreamState:
         return self.batches[bisect_left(self.progress, revision)]
 
 
-def _list_steps(call: Call) -> list[Any]:
-    """Return the steps of a write: ["put", key, value], ["delete", key], or ["delete", key, whether it existed]."""
+def _list_micro_ops(call: Call) -> list[Any]:
+    """Return the micro-ops of a write: ["put", key, value], ["delete", key], or ["delete", key, whether it existed]."""
     if call.f == "txn":
         return list(call.result if call.ok else call.argument)
     if not isinstance(call.key, str):
@@ -285,7 +285,7 @@ class _WatchAnalysis:
     Attributes:
         anomalies: By name, and by the invocation of the stream or write that they are about.
         known: The changes in the responses to writes and in streams, by revision and key.
-        old_reads: What the reads of old revisions found.
+        historical_reads: The results of reads at past revisions.
         execution: The certificate, if there is no anomaly.
     """
 
@@ -302,8 +302,8 @@ class _WatchAnalysis:
         self._write_at: dict[int, Write] = {}  # by revision, the write that was acknowledged with it
         self._revisions_seen: list[_RevisionSeen] = []
         self._records: list[_RevisionSeen] = []  # each new highest revision, by completion
-        self._facts: dict[tuple[Change, Token], Fact] = {}  # what events report about the state before them, once each
-        self.old_reads: list[Fact] = []
+        self._facts: dict[tuple[Change, Token], Fact] = {}  # the distinct previous states that events report
+        self.historical_reads: list[Fact] = []
         self._changes_by_key: defaultdict[str | None, list[Change]] = defaultdict(list)  # in order; None has them all
         self._watchers_by_key: dict[str, list[tuple[int, _StreamState]]] = {}  # a cache of `_list_watchers`
 
@@ -316,7 +316,7 @@ class _WatchAnalysis:
                 self._changes_by_key[None].append(change)
                 self._changes_by_key[change.key].append(change)
         for stream in self.streams:
-            checkpoint()
+            check_deadline()
             self._check_complete(stream)
         self._check_real_time()
         if not self.anomalies:
@@ -379,20 +379,20 @@ class _WatchAnalysis:
             if call.f in _WRITES:
                 self._note_write(call, revision)
             elif call.f == "read-at" and call.ok:
-                self._note_old_read(call)
+                self._note_historical_read(call)
             elif call.f in ("watch", "events"):
                 self._note_stream_call(call, revision, open_streams)
                 if call.invoke > self._final_phase:
                     self._final_streams[call.process] = open_streams.get(call.process)
 
-    def _note_old_read(self, call: Call) -> None:
+    def _note_historical_read(self, call: Call) -> None:
         """Record that the store had reached the revision, and what the key held once that revision was made."""
         if not isinstance(call.key, str):
             raise HistoryError(f"the read-at of event {call.invoke} needs a string as its key.")
         revision = call.argument
         state = to_token(call.result)
         source = Change(call.key, call.result, state, revision, call)
-        self.old_reads.append(Fact(call.key, (revision, IDLE), state, source, call.result))
+        self.historical_reads.append(Fact(call.key, (revision, NOOP), state, source, call.result))
         self._revisions_seen.append(_RevisionSeen(revision, call))
 
     def _note_stream_call(self, call: Call, revision: int | None, open_streams: dict[Any, _StreamState]) -> None:
@@ -419,13 +419,13 @@ class _WatchAnalysis:
             return
         effects: dict[str, KeyEffect] = {}
         values = {}
-        for kind, key, *rest in _list_steps(call):
+        for kind, key, *rest in _list_micro_ops(call):
             if kind == "put":
                 effects[key] = KeyEffect(to_token(rest[0]))
                 values[key] = rest[0]
             elif call.ok and rest and key not in effects:
                 effects[key] = KeyEffect(ABSENT, existed=rest[0])
-            else:  # no response, or one about an earlier step of this transaction
+            else:  # no response, or one about an earlier micro-op of this transaction
                 effects[key] = KeyEffect(ABSENT)
         write = Write(call, effects, revision)
         self._writes.append(write)
@@ -443,8 +443,8 @@ class _WatchAnalysis:
             for change in changes:
                 self.known[revision].setdefault(change.key, change)
         elif write.found_nothing:
-            write.position = (revision, IDLE)
-            write.is_idle = True
+            write.position = (revision, NOOP)
+            write.is_noop = True
 
     def _learn(self, stream: _StreamState, change: Change) -> Change:
         """Compare an event with what is known of its revision, and return the known change."""
@@ -474,21 +474,21 @@ class _WatchAnalysis:
                 self._records.append(seen)
         self._revisions_seen.clear()  # it is as long as the history, and the search needs the memory
         record_ends = [record.call.response for record in self._records]
-        for write in with_checkpoints(self._writes):
+        for write in with_deadline_checks(self._writes):
             earlier_count = bisect_left(record_ends, write.call.invoke)
             if not earlier_count:
                 continue
             write.floor = self._records[earlier_count - 1].revision
             if write.revision is None or write.revision > write.floor:
                 continue
-            if write.revision < write.floor or write.is_change:  # only an idle write may stay at the floor
+            if write.revision < write.floor or write.is_change:  # only a no-op write may stay at the floor
                 self._report_going_back(write, write.revision, write.call, f"got revision {write.revision} for a write")
 
     def _report_going_back(self, write: Write, revision: int, culprit: Call, opening: str) -> None:
-        observer = self._records[bisect_left(self._records, write.floor, key=_revision)].call
-        observer_name = process_name(observer.process)
-        sentence = f"{opening} that began after {observer_name} had already seen revision {write.floor}"
-        others = [write.call, observer]
+        earlier_call = self._records[bisect_left(self._records, write.floor, key=_revision)].call
+        earlier_process = process_name(earlier_call.process)
+        sentence = f"{opening} that began after {earlier_process} had already seen revision {write.floor}"
+        others = [write.call, earlier_call]
         self._report("revision-goes-back", culprit, sentence, key=None, revision=revision, others=others)
 
     # ── what each stream delivered ───────────────────────────────────────────────────────────────────────────────────
@@ -498,12 +498,12 @@ class _WatchAnalysis:
         # The highest revision so far among the events, and among the bookmarks.
         newest = _RevisionSeen(-NEVER, stream.watch)
         bookmark = newest
-        wants = cache(stream.wants)
+        matches = cache(stream.matches)
 
         def report(name: str, change: Change, problem: str, other: Call) -> None:
             self._report_change(name, change, f"got {change}, {problem}", [other], stream)
 
-        for call in with_checkpoints(stream.batches):
+        for call in with_deadline_checks(stream.batches):
             for response in call.result:
                 if isinstance(response, int):
                     new_bookmark = _RevisionSeen(response, call)
@@ -515,7 +515,7 @@ class _WatchAnalysis:
                     change = _parse_event(event, call)
                     revision = change.revision
                     known = self._learn(stream, change)
-                    if revision < stream.start or not wants(change.key):
+                    if revision < stream.start or not matches(change.key):
                         report("wrong-filter", change, "which it was not watching", call)
                     elif known in stream.delivered:
                         report("repeated-event", change, "which it had already received", stream.delivered[known])
@@ -563,7 +563,7 @@ class _WatchAnalysis:
         start = bisect_left(changes, first, key=_revision)
         stop = bisect_right(changes, last, key=_revision)
         undelivered = filterfalse(stream.delivered.__contains__, changes[start:stop])
-        return [change for change in undelivered if stream.wants(change.key)]
+        return [change for change in undelivered if stream.matches(change.key)]
 
     def _check_complete(self, stream: _StreamState) -> None:
         """Report missing changes. Those before the first event of a resumed stream are a gap; the others are lost."""
@@ -601,7 +601,7 @@ class _WatchAnalysis:
 
     def _list_watchers(self, key: str) -> list[tuple[int, _StreamState]]:
         """Return the starts of a key's streams in order, each with the furthest-reaching stream started by then."""
-        streams = [stream for stream in self.streams if stream.wants(key)]
+        streams = [stream for stream in self.streams if stream.matches(key)]
         watchers = []
         furthest = None
         for stream in sorted(streams, key=attrgetter("start")):
@@ -614,11 +614,11 @@ class _WatchAnalysis:
 
     def _search(self) -> None:
         bounds = [bound for stream in self.streams for bound in (stream.start - 1, stream.reached)]
-        bounds += [fact.position[0] for fact in self.old_reads]
+        bounds += [fact.position[0] for fact in self.historical_reads]
         store = StoreSearch(
             writes=self._writes,
             known=self.known,
-            facts=[*self._facts.values(), *self.old_reads],
+            facts=[*self._facts.values(), *self.historical_reads],
             is_watched=lambda key, revision: self._find_watcher(key, revision) is not None,
             bounds=bounds,
         )
@@ -636,9 +636,9 @@ class _WatchAnalysis:
         """Describe why no write can have received the revision of an event."""
         changes = self.known[revision]
         change = self._get_any_change(revision)
-        if dead_end.rivals:
+        if dead_end.conflicts:
             sentence = f"got {change}, but each write that can have made it is needed at another revision"
-            self._report_change("invented-event", change, sentence, _list_rivals(dead_end))
+            self._report_change("invented-event", change, sentence, _list_conflicts(dead_end))
             return
 
         # A floating write could have made the change, but something else about it does not fit.
@@ -659,13 +659,13 @@ class _WatchAnalysis:
                 return
 
         # Otherwise every write that requests the change has another revision, began too late, or failed.
-        matching = [write.call for write in self._writes if _asks_for(write.call, change)]
+        matching = [write.call for write in self._writes if _requests_change(write.call, change)]
         begun = [call for call in matching if call.invoke < change.call.response]
         if begun:
             sentence = f"got {change}, but the response to every such write rules out that revision"
             self._report_change("divergent-event", change, sentence, begun[-1:])
             return
-        failed = [call for call in self._failed_writes if _asks_for(call, change)]
+        failed = [call for call in self._failed_writes if _requests_change(call, change)]
         sentence = f"got {change}, but no such write had happened"
         self._report_change("invented-event", change, sentence, (failed + matching)[:1])
 
@@ -692,7 +692,7 @@ class _WatchAnalysis:
         """Report an acknowledged write that fits no revision."""
         sentence = "had a write acknowledged, but the streams and the other writes leave no revision for it"
         key = next(iter(write.effects), None)
-        others = _list_rivals(dead_end)
+        others = _list_conflicts(dead_end)
         self._report("missing-event", write.call, sentence, key=key, revision=write.floor, others=others)
 
     def _report_fact(self, fact: Fact, dead_end: DeadEnd) -> None:
@@ -702,20 +702,20 @@ class _WatchAnalysis:
         source = fact.source
         revision, rank = fact.position
         previous_call = version.source.call if version.source else None
-        others = [previous_call, *_list_rivals(dead_end)]
-        truth = _describe_version(version)
+        others = [previous_call, *_list_conflicts(dead_end)]
+        actual_state = _describe_version(version)
         key = format_plain(fact.key)
         stream = None
         if fact.state is PRESENT:
             name = "resurrected-key"
             action = f"got {source}" if isinstance(source, Change) else f"deleted {key} and was told that it existed"
-            sentence = f"{action}, but {truth}, and no put can have come in between"
+            sentence = f"{action}, but {actual_state}, and no put can have come in between"
         elif source.call.f == "read-at":
             name = "wrong-old-value"
-            sentence = f"read {key} as of revision {revision} and got {format_value(fact.value)}, but {truth}"
+            sentence = f"read {key} as of revision {revision} and got {format_value(fact.value)}, but {actual_state}"
         elif isinstance(source, Change):
             name = "wrong-previous"
-            sentence = f"got {source} with the previous value {format_value(fact.value)}, but {truth}"
+            sentence = f"got {source} with the previous value {format_value(fact.value)}, but {actual_state}"
             hidden = self._find_hidden_write(fact)
             if hidden:
                 stream = self._find_watcher_between(version, fact)
@@ -729,7 +729,9 @@ class _WatchAnalysis:
             return
         else:
             name = "vanished-key"
-            sentence = f"tried to delete {key} and found no such key, but {truth}, and no deletion can have followed"
+            sentence = (
+                f"tried to delete {key} and found no such key, but {actual_state}, and no deletion can have followed"
+            )
         self._report(name, source.call, sentence, key=fact.key, revision=revision, others=others, stream=stream)
 
     def _find_watcher_between(self, version: KeyVersion, fact: Fact) -> _StreamState | None:
@@ -764,17 +766,17 @@ def _parse_event(event: list[Any], call: Call) -> Change:
     return Change(key, None, ABSENT, revision, call)
 
 
-def _asks_for(call: Call, change: Change) -> bool:
+def _requests_change(call: Call, change: Change) -> bool:
     """Whether a write requests this change."""
-    for kind, key, *rest in _list_steps(call):
+    for kind, key, *rest in _list_micro_ops(call):
         state = to_token(rest[0]) if kind == "put" else ABSENT
         if key == change.key and state == change.state:
             return True
     return False
 
 
-def _list_rivals(dead_end: DeadEnd) -> list[Call]:
-    return [write.call for write in dead_end.rivals[-RIVALS_MAX:]]
+def _list_conflicts(dead_end: DeadEnd) -> list[Call]:
+    return [write.call for write in dead_end.conflicts[-CONFLICTS_SHOWN_MAX:]]
 
 
 def _describe_version(version: KeyVersion) -> str:

@@ -35,7 +35,7 @@ loses none. So a read does not count if the history shows that it lagged:
     write 17 → ok   read on the leader: 12            write 23 → ok          17 is missed: it is never read again
 
 A node counts as the leader if it has acknowledged a write, and since that began no other node has acknowledged one, and
-no fault has begun or ended. A read that names no node counts as a read from the leader. But if followers forward
+no fault has begun or ended. A read without a node counts as a read from the leader. But if followers forward
 writes, an acknowledgement does not identify the leader. That is assumed if, outside faults, the acknowledging node
 changed at least ten times, and at every fifth write or more.
 
@@ -51,22 +51,22 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, Literal, NamedTuple
 
-from splitbrain.base.deadline import with_checkpoints
+from splitbrain.base.deadline import with_deadline_checks
 from splitbrain.checkers.certificates.durability import verify_durability
 from splitbrain.checkers.core.examples import EXAMPLES_MAX, group_by_name
 from splitbrain.checkers.core.json_values import Token, to_token
 from splitbrain.checkers.core.protocol import REGISTER_MODELS, Budget, CheckerInfo
 from splitbrain.checkers.core.wording import format_key, format_plain, format_version
-from splitbrain.checkers.durability.missed_writes import KeyAccess, MissedWrite, MissedWrites, Observation, Rank
+from splitbrain.checkers.durability.missed_writes import KeyAccess, MissedWrite, MissedWrites, Rank, ValueRead
 from splitbrain.history import History, Operations
 from splitbrain.history.faults import fault_windows
-from splitbrain.history.op import FINAL_READS, OBSERVATIONS, READS_CUT, Version
+from splitbrain.history.op import FINAL_READS, FINAL_READS_TIMED_OUT, OBSERVATIONS, Version
 from splitbrain.history.operations import FAIL, INFO, NEVER, OK
 from splitbrain.verdicts.verdict import MISSED_WRITES, Anomaly, Verdict
 
 KEYS_NAMED_MAX: Final = 5
 
-# The values of `KeyAccess.reads`.
+# The values of `KeyAccess.is_read`.
 _READ: Final = True
 _WRITE: Final = False
 
@@ -81,7 +81,7 @@ class LostWrite(NamedTuple):
     """
 
     write: KeyAccess
-    by: str
+    evidence: str
     final: KeyAccess
     garbage: Garbage
 
@@ -112,11 +112,13 @@ class Durability:
             reason = "no write was acknowledged."
             return Verdict(checker=name, answer="unknown", summary="Nothing was written.", reason=reason)
 
-        start, why_none = _find_final_reads(history)
+        start, missing_reason = _find_final_reads(history)
         finder = _LossFinder(history=history, name=name, keys=written_keys, start=start)
-        if why_none:
+        if missing_reason:
             summary = "There is no final read of what was written."
-            return Verdict(checker=name, answer="unknown", summary=summary, counts=finder.count(), reason=why_none)
+            return Verdict(
+                checker=name, answer="unknown", summary=summary, counts=finder.count(), reason=missing_reason
+            )
         return finder.check(budget)
 
 
@@ -144,29 +146,29 @@ class _KeyHistory:
             return _get_version(read)
         return (0, self.written_by.get(read.token, NEVER))
 
-    def list_observations(self) -> list[Observation]:
-        """List what reads returned, and what successful compare-and-sets replaced."""
+    def list_value_reads(self) -> list[ValueRead]:
+        """List the values that reads returned or successful compare-and-sets replaced."""
         newest_version_of: dict[Token, Version] = {}
         if self.is_versioned:
             for access in self.accesses:
                 if access.status == OK:
                     version = _get_version(access)
                     newest_version_of[access.token] = max(version, newest_version_of.get(access.token, version))
-        observations = []
+        value_reads = []
         for access in self.accesses:
-            if access.reads:
-                observations.append(Observation(access, access.token, self.rank_read(access)))
-            for token in access.before:
+            if access.is_read:
+                value_reads.append(ValueRead(access, access.token, self.rank_read(access)))
+            for token in access.replaced:
                 if self.is_versioned:
                     rank = newest_version_of.get(token, (NEVER, NEVER))
                 else:
                     rank = (0, self.written_by.get(token, NEVER))
-                observations.append(Observation(access, token, rank))
-        return observations
+                value_reads.append(ValueRead(access, token, rank))
+        return value_reads
 
     def drop_garbage(self, reads: Sequence[KeyAccess]) -> list[KeyAccess]:
         """Leave out the reads of values that no operation tried to write."""
-        known = {self.initial, *(access.token for access in self.accesses if not access.reads)}
+        known = {self.initial, *(access.token for access in self.accesses if not access.is_read)}
         return [read for read in reads if read.token in known]
 
     def find_verified(self, final_reads: Sequence[KeyAccess]) -> list[KeyAccess]:
@@ -174,7 +176,7 @@ class _KeyHistory:
         if self.is_versioned:
             versions = {read.version for read in final_reads}
             return [write for write in self.writes if write.version in versions]
-        write_counts = Counter(access.token for access in self.accesses if not access.reads and access.status != FAIL)
+        write_counts = Counter(access.token for access in self.accesses if not access.is_read and access.status != FAIL)
         returned = {read.token for read in final_reads} - {self.initial}
         return [write for write in self.writes if write.token in returned and write_counts[write.token] == 1]
 
@@ -205,23 +207,23 @@ class _LossFinder:
     def check(self, budget: Budget) -> Verdict:
         operations = self.history.operations
         initial = to_token(self.history.header.initial)
-        were_reads_cut_short = any(op.f == READS_CUT for op in self.history.fault_events)
+        did_reads_time_out = any(op.f == FINAL_READS_TIMED_OUT for op in self.history.fault_events)
         keys_tried_at_end = set(operations.key[operations.invoke >= self.start].tolist())
         search = MissedWrites(self.history, self.start)
         for done_count, (code, accesses) in enumerate(self.keys.items()):
             if budget.spent():
                 return self._build_verdict(timeout=f"the time ran out after {done_count} of {len(self.keys)} keys")
             key = _KeyHistory(accesses, initial)
-            final_reads = [access for access in accesses if access.reads and access.invoke >= self.start]
+            final_reads = [access for access in accesses if access.is_read and access.invoke >= self.start]
             lost: set[int] = set()
             if final_reads:
                 lost = self._check_key(operations.keys[code], key, final_reads)
             else:
                 self.unread += len(key.writes)
-                if code in keys_tried_at_end or not were_reads_cut_short:
+                if code in keys_tried_at_end or not did_reads_time_out:
                     self.undecided.append(operations.keys[code])
             other_writes = [(write, key.rank_write(write)) for write in key.writes if write.invoke not in lost]
-            search.add_key(other_writes, key.list_observations())
+            search.add_key(other_writes, key.list_value_reads())
         self.missed = search.list_missed()
         return self._build_verdict()
 
@@ -241,16 +243,20 @@ class _LossFinder:
 
     def _check_key(self, name: Any, key: _KeyHistory, final_reads: Sequence[KeyAccess]) -> set[int]:
         """Count the verified and the lost writes of a key. Returns the invocations of the lost ones."""
-        sound_reads = key.drop_garbage(final_reads)
-        is_garbled = not sound_reads
-        newest_read = max(sound_reads or final_reads, key=key.rank_read)
-        by = "versions" if key.is_versioned else "real-time"
-        self.certificate.append({"key": name, "by": by, "final": newest_read.invoke})
+        plausible_reads = key.drop_garbage(final_reads)
+        is_all_garbage = not plausible_reads
+        newest_read = max(plausible_reads or final_reads, key=key.rank_read)
+        evidence = "versions" if key.is_versioned else "real-time"
+        self.certificate.append({"key": name, "by": evidence, "final": newest_read.invoke})
         self.verified += len(key.find_verified(final_reads))
         newest_rank = key.rank_read(newest_read)
-        lost = key.writes[-1:] if is_garbled else [write for write in key.writes if key.rank_write(write) > newest_rank]
-        garbage: Garbage = "all" if is_garbled else "some" if len(sound_reads) < len(final_reads) else "none"
-        self.lost += [LostWrite(write=write, by=by, final=newest_read, garbage=garbage) for write in lost]
+        lost = (
+            key.writes[-1:]
+            if is_all_garbage
+            else [write for write in key.writes if key.rank_write(write) > newest_rank]
+        )
+        garbage: Garbage = "all" if is_all_garbage else "some" if len(plausible_reads) < len(final_reads) else "none"
+        self.lost += [LostWrite(write=write, evidence=evidence, final=newest_read, garbage=garbage) for write in lost]
         return {write.invoke for write in lost}
 
     def _build_verdict(self, timeout: str = "") -> Verdict:
@@ -266,17 +272,19 @@ class _LossFinder:
             reason = timeout or self._describe_undecided()
             reason += f"; keys decided, with nothing lost: {len(self.certificate)} of {counts['keys']}."
             return Verdict(checker=self.name, answer="unknown", summary=summary, counts=counts, reason=reason)
-        summary = f"No loss found; {self.verified:,} of {counts['acknowledged_writes']:,} writes were verified."
+        acknowledged = counts["acknowledged_writes"]
+        summary = f"No loss found; final reads confirm {self.verified:,} of {acknowledged:,} writes."
+        if self.verified + self.unread < acknowledged:
+            summary = f"{summary.removesuffix('.')} (the others were overwritten)."
         if self.unread:
             summary += f" There was no time to read back {self.unread:,}."
         certificate = {"keys": self.certificate}
         return Verdict(checker=self.name, answer="valid", summary=summary, counts=counts, certificate=certificate)
 
     def _report_losses(self, counts: dict[str, int]) -> Verdict:
-        verb = "was" if self.verified == 1 else "were"
         summary = (
             f"{len(self.lost):,} of {counts['acknowledged_writes']:,} acknowledged writes were lost; "
-            f"{self.verified:,} {verb} verified."
+            f"final reads confirm {self.verified:,}."
         )
         if counts["lost_is_lower_bound"]:
             summary = f"At least {summary}"
@@ -318,7 +326,7 @@ def _parse_accesses(history: History) -> dict[int, list[KeyAccess]]:
     rows = zip(*(column.tolist() for column in columns), strict=True)
     accesses = defaultdict[int, list[KeyAccess]](list)
     # This loop runs once per operation, so it builds its records by position.
-    for row, fields in enumerate(with_checkpoints(rows)):
+    for row, fields in enumerate(with_deadline_checks(rows)):
         key, f_code, status, argument_code, result_code, invoke, response, generation, log_index = fields
         f = operations.fs[f_code]
         argument = values[argument_code]
@@ -335,13 +343,15 @@ def _parse_accesses(history: History) -> dict[int, list[KeyAccess]]:
                 current = result[2]
                 accesses[key].append(KeyAccess(row, invoke, response, version, _READ, OK, current, to_token(current)))
             expected, new = argument
-            before = (to_token(expected),) if status == OK else ()
-            accesses[key].append(KeyAccess(row, invoke, response, version, _WRITE, status, new, to_token(new), before))
+            replaced = (to_token(expected),) if status == OK else ()
+            accesses[key].append(
+                KeyAccess(row, invoke, response, version, _WRITE, status, new, to_token(new), replaced)
+            )
     return accesses
 
 
 def _find_final_reads(history: History) -> tuple[int, str]:
-    """Return (the event from which on reads are final, ""), or (0, why there are no final reads)."""
+    """Return (the first event of the final reads, ""), or (0, why there are no final reads)."""
     if history.truncated:
         return 0, "the history is truncated, so its final reads are incomplete."
     unhealed = [window.id for window in fault_windows(history.fault_events) if window.stop_index is None]
@@ -353,7 +363,7 @@ def _find_final_reads(history: History) -> tuple[int, str]:
     may_write = operations.f != read_code
     write_events = (operations.invoke[may_write], operations.completion[may_write])
     last_write = max(int(events.max(initial=-1)) for events in write_events)
-    fault_events = [op for op in history.fault_events if op.f != READS_CUT and op.f not in OBSERVATIONS]
+    fault_events = [op for op in history.fault_events if op.f != FINAL_READS_TIMED_OUT and op.f not in OBSERVATIONS]
     last_fault_event = max((op.index for op in fault_events), default=-1)
     start = max(last_write, last_fault_event) + 1
 
@@ -363,13 +373,13 @@ def _find_final_reads(history: History) -> tuple[int, str]:
     written_keys = set(operations.key[may_write & (operations.status == OK)].tolist())
     unread_keys = written_keys - set(operations.key[operations.invoke >= start].tolist())
     if unread_keys:
-        share = f"{len(unread_keys)} of {len(written_keys)}"
-        return 0, f"{share} keys were never read after the last write and the last fault."
+        fraction = f"{len(unread_keys)} of {len(written_keys)}"
+        return 0, f"{fraction} keys were never read after the last write and the last fault."
     return start, ""
 
 
 def _is_acknowledged(access: KeyAccess) -> bool:
-    return not access.reads and access.status == OK
+    return not access.is_read and access.status == OK
 
 
 def _are_versions_consistent(accesses: Sequence[KeyAccess]) -> bool:
@@ -380,7 +390,7 @@ def _are_versions_consistent(accesses: Sequence[KeyAccess]) -> bool:
     """
     pairs = {(access.version, access.token) for access in accesses if access.status == OK}
     versions = {version for version, _ in pairs}
-    writes = [access for access in accesses if not access.reads and access.status != FAIL]
+    writes = [access for access in accesses if not access.is_read and access.status != FAIL]
     written_versions = [write.version for write in writes if write.version is not None]
     is_shared_by_values = len(versions) < len(pairs)
     is_shared_by_writes = len(set(written_versions)) < len(written_versions)
@@ -399,12 +409,12 @@ def _find_write_deadlines(accesses: Sequence[KeyAccess], initial: Token) -> dict
     """
     writers: dict[Token, list[KeyAccess]] = {}
     for access in accesses:
-        if not access.reads and access.status != FAIL:
+        if not access.is_read and access.status != FAIL:
             writers.setdefault(access.token, []).append(access)
     written_by = {token: max(write.response for write in writes) for token, writes in writers.items()}
     written_by.setdefault(initial, -1)
     for access in accesses:
-        seen_tokens = (access.token,) if access.reads else access.before
+        seen_tokens = (access.token,) if access.is_read else access.replaced
         for token in seen_tokens:
             candidates = writers.get(token, ())
             if len(candidates) == 1 and token != initial and candidates[0].invoke < access.response:
@@ -413,7 +423,7 @@ def _find_write_deadlines(accesses: Sequence[KeyAccess], initial: Token) -> dict
 
 
 def _versions_follow_real_time(accesses: Sequence[KeyAccess], written_by: dict[Token, int]) -> bool:
-    """Whether versions grow along real time: what had certainly been written before a write was invoked is older."""
+    """Whether versions respect real time: a write is newer than every value written before its invocation."""
     proofs = deque(sorted(_list_proven_versions(accesses, written_by)))
     newest = (-1, -1)  # the highest version that was proven before the current write began
     for invoke, version in sorted(_list_written_versions(accesses)):
@@ -437,7 +447,7 @@ def _list_proven_versions(accesses: Sequence[KeyAccess], written_by: dict[Token,
             versions_of.setdefault(access.token, set()).add(version)
             yield access.response, version
     for access in accesses:
-        for token in access.before:
+        for token in access.replaced:
             versions = versions_of.get(token, set())
             if len(versions) == 1:
                 [version] = versions
@@ -452,10 +462,10 @@ def _list_written_versions(accesses: Sequence[KeyAccess]) -> Iterator[tuple[int,
         if _is_acknowledged(access):
             acknowledged.add(_get_version(access))
             yield access.invoke, _get_version(access)
-        elif not access.reads and access.status == INFO:
+        elif not access.is_read and access.status == INFO:
             indeterminate_starts.setdefault(access.token, access.invoke)
     for access in accesses:
-        if access.reads and access.token in indeterminate_starts and access.version not in acknowledged:
+        if access.is_read and access.token in indeterminate_starts and access.version not in acknowledged:
             yield indeterminate_starts[access.token], _get_version(access)
 
 
@@ -497,7 +507,7 @@ def _describe_loss(operations: Operations, loss: LostWrite) -> Anomaly:
         ops=(write.invoke, final.invoke),
         culprit=final.invoke,
         rule="lost-write",
-        certificate={"write": write.invoke, "final": final.invoke, "by": loss.by},
+        certificate={"write": write.invoke, "final": final.invoke, "by": loss.evidence},
     )
 
 

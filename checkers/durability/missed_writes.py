@@ -24,7 +24,7 @@ Leadership = tuple[int, int]
 """(the code of the leader, the invocation of the latest write that identifies it as the leader)."""
 NO_LEADER: Final[Leadership] = (-1, -1)
 CHANGES_MIN: Final = 10
-CHANGES_SHARE_MIN: Final = 0.2
+CHANGES_FRACTION_MIN: Final = 0.2
 """If the acknowledging node changes this often outside faults, in number and per write, followers forward writes."""
 
 
@@ -35,23 +35,23 @@ class KeyAccess(NamedTuple):
         row: The operation's row in `Operations`.
         invoke, response: Event indices; `response` is NEVER for an indeterminate write.
         status: OK, FAIL or INFO. A read is always OK.
-        reads: True for a read, False for a write.
+        is_read: True for a read, False for a write.
         value, token: The value that was read or written, and its hashable form.
-        before: For a successful compare-and-set, the token of the value that it replaced.
+        replaced: For a successful compare-and-set, the token of the value that it replaced.
     """
 
     row: int
     invoke: int
     response: int
     version: Version | None
-    reads: bool
+    is_read: bool
     status: int
     value: Any
     token: Token
-    before: tuple[Token, ...] = ()
+    replaced: tuple[Token, ...] = ()
 
 
-class Observation(NamedTuple):
+class ValueRead(NamedTuple):
     """A value that a read returned, or that a successful compare-and-set replaced."""
 
     access: KeyAccess
@@ -63,11 +63,11 @@ class MissedWrite(NamedTuple):
     """A write, and an operation that found an older value after it."""
 
     write: KeyAccess
-    by: KeyAccess
+    missed_by: KeyAccess
 
 
 class MissedWrites:
-    """Collects the missed writes key by key. Reads from event `start` on are final: they see writes, and miss none."""
+    """Collects the missed writes key by key. Reads from event `start` on are final, and never count as misses."""
 
     def __init__(self, history: History, start: int) -> None:
         self._history = history
@@ -76,23 +76,23 @@ class MissedWrites:
         self._missed_by_leader: list[MissedWrite] = []
         self._missed_by_others: list[MissedWrite] = []
 
-    def add_key(self, writes: Sequence[tuple[KeyAccess, Rank]], observations: Sequence[Observation]) -> None:
+    def add_key(self, writes: Sequence[tuple[KeyAccess, Rank]], value_reads: Sequence[ValueRead]) -> None:
         """Search one key.
 
         Args:
             writes: Its acknowledged writes that are not known to be lost, with their ranks.
-            observations: In the order of their invocations.
+            value_reads: In the order of their invocations.
         """
         last_seen: dict[Token, int] = {}
-        for observation in observations:
-            last_seen[observation.token] = max(last_seen.get(observation.token, -1), observation.access.response)
-        stale = self._find_unexplained_stale(writes, observations, last_seen)
+        for value_read in value_reads:
+            last_seen[value_read.token] = max(last_seen.get(value_read.token, -1), value_read.access.response)
+        stale = self._find_unexplained_stale(writes, value_reads, last_seen)
         if not stale:
             return
 
-        stale_anywhere = _OldestObservations(stale)
-        stale_on_leader = _OldestObservations(
-            [observation for observation in stale if self._is_by_leader(observation.access)]
+        stale_anywhere = _OldestValueReads(stale)
+        stale_on_leader = _OldestValueReads(
+            [value_read for value_read in stale if self._is_by_leader(value_read.access)]
         )
         for write, rank in writes:
             seen_until = last_seen.get(write.token, -1)
@@ -100,10 +100,10 @@ class MissedWrites:
             on_leader = stale_on_leader.find_below(rank, after=max(write.response, seen_until))
             anywhere = stale_anywhere.find_below(rank, after=write.response)
             if on_leader is not None:
-                self._missed_by_leader.append(MissedWrite(write=write, by=on_leader.access))
+                self._missed_by_leader.append(MissedWrite(write=write, missed_by=on_leader.access))
             elif anywhere is not None and was_never_seen:
-                self._missed_by_others.append(MissedWrite(write=write, by=anywhere.access))
-                self._reads_lag |= self._admits_lag(anywhere.access, write)
+                self._missed_by_others.append(MissedWrite(write=write, missed_by=anywhere.access))
+                self._reads_lag |= self._reports_lag(anywhere.access, write)
 
     def list_missed(self) -> list[MissedWrite]:
         """List the missed writes of all keys, the earliest first. If reads lag, only the leader's reads count."""
@@ -113,8 +113,8 @@ class MissedWrites:
         return sorted(missed, key=lambda miss: miss.write.invoke)
 
     def _find_unexplained_stale(
-        self, writes: Sequence[tuple[KeyAccess, Rank]], observations: Sequence[Observation], last_seen: dict[Token, int]
-    ) -> list[Observation]:
+        self, writes: Sequence[tuple[KeyAccess, Rank]], value_reads: Sequence[ValueRead], last_seen: dict[Token, int]
+    ) -> list[ValueRead]:
         """Find the stale reads that lag cannot explain. A read lagged if a write that it missed was seen later."""
         by_response = deque(sorted(writes, key=lambda pair: pair[0].response))
         # Invariant, over the writes that were acknowledged before the current observation began: `newest` is their
@@ -122,8 +122,8 @@ class MissedWrites:
         newest: Rank = (-1, -1)
         heap: list[tuple[Rank, int]] = []  # (negated rank, the event at which the write was last seen)
         unexplained = []
-        for observation in observations:
-            now = observation.access.invoke
+        for value_read in value_reads:
+            now = value_read.access.invoke
             if now >= self._start:
                 break
             while by_response and by_response[0][0].response < now:
@@ -133,14 +133,14 @@ class MissedWrites:
             while heap and heap[0][1] < now:
                 heapq.heappop(heap)
 
-            missed_a_write_seen_later = heap and _negate(heap[0][0]) > observation.rank
+            missed_a_write_seen_later = heap and _negate(heap[0][0]) > value_read.rank
             if missed_a_write_seen_later:
                 self._reads_lag = True
-            elif newest > observation.rank:
-                unexplained.append(observation)
+            elif newest > value_read.rank:
+                unexplained.append(value_read)
         return unexplained
 
-    def _admits_lag(self, read: KeyAccess, write: KeyAccess) -> bool:
+    def _reports_lag(self, read: KeyAccess, write: KeyAccess) -> bool:
         """Whether the node reported that it had not applied the log as far as the write."""
         applied = self._history.events[read.response].applied
         return applied is not None and write.version is not None and applied < write.version
@@ -149,7 +149,7 @@ class MissedWrites:
         node = int(self._history.operations.node[access.row])
         if node == 0:  # unknown
             return True
-        if not access.reads:  # a compare-and-set: the node has just acknowledged it
+        if not access.is_read:  # a compare-and-set: the node has just acknowledged it
             return True
         if self._followers_acknowledge:
             return False
@@ -172,7 +172,7 @@ class MissedWrites:
 
     @cached_property
     def _followers_acknowledge(self) -> bool:
-        """Whether the nodes take turns at acknowledging writes, even outside faults."""
+        """Whether the acknowledging node changes frequently, even outside faults."""
         operations = self._history.operations
         outside_faults = self._acknowledged.copy()
         for window in fault_windows(self._history.fault_events):
@@ -181,7 +181,7 @@ class MissedWrites:
         by_response = np.argsort(operations.response[outside_faults])
         nodes = operations.node[outside_faults][by_response]  # [1, 1, 2, 1] has two changes
         changes = int(np.count_nonzero(nodes[1:] != nodes[:-1]))
-        return changes >= max(CHANGES_MIN, CHANGES_SHARE_MIN * len(nodes))
+        return changes >= max(CHANGES_MIN, CHANGES_FRACTION_MIN * len(nodes))
 
     @cached_property
     def _fault_indexes(self) -> list[int]:
@@ -213,17 +213,17 @@ class MissedWrites:
         return [response for response, _, _ in writes], leaderships
 
 
-class _OldestObservations:
+class _OldestValueReads:
     """Finds the oldest value that was observed after an event, in O(log n). The input is in invocation order."""
 
-    def __init__(self, observations: Sequence[Observation]) -> None:
-        self._invocations = [observation.access.invoke for observation in observations]
-        self._oldest_from = list(observations)  # entry i has the lowest rank among observations[i:]
-        for index in reversed(range(len(observations) - 1)):
+    def __init__(self, value_reads: Sequence[ValueRead]) -> None:
+        self._invocations = [value_read.access.invoke for value_read in value_reads]
+        self._oldest_from = list(value_reads)  # entry i has the lowest rank among observations[i:]
+        for index in reversed(range(len(value_reads) - 1)):
             if self._oldest_from[index + 1].rank < self._oldest_from[index].rank:
                 self._oldest_from[index] = self._oldest_from[index + 1]
 
-    def find_below(self, rank: Rank, *, after: int) -> Observation | None:
+    def find_below(self, rank: Rank, *, after: int) -> ValueRead | None:
         """Find the oldest observation that began after an event, if its rank is below this one."""
         index = bisect_right(self._invocations, after)
         if index < len(self._invocations) and self._oldest_from[index].rank < rank:

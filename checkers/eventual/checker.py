@@ -3,7 +3,7 @@
     add 1 → ok, read → [], final read at n1 → [1], final read at n2 → [1]         valid; the first read lagged
     add 1 → ok, read → [], final read at n1 → [1], final read at n2 → []          n2 did not converge
 
-The convergence time is the longest time from the acknowledgement of a change to the beginning of a read that lacks it.
+The convergence time is the longest time from the acknowledgement of a change to the beginning of a read that misses it.
 Reads only sample the nodes, so the true time may be longer.
 
 The result is "unknown" if an object has no final read after its last acknowledged change, or if a final read got no
@@ -32,7 +32,7 @@ from splitbrain.checkers.eventual.final_reads import (
     describe_unread,
     find_unsuccessful_read,
     select_final,
-    select_repeated,
+    select_retried,
 )
 from splitbrain.history import History
 from splitbrain.history.op import process_name
@@ -104,8 +104,8 @@ class Eventual:
             counters=are_counters,
             final_reads=sorted(analysis.final_reads),
         )
-        if analysis.repeated_s and any(anomaly.name != "invented-element" for anomaly in analysis.anomalies):
-            repetition = f"The final reads were retried for {analysis.repeated_s:.0f} s"
+        if analysis.retried_s and any(anomaly.name != "invented-element" for anomaly in analysis.anomalies):
+            repetition = f"The final reads were retried for {analysis.retried_s:.0f} s"
             advice = f"{repetition}: if reads may lag longer, raise --recovery-limit."
             return msgspec.structs.replace(verdict, advice=advice)
         if verdict.answer != "valid" or convergence_s is None:
@@ -115,13 +115,13 @@ class Eventual:
 
 @dataclass
 class _ConvergenceAnalysis:
-    """Collects what the objects of one history show.
+    """Collects the anomalies and the lag of the objects of one history.
 
     Attributes:
         inconclusive_reasons: Reasons why the history cannot be valid, even if it has no anomaly.
         lagging: Pairs of an acknowledged add and a later read that lags behind it.
         final_reads: The invocations of the final reads that succeeded.
-        repeated_s: The longest time for which the final reads of an object were repeated.
+        retried_s: The longest time for which the final reads of an object were repeated.
     """
 
     history: History
@@ -131,23 +131,23 @@ class _ConvergenceAnalysis:
     lagging: list[tuple[Call, Call]] = field(default_factory=list)
     final_reads: list[int] = field(default_factory=list)
     acknowledged_count: int = 0
-    repeated_s: float = 0.0
+    retried_s: float = 0.0
 
     def check_object(self, calls: Sequence[Call]) -> None:
         history = self.history
         adds = [call for call in calls if call.f != "read"]
         reads = [call for call in calls if call.f == "read" and call.ok]
         final_attempts = select_final(history, (call for call in calls if call.f == "read"))
-        repeated = select_repeated(history, final_attempts)
-        replaced = {read.invoke for read in repeated}
+        retried = select_retried(history, final_attempts)
+        replaced = {read.invoke for read in retried}
         final_reads = [read for read in final_attempts if read.ok and read.invoke not in replaced]
-        if repeated:
-            began_ns, ended_ns = (history.events[read.invoke].time or 0 for read in (repeated[0], final_attempts[-1]))
-            self.repeated_s = max(self.repeated_s, (ended_ns - began_ns) / 1e9)
+        if retried:
+            began_ns, ended_ns = (history.events[read.invoke].time or 0 for read in (retried[0], final_attempts[-1]))
+            self.retried_s = max(self.retried_s, (ended_ns - began_ns) / 1e9)
         self.final_reads += [read.invoke for read in final_reads]
         self.acknowledged_count += sum(add.ok for add in adds)
         reason = (
-            describe_failed_retry(history, repeated, final_reads)
+            describe_failed_retry(history, retried, final_reads)
             or _explain_inconclusive(history, adds, final_attempts)
             or describe_unread(history, calls, final_reads)
         )
@@ -161,7 +161,7 @@ class _ConvergenceAnalysis:
         try:
             self.anomalies += counters.find_anomalies(history, adds, final_reads)
             self.lagging += counters.pair_lagging(history.header.initial or 0, adds, reads)
-        except counters.UnlistableSumsError as error:
+        except counters.SumEnumerationError as error:
             self.inconclusive_reasons.append(str(error))
 
     def drop_uncertain_anomalies(self) -> None:
@@ -206,7 +206,7 @@ class _ConvergenceAnalysis:
 
 
 def _has_counters(model: str, calls: Sequence[Call]) -> bool:
-    """Whether the objects are counters, not sets. If the header names no model, the results of reads decide."""
+    """Whether the objects are counters, not sets. If the header has no model, the results of reads decide."""
     if model:
         return model in _COUNTERS
     return any(call.f == "read" and call.ok and isinstance(call.result, int | float) for call in calls)
@@ -214,11 +214,10 @@ def _has_counters(model: str, calls: Sequence[Call]) -> bool:
 
 def _explain_inconclusive(history: History, adds: Sequence[Call], final_attempts: Sequence[Call]) -> str:
     """Describe why an object's final reads, of any outcome, cannot show that it converged. Return "" if they can."""
-    unanswered = find_unsuccessful_read(history, final_attempts)
-    if unanswered is not None:
-        return (
-            f"the final read by {process_name(unanswered.process)} did not succeed, so its node may be missing updates"
-        )
+    unsuccessful = find_unsuccessful_read(history, final_attempts)
+    if unsuccessful is not None:
+        reader = process_name(unsuccessful.process)
+        return f"the final read by {reader} did not succeed, so its node may be missing updates"
     last_end = max((read.response for read in final_attempts if read.ok), default=-1)
     unread = [add for add in adds if add.ok and add.invoke > last_end]
     if not unread:
@@ -229,7 +228,7 @@ def _explain_inconclusive(history: History, adds: Sequence[Call], final_attempts
 
 
 def _measure_convergence(history: History, lagging: Sequence[tuple[Call, Call]]) -> float | None:
-    """Return the longest time from a change to a read that lacks it, in seconds; None without timestamps."""
+    """Return the longest time from a change to a read that misses it, in seconds; None without timestamps."""
     if not history.last_ns:
         return None
     longest_ns = 0

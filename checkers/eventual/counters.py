@@ -19,7 +19,7 @@ from collections.abc import Iterator, Sequence
 from itertools import accumulate
 from typing import Final
 
-from splitbrain.base.deadline import checkpoint, with_checkpoints
+from splitbrain.base.deadline import check_deadline, with_deadline_checks
 from splitbrain.base.words import format_count
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.verdict_builders import record_anomaly
@@ -31,7 +31,7 @@ from splitbrain.verdicts.verdict import Anomaly
 SUMS_MAX: Final = 1_000_000
 
 
-class UnlistableSumsError(Exception):
+class SumEnumerationError(Exception):
     """The sums of a counter cannot be listed. The message gives the reason."""
 
 
@@ -39,17 +39,17 @@ def find_anomalies(history: History, adds: Sequence[Call], final_reads: Sequence
     """Check the final reads of one counter that succeeded. A read of null counts as 0.
 
     Raises:
-        UnlistableSumsError: An amount is not an integer, or there are more than SUMS_MAX possible sums.
+        SumEnumerationError: An amount is not an integer, or there are more than SUMS_MAX possible sums.
     """
     initial = history.header.initial or 0
     possible = [add for add in adds if add.ok or add.indeterminate]
     if any(type(amount) is not int for amount in (initial, *(add.argument for add in possible))):
-        raise UnlistableSumsError("a counter has non-integer amounts")
+        raise SumEnumerationError("a counter has non-integer amounts")
     # Usually all final reads have the same optional amounts, so their sums are kept from one read to the next.
     summed_amounts: list[int] = []
     sums = {0}
     for read in final_reads:
-        checkpoint()
+        check_deadline()
         certain = [add for add in possible if add.response < read.invoke]
         optional = [add.argument for add in possible if add.invoke < read.response and add.response > read.invoke]
         if optional != summed_amounts:
@@ -75,18 +75,18 @@ def _list_sums(amounts: Sequence[int]) -> set[int]:
         # Bundles of 1, 2, 4, … and the rest add up to any number of copies: 10 copies are 1 + 2 + 4 + 3.
         bundle = 1
         while count:
-            checkpoint()
+            check_deadline()
             taken = min(bundle, count)
             sums |= {total + taken * amount for total in sums}
             if len(sums) > SUMS_MAX:
-                raise UnlistableSumsError(f"the indeterminate additions have more than {SUMS_MAX:,} possible sums")
+                raise SumEnumerationError(f"the indeterminate additions have more than {SUMS_MAX:,} possible sums")
             count -= taken
             bundle *= 2
     return sums
 
 
 def pair_lagging(initial: int, adds: Sequence[Call], reads: Sequence[Call]) -> Iterator[tuple[Call, Call]]:
-    """For each read that certainly lags, yield an addition such that the read lacks it or an earlier one, and the read.
+    """For each read that certainly lags, yield (addition, read): the read misses that addition or an earlier one.
 
     Suppose that a read has the first k acknowledged additions, and any others that have begun. Its value is then at
     least the increases among the k minus all decreases that have begun, and at most all increases that have begun minus
@@ -97,7 +97,7 @@ def pair_lagging(initial: int, adds: Sequence[Call], reads: Sequence[Call]) -> I
     possible_increase, possible_decrease = _accumulate_by_sign(possible)
     acknowledged = sorted((add for add in adds if add.ok), key=lambda add: add.response)
     acknowledged_increase, acknowledged_decrease = _accumulate_by_sign(acknowledged)
-    for read in with_checkpoints(reads):
+    for read in with_deadline_checks(reads):
         if type(read.result) is not int:
             continue
         value = read.result - initial

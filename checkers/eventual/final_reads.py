@@ -16,12 +16,12 @@ from splitbrain.history.operations import NEVER
 
 
 def select_final(history: History, reads: Iterable[Call]) -> list[Call]:
-    """Return the final ones among some reads, whatever their outcome."""
+    """Select the final reads, whatever their outcome."""
     start = next((op.index for op in history.fault_events if op.f == FINAL_READS), NEVER)
     return [read for read in reads if read.invoke > start or is_marked_final(history, read)]
 
 
-def select_repeated(history: History, final_reads: Sequence[Call]) -> list[Call]:
+def select_retried(history: History, final_reads: Sequence[Call]) -> list[Call]:
     """Return those unmarked final reads of one object after which the same node was queried again, with any outcome."""
     nodes = {read.invoke: history.events[read.invoke].node for read in final_reads}
     last_starts = {nodes[read.invoke]: read.invoke for read in final_reads if nodes[read.invoke]}
@@ -29,10 +29,10 @@ def select_repeated(history: History, final_reads: Sequence[Call]) -> list[Call]
     return [read for read in unmarked if read.ok and read.response < last_starts.get(nodes[read.invoke], -1)]
 
 
-def describe_failed_retry(history: History, repeated: Sequence[Call], final_reads: Sequence[Call]) -> str:
+def describe_failed_retry(history: History, retried: Sequence[Call], final_reads: Sequence[Call]) -> str:
     """Identify a node that has repeated reads of an object, but no final read that succeeded; "" if there is none."""
     responding = {history.events[read.invoke].node for read in final_reads}
-    for read in repeated:
+    for read in retried:
         if (node := history.events[read.invoke].node) not in responding:
             return f"{node} did not respond when its final read was retried, so it may be missing updates"
     return ""
@@ -68,13 +68,13 @@ def describe_unread(history: History, calls: Sequence[Call], final_reads: Sequen
 
 
 def _find_node(history: History, call: Call) -> str | None:
-    """Return the node that a call's invocation names, or else its completion."""
-    answering_node = None if call.response == NEVER else history.events[call.response].node
-    return history.events[call.invoke].node or answering_node
+    """Return the node recorded in a call's invocation, or else in its completion."""
+    responding_node = None if call.response == NEVER else history.events[call.response].node
+    return history.events[call.invoke].node or responding_node
 
 
 def _describe_place(history: History, call: Call) -> str:
-    """Describe where a call was served: "at n1". If the history names no node, its process stands for one."""
+    """Describe where a call was served: "at n1". If the history records no node, use its process instead."""
     node = _find_node(history, call)
     return f"by {process_name(call.process)}" if node is None else f"at {node}"
 

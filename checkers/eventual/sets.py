@@ -1,8 +1,8 @@
-"""Decides whether a set converged, and finds the elements that came late.
+"""Decides whether a set converged, and finds the elements that became visible late.
 
 A final read must show every element that was known to be there when it began: its add was acknowledged, or an earlier
 read that is not final showed it. No read may show an element that no client can have added by then. An indeterminate
-add may take effect at any time, so final reads may differ about it. Order and repetition within a read mean nothing.
+add may take effect at any time, so final reads may differ about it. Order and duplicates within a read are ignored.
 
 Cost: one pass over the elements of all reads, and a lookup for each element and final read.
 """
@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from splitbrain.base.deadline import with_checkpoints
+from splitbrain.base.deadline import with_deadline_checks
 from splitbrain.base.words import format_count
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import Token, to_token
@@ -44,7 +44,7 @@ def find_anomalies(
     witnesses = _find_acknowledgements(adds)
     final_invocations = {read.invoke for read in final_reads}
     invented: set[Token] = set()
-    for read in with_checkpoints(reads):
+    for read in with_deadline_checks(reads):
         is_final = read.invoke in final_invocations
         for token, element in _index_elements(read.result).items():
             if token in initial:
@@ -58,24 +58,24 @@ def find_anomalies(
 
     # A final read must show the initial elements, and all whose witness ended before it began.
     shown = [set(_index_elements(read.result)) for read in final_reads]
-    for token, element in with_checkpoints((attempted | initial).items()):
+    for token, element in with_deadline_checks((attempted | initial).items()):
         if token in initial:
             witness = None
         elif token in witnesses:
             witness = witnesses[token]
         else:
             continue
-        lacking = [read for read, tokens in zip(final_reads, shown, strict=True) if token not in tokens]
-        wrong = [read for read in lacking if witness is None or witness.response < read.invoke]
+        missing_from = [read for read, tokens in zip(final_reads, shown, strict=True) if token not in tokens]
+        wrong = [read for read in missing_from if witness is None or witness.response < read.invoke]
         if wrong:
-            showing_count = len(final_reads) - len(lacking)
+            showing_count = len(final_reads) - len(missing_from)
             yield _report_missing(history, wrong[0], element, first_adds.get(token), witness, showing_count)
 
 
 def pair_lagging(adds: Sequence[Call], reads: Sequence[Call]) -> Iterator[tuple[Call, Call]]:
-    """For each acknowledged element that a later read lacks, yield its add and the last such read to begin."""
+    """For each acknowledged element that a later read misses, yield its add and the last such read to begin."""
     waiting = _find_acknowledgements(adds)
-    for read in with_checkpoints(reads[::-1]):
+    for read in with_deadline_checks(reads[::-1]):
         for token in waiting.keys() - _index_elements(read.result).keys():
             add = waiting.pop(token)  # the remaining reads began earlier, so they add nothing
             if add.response < read.invoke:
@@ -108,7 +108,7 @@ def _report_invented(read: Call, element: Any, *, was_attempted: bool) -> Anomal
 def _report_missing(
     history: History, read: Call, element: Any, add: Call | None, witness: Call | None, showing_count: int
 ) -> Anomaly:
-    """Report that a final read lacks an element. `showing_count` is the number of final reads that have it."""
+    """Report an element missing from a final read. `showing_count` is the number of final reads that have it."""
     is_acknowledged = add is not None and add.ok and add.response < read.invoke
     if witness is not None and witness.f == "read" and is_acknowledged:
         witness = add  # an acknowledgement is the simpler proof

@@ -1,7 +1,7 @@
 """Linearizability: the operations have a total order that respects real time and explains every response.
 
 The definition is from Herlihy and Wing, "Linearizability: A Correctness Condition for Concurrent Objects", TOPLAS
-1990. Start reading at `checker`, which gives each object to the cheapest method that can decide it:
+1990. Start reading at `checker`, which passes each object to the cheapest method that can decide it:
 
 | the object | is decided by | cost for n operations |
 |---|---|---|
@@ -9,8 +9,8 @@ The definition is from Herlihy and Wing, "Linearizability: A Correctness Conditi
 | any other register | `by_register`: `stale`, then `search` | O(n log n), then exponential at worst |
 | an object of another model | `by_object`: the model's fast rule, else `by_model`: `search` | exponential at worst |
 
-`register`, `objects` and `batches` turn operations into the numbered `steps` that the searches work on. `search` lets
-`depth_first` (with `limits` and `visits`), `frontier` and `segments` run in alternation. A violation is minimized by
+`register`, `objects` and `batches` turn operations into the numbered `steps` that the searches work on. `search`
+interleaves `depth_first` (with `deadlines` and `visits`), `frontier` and `segments`. A violation is minimized by
 `witness` and described by `wording` and `prior_states`. `tally` builds the verdict. `partial_orders` computes the
 orders that a report displays.
 """

@@ -1,6 +1,6 @@
 """Decides whether an object of any model is linearizable, by search, and explains a violation.
 
-A window of a proof starts where no operation was open. There, only the set of possible states matters: an indeterminate
+The window of a proof starts at a quiescent point. There, only the set of possible states matters: an indeterminate
 call from before may still take effect, and the proof treats it as one of the window's.
 
 Cost: see `search`. A violation adds the cost of `witness`.
@@ -12,12 +12,12 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from splitbrain.checkers.linearizability.depth_first import Dead
-from splitbrain.checkers.linearizability.frontier import Cuts
-from splitbrain.checkers.linearizability.objects import STATE_LENGTH, ModelObject
+from splitbrain.checkers.linearizability.depth_first import NoLinearization
+from splitbrain.checkers.linearizability.frontier import QuiescentPoints
+from splitbrain.checkers.linearizability.objects import STATE_LENGTH_MAX, ModelObject
 from splitbrain.checkers.linearizability.prior_states import PriorStateFinder
 from splitbrain.checkers.linearizability.search import search
-from splitbrain.checkers.linearizability.steps import ALTERED, Undecided
+from splitbrain.checkers.linearizability.steps import MERGED, Undecided
 from splitbrain.checkers.linearizability.witness import WindowProof, build_whole_proof, find_small_proof
 from splitbrain.history.op import process_name
 from splitbrain.verdicts.verdict import Anomaly
@@ -26,36 +26,36 @@ RULE: Final = "no-order"
 OTHERS_NAMED: Final = 5
 
 
-def decide_object(target: ModelObject, spent: Callable[[], bool]) -> Iterator[list[int] | Anomaly | Undecided]:
+def decide_object(target: ModelObject, is_out_of_time: Callable[[], bool]) -> Iterator[list[int] | Anomaly | Undecided]:
     """Yield a legal order of the object's steps, an anomaly, or how far the search got.
 
     A violation is yielded twice: immediately with the whole history as its witness, then with a small witness, which
-    can take longer to find than the budget allows.
+    can take longer to find than the time limit allows.
     """
-    result = search(target.reduced, spent)
-    if isinstance(result, Dead):
+    result = search(target.reduced, is_out_of_time)
+    if isinstance(result, NoLinearization):
         yield _anomaly(target, build_whole_proof(target.steps, result.step), states="")
-        yield _find_witness(target, result.step, spent)
+        yield _find_witness(target, result.step, is_out_of_time)
     else:
         yield result
 
 
-def _find_witness(target: ModelObject, step: int, spent: Callable[[], bool]) -> Anomaly:
-    """Find a few operations that show why no legal order gets past the response of a step."""
+def _find_witness(target: ModelObject, step: int, is_out_of_time: Callable[[], bool]) -> Anomaly:
+    """Find a few operations that show why no linearization extends past the response of a step."""
     steps = target.reduced
-    steps.rows.clear()  # makes room in the cache of transitions, which the search may have filled
-    cuts = Cuts(steps, until=steps.response[step], spent=spent)
+    steps.transitions.clear()  # makes room in the cache of transitions, which the search may have filled
+    quiescent_points = QuiescentPoints(steps, until=steps.response[step], is_out_of_time=is_out_of_time)
 
-    def beginning(since: int) -> tuple[int, tuple[int, ...]]:
+    def find_window_start(since: int) -> tuple[int, tuple[int, ...]]:
         """The last quiescent point at or before an event, and the states that were possible there."""
-        index = bisect_right(cuts.moments, since) - 1
-        return cuts.moments[index], cuts.states[index]
+        index = bisect_right(quiescent_points.events, since) - 1
+        return quiescent_points.events[index], quiescent_points.states[index]
 
-    proof = find_small_proof(steps, step, spent, beginning)
+    proof = find_small_proof(steps, step, is_out_of_time, find_window_start)
     ops = [target.calls[step].invoke for step in proof.shown or proof.steps]
-    since, before = beginning(min(ops))
-    states = [steps.rows.state(number) for number in before]
-    if any(state is ALTERED for state in states):
+    since, before = find_window_start(min(ops))
+    states = [steps.transitions.state(number) for number in before]
+    if any(state is MERGED for state in states):
         # A merged state cannot be shown, so the real ones are computed from the start of the history.
         since = 0
         states = []
@@ -88,7 +88,7 @@ def _sentence(target: ModelObject, proof: WindowProof, states: str) -> str:
     culprit = _describe_step(target, proof.culprit)
     others = [step for step in proof.shown or proof.steps if step != proof.culprit]
     start = ""
-    if 0 < len(states) <= STATE_LENGTH:  # reports show a longer text separately
+    if 0 < len(states) <= STATE_LENGTH_MAX:  # reports show a longer text separately
         first = "the first of them" if proof.shown or others else "it"
         start = f" The state could only be {states} when {first} began."
     if proof.shown:

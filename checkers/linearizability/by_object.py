@@ -3,9 +3,9 @@
     tally = check_keys(history, LIST, rule, budget)
     tally.build_verdict(...)
 
-Every object goes through a rule first. Those that the rule leaves open are then searched, the smallest first. The
-checker `linearizability` applies the model's fast rule. The checkers of counters, lists, sets and locks bring their
-own.
+Every object goes through a rule first. Those that the rule leaves undecided are then searched, the smallest first. The
+checker `linearizability` applies the model's fast rule. The checkers of counters, lists, sets and locks supply their
+own rules.
 """
 
 from __future__ import annotations
@@ -16,10 +16,10 @@ from dataclasses import dataclass
 
 import msgspec
 
-from splitbrain.base.deadline import TimeIsUp, checkpoint, deadline_after
+from splitbrain.base.deadline import DeadlineExceeded, check_deadline, deadline_after
 from splitbrain.checkers.core.calls import Call, group_by_key
 from splitbrain.checkers.core.json_values import to_token
-from splitbrain.checkers.core.protocol import SEARCH_ENDS, Budget
+from splitbrain.checkers.core.protocol import SEARCH_HARD_LIMIT, Budget
 from splitbrain.checkers.core.proven_anomalies import record_proven
 from splitbrain.checkers.linearizability.by_model import decide_object
 from splitbrain.checkers.linearizability.objects import RecordedObject, prepare_object
@@ -35,7 +35,7 @@ Rule = Callable[[Sequence[Call]], Decision]
 
 
 def check_keys(history: History, model: Model, rule: Rule, budget: Budget) -> ObjectTally:
-    """Check each key as one object. Functions that the model lacks are ignored, but something must be left."""
+    """Check each key as one object. Functions outside the model are ignored; if all are, the result is "unknown"."""
     calls_by_key = group_by_key(history, frozenset(model.fs))
     objects = [RecordedObject(calls[0].key, calls) for calls in calls_by_key.values()]
     tally = check_objects(objects, model, history.header, rule, budget)
@@ -47,26 +47,26 @@ def check_keys(history: History, model: Model, rule: Rule, budget: Budget) -> Ob
 def check_objects(
     objects: Sequence[RecordedObject], model: Model, header: Header, rule: Rule, budget: Budget
 ) -> ObjectTally:
-    """Apply the rule to every object, and then search those that it leaves open.
+    """Apply the rule to every object, and then search those that it leaves undecided.
 
     Raises:
         HistoryError: The model cannot interpret a call.
     """
     tally = ObjectTally(total=len(objects), objects=objects, model=model, header=header)
-    with suppress(TimeIsUp), deadline_after(budget.limit_s(SEARCH_ENDS)):
-        left_open: list[tuple[int, Decision]] = []
+    with suppress(DeadlineExceeded), deadline_after(budget.limit_s(SEARCH_HARD_LIMIT)):
+        undecided_by_rule: list[tuple[int, Decision]] = []
         for number, target in enumerate(objects):
-            checkpoint()
+            check_deadline()
             if budget.spent():
                 tally.record(number, target, Undecided(until=0))
                 continue
             decision = rule(target.calls)
             tally.record_decision(number, decision)
             if decision.inapplicable and not decision.anomalies:
-                left_open.append((number, decision))
+                undecided_by_rule.append((number, decision))
 
-        left_open.sort(key=lambda item: len(objects[item[0]]))
-        for number, decision in left_open:
+        undecided_by_rule.sort(key=lambda item: len(objects[item[0]]))
+        for number, decision in undecided_by_rule:
             if budget.spent():
                 break
             try:
@@ -80,18 +80,18 @@ def check_objects(
 
 @dataclass(kw_only=True)
 class ObjectTally(Tally):
-    """The results for objects of one model, with what is needed to search and to explain them."""
+    """The results for objects of one model, and the data needed to search and explain them."""
 
     objects: Sequence[RecordedObject]
     model: Model
     header: Header
 
     def record_decision(self, number: int, decision: Decision) -> None:
-        """Record what a rule or the search says about an object."""
+        """Record the decision of a rule or the search for an object."""
         target = self.objects[number]
         if decision.anomalies:
             anomalies = tuple(msgspec.structs.replace(anomaly, key=target.key) for anomaly in decision.anomalies)
-            if number not in self.broken:  # otherwise this is a smaller witness of the same violation
+            if number not in self.violations:  # otherwise this is a smaller witness of the same violation
                 for anomaly in anomalies:
                     record_proven(anomaly)
             self.record(number, target, anomalies)
@@ -115,18 +115,18 @@ class ObjectTally(Tally):
             self.note_unknowable(why)
             return
         self.searched += 1
-        for answer in decide_object(target, self.watch(recorded, budget)):
-            if isinstance(answer, Undecided):
-                self.record(number, recorded, answer)
-            elif isinstance(answer, Anomaly):
-                self.record_decision(number, Decision(anomalies=[answer]))
+        for result in decide_object(target, self.build_timeout_check(recorded, budget)):
+            if isinstance(result, Undecided):
+                self.record(number, recorded, result)
+            elif isinstance(result, Anomaly):
+                self.record_decision(number, Decision(anomalies=[result]))
             else:
-                order = [target.calls[step].invoke for step in answer]
+                order = [target.calls[step].invoke for step in result]
                 self.record_decision(number, Decision(order=order, unknowable=by_rule.unknowable))
 
     def complete_anomalies(self, listed: Sequence[Anomaly]) -> tuple[Anomaly, ...]:
         if not listed:
             return ()
-        broken = [self.objects[number] for number in self.broken]
-        calls_by_key = {to_token(target.key): target.calls for target in broken}
+        violations = [self.objects[number] for number in self.violations]
+        calls_by_key = {to_token(target.key): target.calls for target in violations}
         return add_prior_states(listed, calls_by_key, self.model, self.header)

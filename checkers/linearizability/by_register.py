@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from splitbrain.checkers.linearizability.depth_first import Dead
+from splitbrain.checkers.linearizability.depth_first import NoLinearization
 from splitbrain.checkers.linearizability.refutation import RegisterRefutation
 from splitbrain.checkers.linearizability.register import RegisterSteps
 from splitbrain.checkers.linearizability.search import search
@@ -18,17 +18,17 @@ from splitbrain.checkers.linearizability.witness import WindowProof, build_whole
 
 
 def decide_register(
-    register: RegisterSteps, spent: Callable[[], bool]
+    register: RegisterSteps, is_out_of_time: Callable[[], bool]
 ) -> Iterator[list[int] | RegisterRefutation | Undecided]:
     """Yield a legal order, a refutation, or how far the search got. A smaller refutation may follow the first."""
     stale = find_first_stale(register)
     if stale is not None:
         yield build_stale_witness(register, stale)
         return
-    result = search(register.steps, spent)
-    if isinstance(result, Dead):
+    result = search(register.steps, is_out_of_time)
+    if isinstance(result, NoLinearization):
         yield _refutation(register, build_whole_proof(register.steps, result.step))
-        yield find_small_witness(register, result.step, spent)
+        yield find_small_witness(register, result.step, is_out_of_time)
     else:
         yield result
 
@@ -51,14 +51,14 @@ def build_stale_witness(register: RegisterSteps, stale: Stale) -> RegisterRefuta
     )
 
 
-def find_small_witness(register: RegisterSteps, step: int, spent: Callable[[], bool]) -> RegisterRefutation:
-    """Find a small proof that no legal order gets past the response of `step`, until the budget is `spent`."""
+def find_small_witness(register: RegisterSteps, step: int, is_out_of_time: Callable[[], bool]) -> RegisterRefutation:
+    """Find a small proof that no linearization extends past the response of `step`, within the time limit."""
 
-    def beginning(since: int) -> tuple[int, tuple[int, ...]]:
+    def find_window_start(since: int) -> tuple[int, tuple[int, ...]]:
         """A window of a register can start at any event, because its possible states are known without a search."""
         return since, find_possible_states(register, since)
 
-    return _refutation(register, find_small_proof(register.steps, step, spent, beginning))
+    return _refutation(register, find_small_proof(register.steps, step, is_out_of_time, find_window_start))
 
 
 def _refutation(register: RegisterSteps, proof: WindowProof) -> RegisterRefutation:

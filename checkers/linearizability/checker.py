@@ -24,12 +24,12 @@ import msgspec
 import numpy as np
 
 from splitbrain.base import registry
-from splitbrain.base.deadline import TimeIsUp, checkpoint, deadline_after
+from splitbrain.base.deadline import DeadlineExceeded, check_deadline, deadline_after
 from splitbrain.base.memory import gc_paused
 from splitbrain.checkers import models
 from splitbrain.checkers.certificates.registers import verify_registers
 from splitbrain.checkers.core.examples import EXAMPLES_MAX
-from splitbrain.checkers.core.protocol import SEARCH_ENDS, Budget, CheckerInfo
+from splitbrain.checkers.core.protocol import SEARCH_HARD_LIMIT, Budget, CheckerInfo
 from splitbrain.checkers.linearizability.double_holders import find_double_holders
 from splitbrain.checkers.linearizability.refutation import RegisterRefutation
 from splitbrain.checkers.linearizability.register import MODELS, RegisterColumns, RegisterSteps, build_columns
@@ -114,7 +114,7 @@ class Linearizability:
             "keys": tally.total,
             "keys_decided": tally.decided,
             "keys_searched": tally.searched,
-            "anomalies": len(tally.broken),
+            "anomalies": len(tally.violations),
         }
         summary = self.summarize(tally.answer, counts)
         return tally.build_verdict(self.info.name, summary, counts, budget, self.select_anomalies)
@@ -155,7 +155,7 @@ class Linearizability:
     def summarize(self, answer: Answer, counts: Mapping[str, int]) -> str:
         """Return the verdict's summary, given its counts."""
         undecided = counts["keys"] - counts["keys_decided"]
-        return _summary(keys=counts["keys"], broken=counts["anomalies"], undecided=undecided)
+        return _summary(keys=counts["keys"], violations=counts["anomalies"], undecided=undecided)
 
 
 def _find_sequential_model(wanted: Model | str) -> Model | None:
@@ -174,13 +174,13 @@ def _check_registers(history: History, name: str, budget: Budget) -> Tally:
     """Check registers until all are decided or the time limit is reached.
 
     Raises:
-        TimeIsUp: The time limit was reached before the registers had been counted.
+        DeadlineExceeded: The time limit was reached before the registers had been counted.
     """
     tally = Tally()
     try:
-        with deadline_after(budget.limit_s(SEARCH_ENDS)):
+        with deadline_after(budget.limit_s(SEARCH_HARD_LIMIT)):
             _decide_registers(history, name, budget, tally)
-    except TimeIsUp:
+    except DeadlineExceeded:
         if tally.total < 0:
             raise
     return tally
@@ -189,11 +189,11 @@ def _check_registers(history: History, name: str, budget: Budget) -> Tally:
 def _decide_registers(history: History, name: str, budget: Budget, tally: Tally) -> None:
     """Apply the zone rules to all registers, then search those that are left, the shortest first."""
     columns = build_columns(history, name)
-    tally.total = columns.places
+    tally.total = columns.register_count
     analysis = ZoneAnalysis() if budget.spent() else ZoneAnalysis.of(columns)
     pending: dict[int, RegisterSteps] = {}
-    for number in range(columns.places):
-        checkpoint()
+    for number in range(columns.register_count):
+        check_deadline()
         order = analysis.orders.get(number)
         if order is not None:
             invocations = history.operations.invoke[order].tolist()
@@ -201,7 +201,7 @@ def _decide_registers(history: History, name: str, budget: Budget, tally: Tally)
             continue
         anomaly = _explain_conflict(history, columns, number, analysis.suspects.get(number, ()))
         if anomaly is not None:
-            tally.broken[number] = (anomaly,)
+            tally.violations[number] = (anomaly,)
             continue
         register = columns.register(columns.rows(number))
         tally.record(number, register, Undecided(until=0))  # remains if the search times out
@@ -216,7 +216,7 @@ def _decide_registers(history: History, name: str, budget: Budget, tally: Tally)
         if budget.spent():
             break
         tally.searched += 1
-        for answer in decide_register(register, tally.watch(register, budget)):
+        for answer in decide_register(register, tally.build_timeout_check(register, budget)):
             tally.record(number, register, _to_result(history, register, answer))
 
 
@@ -224,7 +224,7 @@ def _explain_conflict(history: History, columns: RegisterColumns, number: int, r
     """Build the anomaly from the rows of the chains that `zone_arrays` found in conflict; None if they show none."""
     if not len(rows):
         return None
-    failed_writes = columns.failures_behind(rows, own=columns.rows(number))
+    failed_writes = columns.find_aborted_writes(rows, own=columns.rows(number))
     refutation = decide(columns.register(np.union1d(rows, failed_writes)))
     if not isinstance(refutation, RegisterRefutation):
         return None
@@ -273,7 +273,7 @@ def _apply_fast_rule(declared: Model, header: Header, calls: Sequence[Call]) -> 
 
 
 def _certify_by_search(anomaly: Anomaly, declared: Model, header: Header, calls: Sequence[Call]) -> Anomaly:
-    """Claim that the calls which certainly happened have no order. The verifier can test that with the model alone."""
+    """Certify that the completed calls are not linearizable, which the verifier can check with the model alone."""
     certain = {call.invoke for call in calls if call.response != NEVER and declared.prepare_call(call, header)}
     shown = tuple(invocation for invocation in anomaly.ops if invocation in certain)
     return msgspec.structs.replace(anomaly, ops=shown, rule="no-order", certificate={"ops": sorted(certain)})
@@ -294,16 +294,16 @@ def _select_shown(anomalies: list[Anomaly]) -> tuple[Anomaly, ...]:
     return tuple(anomalies[index] for index in sorted(chosen))
 
 
-def _summary(keys: int, broken: int, undecided: int) -> str:
+def _summary(keys: int, violations: int, undecided: int) -> str:
     if keys <= 1:
-        if broken:
+        if violations:
             return "The history is not linearizable."
         if undecided:
             return "Linearizability could not be decided."
         return "The history is linearizable."
-    if broken:
-        verb = "is" if broken == 1 else "are"
-        return f"{broken} of {keys} keys {verb} not linearizable."
+    if violations:
+        verb = "is" if violations == 1 else "are"
+        return f"{violations} of {keys} keys {verb} not linearizable."
     if undecided:
         return f"Linearizability could not be decided for {undecided} of {keys} keys."
     return f"All {keys} keys are linearizable."

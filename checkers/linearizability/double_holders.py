@@ -15,7 +15,7 @@ from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.kinds import LOCK_ORDER, TWO_HOLDERS
 from splitbrain.checkers.core.symptoms import read_calls_by_key
@@ -68,13 +68,13 @@ def _find_overlaps(history: History, calls: list[Call]) -> Iterator[SymptomCase]
     for call in calls:
         if call.f == "release":  # the hold ends with the request, whatever its response
             release_index_by_token.setdefault(Interner.token(call.argument), call.invoke)
-    by_answer = sorted((call for call in calls if call.ok), key=lambda call: call.response)
-    releases = [call for call in by_answer if call.f == "release"]
-    grants = [call for call in by_answer if call.f == "acquire"]
+    by_response = sorted((call for call in calls if call.ok), key=lambda call: call.response)
+    releases = [call for call in by_response if call.f == "release"]
+    grants = [call for call in by_response if call.f == "acquire"]
 
     holds: list[_Hold] = []
     for grant in grants:
-        checkpoint()
+        check_deadline()
         holds = [hold for hold in holds if hold.until > grant.response][-HOLDERS_MAX:]
         other_holders = [hold.grant for hold in holds if hold.grant.process != grant.process]
         if other_holders:

@@ -1,25 +1,24 @@
-"""Tracks all configurations, event by event. The first response that none survives is the earliest violation.
+"""Tracks all configurations, event by event. The first response that leaves none is the earliest violation.
 
 Just-in-time linearization (Lowe, "Testing for Linearizability", CCPE 2017): no step is placed before a response needs
-it. A configuration is a state and the set of open steps that are placed. Indeterminate steps are counted by action. A
-configuration that used fewer of them can do everything that one with more can, so only minimal counts are kept (R4; R1
-to R3 are as in `search`).
+it. A configuration is a state and the set of pending steps that are placed. Indeterminate steps are counted by action.
+A configuration that used fewer of them can do everything that one with more can, so only minimal counts are kept (R4;
+R1 to R3 are as in `search`).
 
 With a `beam`, each configuration keeps only that many counts. An order that it finds is still legal, but finding none
 proves nothing.
 
 A search can be restricted to a window: the states possible at its start, and the steps that must happen in it. Steps
-that need not happen, but have a response, may be placed until then. This is how small proofs are found. Where nothing
-is open, configurations are plain states, so a window can start there (R6).
+that need not happen, but have a response, may be placed until then. This is how small proofs are found. At a quiescent
+point, configurations are plain states, so a window can start there (R6).
 
-    search = frontier(steps)           a generator that pauses after every PAUSE configurations and yields the event
-                                       up to which an order exists
-    result = its return value          list[int]: a legal order (empty for a window); Dead; or None: it gave up
+`search_frontier` is a generator. After every YIELD_INTERVAL configurations, it yields the event up to which the history
+is linearizable. It returns a legal order (empty for a window), `NoLinearization`, or None if it gave up.
 
-Cost: with w open steps and s states, up to s 2^w configurations at each response, times their minimal counts. That is
-linear in the length of the history, whether or not there is an order.
+Cost: with w pending steps and s states, up to s 2^w configurations at each response, times their minimal counts. That
+is linear in the length of the history, whether or not there is an order.
 
-Limitations: it gives up with more than MEMORY configurations at one response.
+Limitations: it gives up with more than CONFIGURATIONS_MAX configurations at one response.
 """
 
 from __future__ import annotations
@@ -30,20 +29,20 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import Final
 
-from splitbrain.base.deadline import checkpoint
-from splitbrain.checkers.linearizability.depth_first import Dead
-from splitbrain.checkers.linearizability.steps import NOWHERE, StepPath, Steps, insert_observers
+from splitbrain.base.deadline import check_deadline
+from splitbrain.checkers.linearizability.depth_first import NoLinearization
+from splitbrain.checkers.linearizability.steps import NO_STATE, StepPath, Steps, insert_read_only_steps
 from splitbrain.history.operations import NEVER
 
-PAUSE: Final = 2_000
-MEMORY: Final = 300_000
-EFFORT: Final = 200_000
-"""Configurations that `list_end_states` looks at."""
+YIELD_INTERVAL: Final = 2_000
+CONFIGURATIONS_MAX: Final = 300_000
+VISITED_MAX: Final = 200_000
+"""The maximum number of configurations that `list_end_states` and `QuiescentPoints` visit."""
 _WIDTH: Final = 24
 """Bits for one count; the highest of them stays clear, to compare all counts in one subtraction."""
 
 _Configuration = tuple[int, int]
-"""(state, mask of the open steps that are placed)."""
+"""(state, mask of the pending steps that are placed)."""
 _Route = tuple[int, StepPath]
 """One way to reach a configuration: (the indeterminate steps used, as counts of _WIDTH bits each; the path)."""
 _Routes = dict[_Configuration, list[_Route]]
@@ -52,31 +51,31 @@ _Routes = dict[_Configuration, list[_Route]]
 
 @dataclass(frozen=True)
 class StepWindow:
-    """Which part of an object's steps to look at.
+    """The part of an object's history to search.
 
     Attributes:
         states: The possible states at the start.
         steps: The steps to consider.
-        must: The steps that certainly happened in the window.
+        required: The steps that certainly happened in the window.
         until: The last event to consider.
     """
 
     states: Collection[int]
     steps: Collection[int]
-    must: Collection[int]
+    required: Collection[int]
     until: int = NEVER
 
 
 def make_whole_window(steps: Steps) -> StepWindow:
     """The window that covers the whole history."""
     definite = {step for step, end in enumerate(steps.response) if end != NEVER}
-    return StepWindow(states=(steps.initial,), steps=range(len(steps)), must=definite)
+    return StepWindow(states=(steps.initial,), steps=range(len(steps)), required=definite)
 
 
 def search_frontier(
     steps: Steps, window: StepWindow | None = None, beam: int = 0
-) -> Generator[int, None, list[int] | Dead | None]:
-    """Search with all configurations at once; see the module docstring.
+) -> Generator[int, None, list[int] | NoLinearization | None]:
+    """Search by tracking all configurations; see the module docstring.
 
     Args:
         steps: The steps of the object.
@@ -94,43 +93,43 @@ def search_frontier(
 
 def list_end_states(steps: Steps, window: StepWindow) -> tuple[int, ...]:
     """The states that are possible at the end of a window; () if there are too many."""
-    states, _ = search_end_states(steps, window, EFFORT)
+    states, _ = search_end_states(steps, window, VISITED_MAX)
     return states or ()
 
 
-def search_end_states(steps: Steps, window: StepWindow, effort: int) -> tuple[tuple[int, ...] | None, int]:
-    """Find the states that are possible at the end of a window, visiting about `effort` configurations at most.
+def search_end_states(steps: Steps, window: StepWindow, visited_max: int) -> tuple[tuple[int, ...] | None, int]:
+    """Find the states that are possible at the end of a window, visiting about `visited_max` configurations at most.
 
     Returns:
         The states, or None if that took too many configurations; and the number of configurations visited.
     """
     search = _Frontier(steps, window, beam=0)
-    running = search.run()
+    turns = search.run()
     try:
-        while search.work_done <= effort:
-            next(running)
+        while search.visited_count <= visited_max:
+            next(turns)
     except StopIteration as stop:
         states: tuple[int, ...] | None = None
         if isinstance(stop.value, _Survived):
-            states = search.states(effort)
-        elif isinstance(stop.value, Dead):
+            states = search.states(visited_max)
+        elif isinstance(stop.value, NoLinearization):
             states = ()
-        return states, search.work_done
-    return None, search.work_done
+        return states, search.visited_count
+    return None, search.visited_count
 
 
-def list_exits(steps: Steps) -> Generator[int, None, list[tuple[int, StepPath]] | None]:
+def list_end_paths(steps: Steps) -> Generator[int, None, list[tuple[int, StepPath]] | None]:
     """List every state in which a legal order can end, each with a path to it; None if the search gives up."""
     search = _Frontier(steps, make_whole_window(steps), beam=0)
     outcome = yield from search.run()
     if outcome is None:
         return None
-    if isinstance(outcome, Dead):
+    if isinstance(outcome, NoLinearization):
         return []
     ends = []
     for (state, _), routes in search.configurations.items():
         _, path = routes[0]
-        ends.append((steps.rows.closed(state), path))
+        ends.append((steps.transitions.end_interval(state), path))
     return ends
 
 
@@ -138,9 +137,9 @@ def build_order_from_path(steps: Steps, path: StepPath) -> list[int]:
     """Turn a path of the frontier into a complete order of steps."""
     placed: list[tuple[int, int]] = []
     while path is not None:
-        path, step, moment = path
-        placed.append((step, moment))
-    return insert_observers(steps, placed[::-1])
+        path, step, event_index = path
+        placed.append((step, event_index))
+    return insert_read_only_steps(steps, placed[::-1])
 
 
 @dataclass(frozen=True)
@@ -152,10 +151,10 @@ class _Survived:
 
 @dataclass
 class _ActionGroup:
-    """The open steps of one action. Indeterminate ones are only counted, at bit `shift` of `used`."""
+    """The pending steps of one action. Indeterminate ones are only counted, at bit `shift` of `used`."""
 
     action: int
-    open: list[tuple[int, int, int]] = field(default_factory=list)  # (response, bit, step), by response
+    pending: list[tuple[int, int, int]] = field(default_factory=list)  # (response, bit, step), by response
     indeterminate: list[int] = field(default_factory=list)
     shift: int = -1
 
@@ -167,37 +166,39 @@ class _Frontier:
         self.steps = steps
         self.window = window
         self.beam = beam
-        self.must = window.must
+        self.required = window.required
         self.groups: dict[tuple[int, bool], _ActionGroup] = {}  # by (action, whether its steps must happen)
-        self.bit: dict[int, int] = {}  # open step → its bit in the masks
+        self.bit: dict[int, int] = {}  # pending step → its bit in the masks
         self.free: list[int] = []  # bits of steps that have ended
-        self.observers: dict[int, int] = {}  # action → bits of its open steps
+        self.read_only: dict[int, int] = {}  # action → bits of its pending steps
         self.configurations: _Routes = {(state, 0): [(0, None)] for state in window.states}
         self.guards = 0  # the highest bit of every count in `used`
-        self.counted = 0  # the number of counts in `used`
-        self.work_done = 0  # configurations visited
-        self.cuts: Cuts | None = None
-        self.stretch_over = False  # whether the next invocation begins a new stretch
+        self.counter_count = 0  # the number of counts in `used`
+        self.visited_count = 0  # configurations visited
+        self.quiescent_points: QuiescentPoints | None = None
+        self.interval_ended = False  # whether the next invocation begins a new interval
 
-    def run(self) -> Generator[int, None, _Survived | Dead | None]:
-        """Go through the events of the window. Returns None if the search gives up."""
-        # Invariant: every legal order of the events so far is one of `configurations`, or extends one by open steps.
+    def run(self) -> Generator[int, None, _Survived | NoLinearization | None]:
+        """Process the events of the window. Returns None if the search gives up."""
+        # Invariant: every legal order of the events so far is one of `configurations`, or extends one by pending steps.
         # A beam weakens this to some of the legal orders.
-        for moment, step in self._events():
-            if moment == self.steps.invoke[step]:
-                if self.stretch_over:
-                    self._next_stretch()
-                self._open(step)
+        for event_index, step in self._events():
+            if event_index == self.steps.invoke[step]:
+                if self.interval_ended:
+                    self._next_interval()
+                self._invoke(step)
                 continue
-            fits_in_memory = yield from self._respond(step, moment)
+            fits_in_memory = yield from self._respond(step, event_index)
             if not fits_in_memory:
                 return None
             if not self.configurations:
-                if self.beam and self.counted:
+                if self.beam and self.counter_count:
                     return None  # the beam may have dropped the route that survives
-                return Dead(step)
-            if self.cuts is not None and not self.bit:
-                self.cuts.add(moment, {self.steps.rows.closed(state) for state, _ in self.configurations})
+                return NoLinearization(step)
+            if self.quiescent_points is not None and not self.bit:
+                self.quiescent_points.add(
+                    event_index, {self.steps.transitions.end_interval(state) for state, _ in self.configurations}
+                )
         _, path = min(chain.from_iterable(self.configurations.values()), key=_count_used)
         return _Survived(path)
 
@@ -212,34 +213,34 @@ class _Frontier:
 
     # ── events ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _open(self, step: int) -> None:
+    def _invoke(self, step: int) -> None:
         """Make a step available. One that does not end in the window is only counted, or ignored if it only reads."""
         action = self.steps.action[step]
         response = self.steps.response[step]
         ends = response <= self.window.until and response != NEVER
-        if self.steps.observes[action]:
+        if self.steps.is_read_only[action]:
             if ends:
-                self.observers[action] = self.observers.get(action, 0) | self._take_bit(step)
+                self.read_only[action] = self.read_only.get(action, 0) | self._take_bit(step)
             return
-        group = self.groups.setdefault((action, step in self.must), _ActionGroup(action))
+        group = self.groups.setdefault((action, step in self.required), _ActionGroup(action))
         if ends:
-            insort(group.open, (response, self._take_bit(step), step))
+            insort(group.pending, (response, self._take_bit(step), step))
             return
         group.indeterminate.append(step)
         if group.shift < 0:
-            group.shift = self.counted * _WIDTH
+            group.shift = self.counter_count * _WIDTH
             self.guards |= 1 << (group.shift + _WIDTH - 1)
-            self.counted += 1
+            self.counter_count += 1
 
-    def _next_stretch(self) -> None:
+    def _next_interval(self) -> None:
         """Close the current batch of every state, so that later puts come after it; see `batches`."""
-        self.stretch_over = False
-        closed = self.steps.rows.closed
+        self.interval_ended = False
+        end_interval = self.steps.transitions.end_interval
         configurations: _Routes = {}
         for (state, mask), entries in self.configurations.items():
-            kept = configurations.setdefault((closed(state), mask), [])
+            survivors = configurations.setdefault((end_interval(state), mask), [])
             for entry in entries:
-                self._insert(kept, entry)
+                self._insert(survivors, entry)
         self.configurations = configurations
 
     def _take_bit(self, step: int) -> int:
@@ -249,80 +250,81 @@ class _Frontier:
             self.bit[step] = 1 << len(self.bit)
         return self.bit[step]
 
-    def _close(self, step: int) -> None:
+    def _complete(self, step: int) -> None:
         action = self.steps.action[step]
         bit = self.bit.pop(step)
-        if self.steps.observes[action]:
-            self.observers[action] &= ~bit
-            if not self.observers[action]:
-                del self.observers[action]
+        if self.steps.is_read_only[action]:
+            self.read_only[action] &= ~bit
+            if not self.read_only[action]:
+                del self.read_only[action]
         else:
-            group = self.groups[action, step in self.must]
-            group.open.remove((self.steps.response[step], bit, step))
-            if not group.open and not group.indeterminate:
-                del self.groups[action, step in self.must]
+            group = self.groups[action, step in self.required]
+            group.pending.remove((self.steps.response[step], bit, step))
+            if not group.pending and not group.indeterminate:
+                del self.groups[action, step in self.required]
         self.free.append(bit)
 
-    def _satisfied_observers(self, state: int) -> int:
-        """The bits of the open read-only steps that fit a state."""
-        row = self.steps.rows[state]
+    def _satisfied_reads(self, state: int) -> int:
+        """The bits of the pending read-only steps that fit a state."""
+        row = self.steps.transitions[state]
         satisfied = 0
-        for action, bits in self.observers.items():
-            if row[action] != NOWHERE:
+        for action, bits in self.read_only.items():
+            if row[action] != NO_STATE:
                 satisfied |= bits
         return satisfied
 
-    def _respond(self, step: int, moment: int) -> Generator[int, None, bool]:
+    def _respond(self, step: int, event_index: int) -> Generator[int, None, bool]:
         """Keep the configurations in which the step can have been placed by now; False if there are too many."""
         bit = self.bit[step]
-        kept: _Routes = {}  # the configurations after the response
+        survivors: _Routes = {}  # the configurations after the response
         seen: _Routes = {}
         todo: list[tuple[int, int, int, StepPath]] = []  # (state, mask, used, path)
-        satisfied: dict[int, int] = {}  # state → `_satisfied_observers`
+        satisfied: dict[int, int] = {}  # state → `_satisfied_reads`
         size = 0
         for (state, mask), entries in self.configurations.items():
             if state not in satisfied:
-                satisfied[state] = self._satisfied_observers(state)
+                satisfied[state] = self._satisfied_reads(state)
             for used, path in entries:
-                if step not in self.must:  # then it may also never have happened
-                    self._insert(kept.setdefault((state, mask & ~bit), []), (used, path))
+                if step not in self.required:  # then it may also never have happened
+                    self._insert(survivors.setdefault((state, mask & ~bit), []), (used, path))
                 size += self._add(seen, todo, (state, mask | satisfied[state], used, path), bit)
         # Invariant: a route in `seen` has placed the step, or waits in `todo`, or has had its successors added. No
-        # route is extended once it has placed the step: whatever is still open can be placed at a later response.
+        # route is extended once it has placed the step: any step that is still pending can be placed at a later
+        # response.
         while todo:
-            checkpoint()
+            check_deadline()
             state, mask, used, path = todo.pop()
             if all(other != used for other, _ in seen[state, mask]):  # dominated since it was queued
                 continue
             for placed, state_after, mask_after, used_after in self._successors(state, mask, used):
                 if state_after not in satisfied:
-                    satisfied[state_after] = self._satisfied_observers(state_after)
+                    satisfied[state_after] = self._satisfied_reads(state_after)
                 mask_after |= satisfied[state_after]
-                size += self._add(seen, todo, (state_after, mask_after, used_after, (path, placed, moment)), bit)
-            self.work_done += 1
-            if self.work_done % PAUSE == 0:
-                yield moment
-            if size > MEMORY:
+                size += self._add(seen, todo, (state_after, mask_after, used_after, (path, placed, event_index)), bit)
+            self.visited_count += 1
+            if self.visited_count % YIELD_INTERVAL == 0:
+                yield event_index
+            if size > CONFIGURATIONS_MAX:
                 return False
         for (state, mask), entries in seen.items():
             if mask & bit:
-                target = kept.setdefault((state, mask & ~bit), [])
+                target = survivors.setdefault((state, mask & ~bit), [])
                 for entry in entries:
                     self._insert(target, entry)
-        self._close(step)
-        self.configurations = kept
-        self.stretch_over = self.steps.rows.lazy
+        self._complete(step)
+        self.configurations = survivors
+        self.interval_ended = self.steps.transitions.defers_order
         return True
 
     def _successors(self, state: int, mask: int, used: int) -> list[tuple[int, int, int, int]]:
         """List (step, state, mask, used) after each step that may be placed next."""
         successors = []
-        row = self.steps.rows[state]
+        row = self.steps.transitions[state]
         for group in self.groups.values():
             after = row[group.action]
-            if after == NOWHERE:
+            if after == NO_STATE:
                 continue
-            for _, bit, step in group.open:  # only the unplaced step that responds first (R2)
+            for _, bit, step in group.pending:  # only the unplaced step that responds first (R2)
                 if not mask & bit:
                     successors.append((step, after, mask | bit, used))
                     break
@@ -332,15 +334,15 @@ class _Frontier:
                     successors.append((group.indeterminate[count], after, mask, used + (1 << group.shift)))
         return successors
 
-    def states(self, effort: int) -> tuple[int, ...] | None:
-        """The current states and all that open steps can lead to; None if that takes more than `effort`."""
+    def states(self, visited_max: int) -> tuple[int, ...] | None:
+        """The current states and all that pending steps can lead to; None if that takes more than `visited_max`."""
         todo = []
         for (state, mask), routes in self.configurations.items():
             todo += [(state, mask, used) for used, _ in routes]
         seen = set(todo)
-        while todo and len(seen) <= effort:
-            checkpoint()
-            self.work_done += 1
+        while todo and len(seen) <= visited_max:
+            check_deadline()
+            self.visited_count += 1
             for _, state, mask, used in self._successors(*todo.pop()):
                 if (state, mask, used) not in seen:
                     seen.add((state, mask, used))
@@ -358,7 +360,7 @@ class _Frontier:
         configuration: tuple[int, int, int, StepPath],
         bit: int,
     ) -> int:
-        """Remember a configuration unless a better one is known; 1 if it is new."""
+        """Record a configuration unless a known one dominates it. Returns 1 if it is new, else 0."""
         state, mask, used, path = configuration
         if not self._insert(seen.setdefault((state, mask), []), (used, path)):
             return 0
@@ -393,28 +395,28 @@ def _count_used(entry: _Route) -> int:
     return total
 
 
-class Cuts:
-    """The quiescent points, at which no definite operation was open, and the states that were possible then.
+class QuiescentPoints:
+    """The quiescent points, at which no definite operation was pending, and the states that were possible then.
 
     Attributes:
-        moments: The events at which a window may start.
+        events: The events at which a window may start.
         states: The possible states at each of them.
 
-    The list ends after EFFORT configurations.
+    The list ends after VISITED_MAX configurations.
     """
 
-    def __init__(self, steps: Steps, until: int, spent: Callable[[], bool]) -> None:
-        self.moments: list[int] = [0]
+    def __init__(self, steps: Steps, until: int, is_out_of_time: Callable[[], bool]) -> None:
+        self.events: list[int] = [0]
         self.states: list[tuple[int, ...]] = [(steps.initial,)]
         certain = {step for step, end in enumerate(steps.response) if end <= until}
-        window = StepWindow(states=(steps.initial,), steps=range(len(steps)), must=certain, until=until)
+        window = StepWindow(states=(steps.initial,), steps=range(len(steps)), required=certain, until=until)
         search = _Frontier(steps, window, beam=0)
-        search.cuts = self
+        search.quiescent_points = self
         for _ in search.run():
-            if search.work_done > EFFORT or spent():
+            if search.visited_count > VISITED_MAX or is_out_of_time():
                 break
 
-    def add(self, moment: int, states: set[int]) -> None:
-        """Record that after an event nothing is open."""
-        self.moments.append(moment + 1)
+    def add(self, event_index: int, states: set[int]) -> None:
+        """Record a quiescent point just after an event."""
+        self.events.append(event_index + 1)
         self.states.append(tuple(sorted(states)))

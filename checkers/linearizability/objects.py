@@ -11,23 +11,23 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any, Final
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.base.errors import HistoryError
 from splitbrain.checkers.core.calls import group_by_key, iterate_calls, reject_unknown_functions
 from splitbrain.checkers.core.json_values import frozen, thawed
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.linearizability.batches import BatchTransitions
-from splitbrain.checkers.linearizability.steps import ALTERED, NOWHERE, Steps, TooManyStatesError, Transitions
+from splitbrain.checkers.linearizability.steps import MERGED, NO_STATE, Steps, TooManyStatesError, Transitions
 from splitbrain.checkers.models import IMPOSSIBLE, Call, Model
 from splitbrain.checkers.models.declaration import get_key
 from splitbrain.history import Header, History
 
 STATES_NAMED: Final = 4
 """The maximum number of states that a message lists."""
-STATES: Final = 2_000_000
-ELEMENTS: Final = 40_000_000
+STATES_MAX: Final = 2_000_000
+ELEMENTS_MAX: Final = 40_000_000
 """A search gives up after this many states of one object, or this many elements in all its states."""
-STATE_LENGTH: Final = 60
+STATE_LENGTH_MAX: Final = 60
 _BAD_VALUE: Final = (TypeError, ValueError, LookupError, RecursionError)
 
 
@@ -67,9 +67,9 @@ class ModelObject:
             action=action,
             invoke=[call.invoke for call in self.calls],
             response=[call.response for call in self.calls],
-            observes=[self.model.is_read_only(call) for call in examples],
+            is_read_only=[self.model.is_read_only(call) for call in examples],
             initial=0,
-            rows=_ModelTransitions(self.model, self.initial, examples),
+            transitions=_ModelTransitions(self.model, self.initial, examples),
         )
 
     @cached_property
@@ -79,10 +79,12 @@ class ModelObject:
         steps = self.steps
         _, examples = self._actions
         if model.removes:
-            lines = BatchTransitions(examples, put=model.fs[0], newest=model.removes == "newest")
-            return replace(steps, initial=lines.begin(self.initial, steps.action), rows=lines)
+            batches = BatchTransitions(examples, put=model.fs[0], is_lifo=model.removes == "newest")
+            return replace(steps, initial=batches.initialize(self.initial, steps.action), transitions=batches)
         if model.canonicalize is not None:
-            return replace(steps, rows=_ModelTransitions(model, self.initial, examples, model.canonicalize(examples)))
+            return replace(
+                steps, transitions=_ModelTransitions(model, self.initial, examples, model.canonicalize(examples))
+            )
         return steps
 
     @cached_property
@@ -99,7 +101,7 @@ class ModelObject:
         return numbers, examples
 
     def state(self, number: int) -> Any:
-        """The state with a number."""
+        """Return the state that has this number."""
         return self._transitions.states[number]
 
     def number(self, state: Any) -> int:
@@ -108,9 +110,9 @@ class ModelObject:
 
     @property
     def _transitions(self) -> _ModelTransitions:
-        rows = self.steps.rows
-        assert isinstance(rows, _ModelTransitions)
-        return rows
+        transitions = self.steps.transitions
+        assert isinstance(transitions, _ModelTransitions)
+        return transitions
 
 
 class _ModelTransitions(Transitions):
@@ -119,8 +121,8 @@ class _ModelTransitions(Transitions):
     Attributes:
         calls: A call of each action.
         states, numbers: The state with each number, and the number of each state.
-        altered: The states that `canonicalize` had changed when they were discovered.
-        size: The size of all states together, see ELEMENTS.
+        merged: The states that `canonicalize` had changed when they were discovered.
+        size: The size of all states together, see ELEMENTS_MAX.
     """
 
     def __init__(
@@ -130,20 +132,20 @@ class _ModelTransitions(Transitions):
         self.model = model
         self.calls = calls
         self.canonicalize = canonicalize
-        self.altered: set[int] = set()
+        self.merged: set[int] = set()
         first = initial if canonicalize is None else canonicalize(initial)
         self.states = [first]
         self.numbers = {first: 0}
         if first != initial:
-            self.altered.add(0)
+            self.merged.add(0)
         self.size = 0
 
     def state(self, number: int) -> Any:
-        return ALTERED if number in self.altered else self.states[number]
+        return MERGED if number in self.merged else self.states[number]
 
-    def leads(self, state: int, action: int) -> int:
+    def next_state(self, state: int, action: int) -> int:
         after = self.model.step(self.states[state], self.calls[action])
-        return NOWHERE if after is IMPOSSIBLE else self.number(after)
+        return NO_STATE if after is IMPOSSIBLE else self.number(after)
 
     def number(self, after: Any) -> int:
         """The number of a state, which may be a new one."""
@@ -153,10 +155,10 @@ class _ModelTransitions(Transitions):
         number = self.numbers.setdefault(after, len(self.states))
         if number == len(self.states):
             if after != reached:
-                self.altered.add(number)
+                self.merged.add(number)
             self.states.append(after)
             self.size += _size_of(after)
-            if number > STATES or self.size > ELEMENTS:
+            if number > STATES_MAX or self.size > ELEMENTS_MAX:
                 raise TooManyStatesError
         return number
 
@@ -197,7 +199,7 @@ def prepare_object(recorded: RecordedObject, model: Model, header: Header) -> Mo
     """
     target = ModelObject(model=model, key=recorded.key, initial=model.initial_state(header))
     for call in recorded.calls:
-        checkpoint()
+        check_deadline()
         try:
             prepared = model.prepare_call(call, header)
         except _BAD_VALUE as error:
@@ -219,9 +221,9 @@ def _describe_bad_value(call: Call, model: Model, error: Exception) -> HistoryEr
     return HistoryError(f"Event {call.invoke}: the model {model.name} cannot interpret {call.f} {values}: {error}.")
 
 
-def join_states(words: Sequence[str]) -> str:
+def join_states(descriptions: Sequence[str]) -> str:
     """Join descriptions of states: "1 or 2 or 3 or 4 or 7 more"."""
-    texts = list(dict.fromkeys(map(_truncate, words)))
+    texts = list(dict.fromkeys(map(_truncate, descriptions)))
     named = texts[:STATES_NAMED]
     if len(texts) > STATES_NAMED:
         named.append(f"{len(texts) - STATES_NAMED} more")
@@ -229,4 +231,4 @@ def join_states(words: Sequence[str]) -> str:
 
 
 def _truncate(text: str) -> str:
-    return text if len(text) <= STATE_LENGTH else text[:STATE_LENGTH] + "…"
+    return text if len(text) <= STATE_LENGTH_MAX else text[:STATE_LENGTH_MAX] + "…"

@@ -9,11 +9,11 @@ stops there. This search continues, both without the response and from an earlie
 write does not make all later responses impossible. No verdict depends on it.
 
 At an impossible response, a longest partial linearization is kept for each operation up to there that has one, as
-Porcupine does. The next begins after that response.
+Porcupine does. The next ones begin after that response.
 
 Cost: linear in the number of calls, times the configurations at each response, which are at most CONFIGURATIONS_MAX.
 
-Limitations: the search for partial linearizations visits `Linearizer.tries` configurations, and goes back at most
+Limitations: the search for partial linearizations visits `Linearizer.visits_left` configurations, and goes back at most
 RESPONSES_MAX responses.
 """
 
@@ -25,19 +25,19 @@ from collections.abc import Set as AbstractSet
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.checkers.linearizability.objects import ModelObject
-from splitbrain.checkers.linearizability.steps import NOWHERE, TooManyStatesError
+from splitbrain.checkers.linearizability.steps import NO_STATE, TooManyStatesError
 from splitbrain.history.operations import NEVER
 
 CONFIGURATIONS_MAX: Final = 400
-PARTIAL_WAYS_MAX: Final = 10 * CONFIGURATIONS_MAX
-"""The most configurations at one response: in the search for the order, and in that for partial linearizations."""
+PARTIAL_CONFIGURATIONS_MAX: Final = 10 * CONFIGURATIONS_MAX
+"""The maximum configurations at one response, when searching for the order and for partial linearizations."""
 RESPONSES_MAX: Final = 64
 NAMED_MAX: Final = 4
 """How many of the possible states are listed."""
 _EARLIER: Final = -1
-"""Stands for all steps that completed before the remembered responses."""
+"""Represents all steps that completed before the stored responses."""
 
 
 class PlacedCall(NamedTuple):
@@ -69,7 +69,7 @@ class PartialOrder(NamedTuple):
     rest: list[PlacedCall]
     next: int
 
-    def begins_behind(self, placed: Sequence[PlacedCall], begin: int = 0) -> bool:
+    def starts_at_impossible(self, placed: Sequence[PlacedCall], begin: int = 0) -> bool:
         """Whether its first step is an impossible response. The object's order begins at `begin` of `placed`."""
         steps = placed[begin + self.first : begin + self.fork] or self.rest
         return bool(steps and steps[0].possible)
@@ -84,7 +84,7 @@ class ObjectOrder(NamedTuple):
 
 @dataclass(slots=True, eq=False)
 class _PathNode:
-    """The last step of a path, with the state after it. Paths share their beginnings, so nodes compare by identity."""
+    """The last step of a path, with the state after it. Paths share prefixes, so nodes compare by identity."""
 
     previous: _PathNode | None
     step: int
@@ -93,18 +93,18 @@ class _PathNode:
 
 
 _Configuration = tuple[int, frozenset[int]]
-"""A state, and which of the open steps have taken effect."""
-_Way = tuple[_Configuration, _PathNode | None]
+"""A state, and which of the pending steps have taken effect."""
+_Route = tuple[_Configuration, _PathNode | None]
 """A configuration, and a path that leads to it."""
-_Ways = dict[_Configuration, _PathNode | None]
+_Routes = dict[_Configuration, _PathNode | None]
 
 
 class _CompletedStep(NamedTuple):
-    """A step, with the configurations and the open steps just before its response."""
+    """A step, with the configurations and the pending steps just before its response."""
 
     step: int
-    ways: _Ways
-    opened: frozenset[int]
+    routes: _Routes
+    pending: frozenset[int]
 
 
 class _PartialPath(NamedTuple):
@@ -113,23 +113,23 @@ class _PartialPath(NamedTuple):
     path: _PathNode | None
     length: int
     contained: frozenset[int]
-    misfit: int
+    impossible_step: int
 
 
 class Linearizer:
     """Tracks every configuration in which the operations of an object so far can have taken effect.
 
     Attributes:
-        tries: How many configurations the search for partial linearizations may still visit.
+        visits_left: How many configurations the search for partial linearizations may still visit.
         shorten: Turns the model's description of a state into the text to show.
     """
 
-    def __init__(self, target: ModelObject, tries: int, shorten: Callable[[str], str]) -> None:
+    def __init__(self, target: ModelObject, visits_left: int, shorten: Callable[[str], str]) -> None:
         self.target = target
-        self.tries = tries
+        self.visits_left = visits_left
         self.shorten = shorten
-        self._open: set[int] = set()
-        self._ways: _Ways = {}
+        self._pending: set[int] = set()
+        self._routes: _Routes = {}
         self._seen: dict[int, None] = {}  # the states that the object had, in order
         self._responses: deque[_CompletedStep] = deque(maxlen=RESPONSES_MAX)  # those since the last impossible one
         self._longest: list[_PartialPath] = []
@@ -141,23 +141,23 @@ class Linearizer:
             TooManyStatesError: There were more than CONFIGURATIONS_MAX configurations at one response.
         """
         steps = self.target.steps
-        self._ways = {(steps.initial, frozenset()): None}
+        self._routes = {(steps.initial, frozenset()): None}
         self._seen = {steps.initial: None}
         # Invariant: there is at least one configuration, and the path of each holds every step completed so far.
         for _, step, is_response in sorted(self._events()):
-            checkpoint()
+            check_deadline()
             if is_response:
                 self._respond(step)
             else:
                 self._invoke(step)
-        first_path = next(iter(self._ways.values()))
+        first_path = next(iter(self._routes.values()))
         nodes = list(_walk_back(first_path))[::-1]
         position_of_node = {node: position for position, node in enumerate(nodes)}
         position_of_step = {node.step: position for position, node in enumerate(nodes)}
         partials = []
         for longest in self._longest:
-            misfit = position_of_step[longest.misfit]
-            partials.append(self._split_partial(longest.path, misfit, nodes, position_of_node))
+            impossible_step = position_of_step[longest.impossible_step]
+            partials.append(self._split_partial(longest.path, impossible_step, nodes, position_of_node))
         return ObjectOrder(placed=self._describe_path(nodes), partials=partials)
 
     def _events(self) -> Iterator[tuple[int, int, bool]]:
@@ -170,55 +170,57 @@ class Linearizer:
 
     def _invoke(self, step: int) -> None:
         steps = self.target.steps
-        self._open.add(step)
-        if steps.observes[steps.action[step]]:
-            self._ways = dict(self._apply_open_reads(way, self._open) for way in self._ways.items())
+        self._pending.add(step)
+        if steps.is_read_only[steps.action[step]]:
+            self._routes = dict(self._apply_pending_reads(route, self._pending) for route in self._routes.items())
 
     def _respond(self, step: int) -> None:
-        """Keep the configurations in which this step has taken effect, after any open steps that it needs."""
-        self._responses.append(_CompletedStep(step=step, ways=self._ways, opened=frozenset(self._open)))
-        survivors: _Ways = {}
-        for (state, done), path in self._explore(self._ways, self._open, CONFIGURATIONS_MAX, last=step):
+        """Keep the configurations in which this step has taken effect, after any pending steps that it needs."""
+        self._responses.append(_CompletedStep(step=step, routes=self._routes, pending=frozenset(self._pending)))
+        survivors: _Routes = {}
+        for (state, done), path in self._explore(self._routes, self._pending, CONFIGURATIONS_MAX, last=step):
             if step in done:
                 survivors.setdefault((state, done - {step}), path)
         if not survivors:
             self._keep_longest()
             self._responses.clear()
             survivors = self._recover_from(step)
-        self._ways = survivors
-        self._open.discard(step)
+        self._routes = survivors
+        self._pending.discard(step)
         for state, _ in survivors:
             self._seen.setdefault(state)
 
-    def _apply_open_reads(self, way: _Way, opened: AbstractSet[int]) -> _Way:
-        """Linearize every open read that matches the state. Reads change nothing, so delaying them gains nothing."""
-        (state, done), path = way
+    def _apply_pending_reads(self, route: _Route, pending: AbstractSet[int]) -> _Route:
+        """Linearize every pending read that matches the state. Reads change nothing, so delaying them gains nothing."""
+        (state, done), path = route
         steps = self.target.steps
-        row = steps.rows[state]
-        for step in sorted(opened - done):
+        row = steps.transitions[state]
+        for step in sorted(pending - done):
             action = steps.action[step]
-            if steps.observes[action] and row[action] != NOWHERE:
+            if steps.is_read_only[action] and row[action] != NO_STATE:
                 done = done | {step}
                 path = _PathNode(path, step, state)
         return (state, done), path
 
-    def _explore(self, ways: _Ways, opened: AbstractSet[int], limit: int, last: int | None = None) -> Iterator[_Way]:
-        """Yield all configurations that open steps lead to, stopping each path after the step `last`."""
+    def _explore(
+        self, routes: _Routes, pending: AbstractSet[int], limit: int, last: int | None = None
+    ) -> Iterator[_Route]:
+        """Yield all configurations that pending steps lead to, stopping each path after the step `last`."""
         steps = self.target.steps
-        stack = list(ways.items())
-        visited = set(ways)
+        stack = list(routes.items())
+        visited = set(routes)
         while stack:
             (state, done), path = stack.pop()
             yield (state, done), path
             if last in done:
                 continue
-            row = steps.rows[state]
-            for step in opened - done:
+            row = steps.transitions[state]
+            for step in pending - done:
                 after = row[steps.action[step]]
-                if after == NOWHERE:
+                if after == NO_STATE:
                     continue
                 moved = ((after, done | {step}), _PathNode(path, step, after))
-                configuration, longer = self._apply_open_reads(moved, opened)
+                configuration, longer = self._apply_pending_reads(moved, pending)
                 if configuration not in visited:
                     visited.add(configuration)
                     stack.append((configuration, longer))
@@ -230,7 +232,7 @@ class Linearizer:
         try:
             candidates = self._partial_paths()
         except TooManyStatesError:
-            self.tries = max(0, self.tries - PARTIAL_WAYS_MAX)
+            self.visits_left = max(0, self.visits_left - PARTIAL_CONFIGURATIONS_MAX)
             return
         covered: set[int] = set()
         for candidate in sorted(candidates, key=lambda candidate: -candidate.length):
@@ -242,8 +244,8 @@ class Linearizer:
         """Find the partial linearizations that were the longest for some step when they were found.
 
         A linearization that omits a completed operation contains nothing invoked after that response. So we find all of
-        them by going back one response at a time, and extending the configurations before each with open operations.
-        Lengths are relative: two responses back with three open steps linearized gives 3 - 2 = 1.
+        them by going back one response at a time, and extending the configurations before each with pending operations.
+        Lengths are relative: two responses back with three pending steps linearized gives 3 - 2 = 1.
         """
         candidates = []
         best_length: dict[int, int] = {}
@@ -251,40 +253,48 @@ class Linearizer:
         # Invariant: `best_length` has, for each step, the length of the longest candidate that contains it.
         for back, response in enumerate(reversed(self._responses)):
             completed -= {response.step}
-            at_most = len(response.opened) - back
-            if all(best_length.get(step, -RESPONSES_MAX) >= at_most for step in completed | response.opened):
-                continue  # even all open steps would not make it longer
-            reached = list(self._explore(response.ways, response.opened, min(self.tries, PARTIAL_WAYS_MAX)))
-            self.tries -= len(reached)
+            at_most = len(response.pending) - back
+            if all(best_length.get(step, -RESPONSES_MAX) >= at_most for step in completed | response.pending):
+                continue  # even all pending steps would not make it longer
+            reached = list(
+                self._explore(response.routes, response.pending, min(self.visits_left, PARTIAL_CONFIGURATIONS_MAX))
+            )
+            self.visits_left -= len(reached)
             for (_, done), path in sorted(reached, key=_count_done, reverse=True):
                 length = len(done) - back
                 contained = completed | done
                 better = [step for step in contained if step not in best_length or length > best_length[step]]
                 if better:
                     best_length.update(dict.fromkeys(better, length))
-                    candidates.append(_PartialPath(path=path, length=length, contained=contained, misfit=response.step))
+                    candidates.append(
+                        _PartialPath(path=path, length=length, contained=contained, impossible_step=response.step)
+                    )
         return candidates
 
-    def _recover_from(self, step: int) -> _Ways:
-        """Continue after an impossible response, both from the latest state that allows it and as if it never came."""
+    def _recover_from(self, step: int) -> _Routes:
+        """Continue after an impossible response, both from the latest state that allows it and without it."""
         steps = self.target.steps
-        texts = list(dict.fromkeys(self._describe_state(state) for state, _ in self._ways))
+        texts = list(dict.fromkeys(self._describe_state(state) for state, _ in self._routes))
         possible = " or ".join(texts[:NAMED_MAX])
         if len(texts) > NAMED_MAX:
             possible += f" or {len(texts) - NAMED_MAX} more"
-        onwards: _Ways = {}
-        (_, first_done), first_path = next(iter(self._ways.items()))
+        recovered: _Routes = {}
+        (_, first_done), first_path = next(iter(self._routes.items()))
         for earlier in reversed(self._seen):
-            after = steps.rows[earlier][steps.action[step]]
-            if after != NOWHERE:
-                onwards[after, first_done] = _PathNode(first_path, step, after, possible)
+            after = steps.transitions[earlier][steps.action[step]]
+            if after != NO_STATE:
+                recovered[after, first_done] = _PathNode(first_path, step, after, possible)
                 break
-        for (state, done), path in self._ways.items():
-            onwards[state, done] = _PathNode(path, step, state, possible)
-        return onwards
+        for (state, done), path in self._routes.items():
+            recovered[state, done] = _PathNode(path, step, state, possible)
+        return recovered
 
     def _split_partial(
-        self, path: _PathNode | None, misfit: int, nodes: Sequence[_PathNode], positions: Mapping[_PathNode, int]
+        self,
+        path: _PathNode | None,
+        impossible_step: int,
+        nodes: Sequence[_PathNode],
+        positions: Mapping[_PathNode, int],
     ) -> PartialOrder:
         """Split a partial linearization into the part that it shares with the object's order, and the rest."""
         first = 0
@@ -301,7 +311,7 @@ class Linearizer:
             rest.append(node)
             if node.possible:
                 break
-        return PartialOrder(first=first, fork=fork, rest=self._describe_path(rest[::-1]), next=misfit)
+        return PartialOrder(first=first, fork=fork, rest=self._describe_path(rest[::-1]), next=impossible_step)
 
     def _describe_path(self, nodes: Sequence[_PathNode]) -> list[PlacedCall]:
         placed = []
@@ -314,14 +324,14 @@ class Linearizer:
         return self.shorten(self.target.model.describe_state(self.target.state(state)))
 
 
-def _count_done(way: _Way) -> int:
-    """How many of the open steps have taken effect."""
-    (_, done), _ = way
+def _count_done(route: _Route) -> int:
+    """How many of the pending steps have taken effect."""
+    (_, done), _ = route
     return len(done)
 
 
 def _walk_back(node: _PathNode | None) -> Iterator[_PathNode]:
-    """The steps of a path, last first."""
+    """Yield the steps of a path in reverse."""
     while node is not None:
         yield node
         node = node.previous

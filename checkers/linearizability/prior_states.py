@@ -4,14 +4,15 @@
     add_prior_states(anomalies, calls, QUEUE, header)    the same anomalies, each with its states
 
 A state is possible if some legal order of the earlier calls ends in it: one with all calls that had ended by then, and
-any of those that were open or indeterminate. If there is no such order, the history has an earlier violation.
+any of those that were pending or indeterminate. If there is no such order, the history has an earlier violation.
 
-The frontier computes the states, from the beginning or from a point at which nothing was open. This is exact and can
+The frontier computes the states, from the beginning or from a quiescent point. This is exact and can
 be expensive, so it runs only for violations and is bounded.
 
-Limitations: a checker looks at CALLS operations and WORK configurations in all, and reads through LOOKED calls to find
-them. Beyond that, no states are given. A long queue or stack can be in very many states, since concurrent puts can take
-effect in any order. Then the text only says that the elements of the witness were not in it yet.
+Limitations: per verdict, it searches at most CALLS_MAX operations and CONFIGURATIONS_MAX configurations, and scans at
+most SCANNED_MAX calls. Beyond that, no states are given. A long queue or stack can be in very many states, since
+concurrent puts can take effect in any order. Then the text only says that the elements of the witness were not in it
+yet.
 """
 
 from __future__ import annotations
@@ -34,9 +35,9 @@ from splitbrain.checkers.models import Call, Model
 from splitbrain.history.header import Header
 from splitbrain.verdicts.verdict import Anomaly
 
-CALLS: Final = 20_000
-WORK: Final = 10_000
-LOOKED: Final = 500_000
+CALLS_MAX: Final = 20_000
+CONFIGURATIONS_MAX: Final = 10_000
+SCANNED_MAX: Final = 500_000
 PUTS: Final = frozenset({"enqueue", "push"})
 
 
@@ -44,9 +45,9 @@ PUTS: Final = frozenset({"enqueue", "push"})
 class PriorStateFinder:
     """Computes the states before violations. The fields are the remaining limits for one verdict."""
 
-    calls: int = CALLS
-    work: int = WORK
-    looked: int = LOOKED
+    calls: int = CALLS_MAX
+    work: int = CONFIGURATIONS_MAX
+    scans_left: int = SCANNED_MAX
 
     def describe(self, target: ModelObject, ops: Collection[int], since: int = 0, before: Sequence[Any] = ()) -> str:
         """Describe the states before the first of the invocations `ops`. `since` and `before` are as in `states`.
@@ -61,13 +62,13 @@ class PriorStateFinder:
             return ""
         return self.describe_without(target.calls, ops)
 
-    def states(self, target: ModelObject, moment: int, since: int = 0, before: Sequence[Any] = ()) -> list[Any] | None:
-        """The possible states just before the event `moment`; None where they are not known.
+    def states(self, target: ModelObject, event: int, since: int = 0, before: Sequence[Any] = ()) -> list[Any] | None:
+        """The possible states just before the event `event`; None where they are not known.
 
         If all earlier calls had ended at the event `since`, the search starts there, from the states `before`.
         """
         first = _position(target.calls, since)
-        end = _position(target.calls, moment)
+        end = _position(target.calls, event)
         if any(call.response >= since for call in target.calls[:first]):
             first = 0
             before = ()
@@ -75,10 +76,10 @@ class PriorStateFinder:
             return None
         self.calls -= end - first
         part = ModelObject(model=target.model, key=target.key, initial=target.initial, calls=target.calls[first:end])
-        certain = {step for step, call in enumerate(part.calls) if call.response < moment}
+        certain = {step for step, call in enumerate(part.calls) if call.response < event}
         try:
             starts = [part.number(state) for state in before or [target.initial]]
-            window = StepWindow(states=starts, steps=range(len(part)), must=certain, until=moment - 1)
+            window = StepWindow(states=starts, steps=range(len(part)), required=certain, until=event - 1)
             numbers, work = search_end_states(part.steps, window, self.work)
         except (TooManyStatesError, TypeError, ValueError, LookupError):  # or values that the model cannot compare
             return None
@@ -87,11 +88,11 @@ class PriorStateFinder:
             return None
         return [part.state(number) for number in numbers]
 
-    def scan_before(self, calls: Sequence[Call], moment: int) -> Sequence[Call] | None:
+    def scan_before(self, calls: Sequence[Call], event: int) -> Sequence[Call] | None:
         """The calls that began before an event; None once the limit on scanned calls is reached."""
-        count = _position(calls, moment)
-        self.looked -= count
-        return calls[:count] if self.looked >= 0 else None
+        count = _position(calls, event)
+        self.scans_left -= count
+        return calls[:count] if self.scans_left >= 0 else None
 
     def describe_without(self, calls: Sequence[Call], ops: Collection[int]) -> str:
         """Describe the states of an initially empty object as "any without 7"; "" if 7 may already be in it."""
@@ -131,8 +132,8 @@ def add_prior_states(
 def _describe_states(
     anomaly: Anomaly, calls: Sequence[Call], model: Model, header: Header, finder: PriorStateFinder
 ) -> str:
-    moment = min(anomaly.ops)
-    before = finder.scan_before(calls, moment)
+    event = min(anomaly.ops)
+    before = finder.scan_before(calls, event)
     if before is None:
         return ""
     states = None
@@ -141,7 +142,7 @@ def _describe_states(
             target = prepare_object(RecordedObject(anomaly.key, before), model, header)
         except (HistoryError, TypeError, ValueError, LookupError):  # the rule accepts a value, and the model does not
             return ""
-        states = finder.states(target, moment)
+        states = finder.states(target, event)
     if states is not None:
         return join_states([model.describe_state(state) for state in states])
     if header.initial:

@@ -1,4 +1,4 @@
-"""Why a register is not linearizable: a rule, and the steps that break it.
+"""Why a register is not linearizable: a rule, and the steps that violate it.
 
 unwritten-value  (step)                it saw a value that was never written
 double-cas       (step, step)          two compare-and-sets replaced the same value, which was written once

@@ -1,6 +1,6 @@
-"""The operations of a history as steps on registers, in columns of numbers.
+"""Encodes the operations of a history as steps on registers, in numeric columns.
 
-A history is linearizable exactly if the part of each object is (Herlihy and Wing, 1990), so every key is checked
+A history is linearizable exactly if each object's subhistory is (Herlihy and Wing, 1990), so every key is checked
 independently. Reads without a response, and failures that reveal nothing about the state, are left out. Four types of
 steps remain:
 
@@ -37,7 +37,7 @@ CAS: Final = 3
 NO_STEP: Final = -1
 """The type of an operation that is left out."""
 NO_VALUE: Final = -1
-"""In `expected` and `produced`: none. A READ that expects it can never be right."""
+"""In `expected` and `produced`: none. A READ that expects it is always illegal."""
 MODELS: Final = (REGISTER.name, *REGISTER.synonyms)
 """The names of the model whose histories are checked in columns."""
 
@@ -84,19 +84,19 @@ class RegisterSteps:
         actions: dict[tuple[int, int, int], int] = {}
         effects = zip(self.kind, self.expected, self.produced, strict=True)
         action = [actions.setdefault(effect, len(actions)) for effect in effects]
-        observes = [kind in (READ, NOT) for kind, _, _ in actions]
-        moves = []
+        is_read_only = [kind in (READ, NOT) for kind, _, _ in actions]
+        register_effects = []
         for kind, expected, produced in actions:
             needed = NO_VALUE if kind in (WRITE, NOT) else expected
-            moves.append((needed, produced))
+            register_effects.append((needed, produced))
         return Steps(
             action=action,
             invoke=self.invoke,
             response=self.response,
-            observes=observes,
+            is_read_only=is_read_only,
             initial=self.initial,
-            rows=_RegisterTransitions(list(actions)),
-            moves=moves,
+            transitions=_RegisterTransitions(list(actions)),
+            register_effects=register_effects,
         )
 
 
@@ -107,7 +107,7 @@ class _RegisterTransitions(Transitions):
         super().__init__()
         self.effects = effects
 
-    def leads(self, state: int, action: int) -> int:
+    def next_state(self, state: int, action: int) -> int:
         return apply_step(state, *self.effects[action])
 
 
@@ -141,7 +141,7 @@ class RegisterColumns:
     Attributes:
         kind: int8, e.g. CAS. See the module docstring; NO_STEP for an operation that is left out.
         expected, produced: int64, e.g. 3 and 5. Codes into `values`, or NO_VALUE.
-        place: int64, e.g. 1. The number of the operation's register, below `places`.
+        register_id: int64, e.g. 1. The number of the operation's register, below `register_count`.
         aborted: bool, e.g. False. Whether the operation is a failed write or compare-and-set.
         intended: int64, e.g. NO_VALUE. The value that an aborted operation tried to write.
         order: intp. The rows sorted by register, or None if there is only one. The rows of register r are
@@ -156,7 +156,7 @@ class RegisterColumns:
         self.expected = np.full(len(operations), NO_VALUE, dtype=np.int64)
         self.produced = np.full(len(operations), NO_VALUE, dtype=np.int64)
         self.aborted: NDArray[np.bool_] = np.zeros(len(operations), dtype=np.bool_)
-        self.intended: NDArray[np.int64] = np.empty(0, dtype=np.int64)  # what the aborted ones would have produced
+        self.intended: NDArray[np.int64] = np.empty(0, dtype=np.int64)  # the values of aborted writes
         self._number_registers()
         self._parse_reads_and_writes()
         self._parse_cas(header)
@@ -167,33 +167,33 @@ class RegisterColumns:
         key = self.operations.key
         self.order: NDArray[np.intp] | None = None
         if len(key) and int(key.min()) == int(key.max()):
-            self.place = np.zeros(len(key), dtype=np.int64)
-            self.places = 1
+            self.register_id = np.zeros(len(key), dtype=np.int64)
+            self.register_count = 1
             return
         distinct, first, inverse = np.unique(key, return_index=True, return_inverse=True)
-        places = np.empty(len(distinct), dtype=np.int64)
-        places[np.argsort(first)] = np.arange(len(distinct))
-        self.place = places[inverse]
-        self.places = len(distinct)
-        self.order = np.argsort(self.place, kind="stable")
-        self.edges = np.searchsorted(self.place[self.order], np.arange(self.places + 1))
+        register_count = np.empty(len(distinct), dtype=np.int64)
+        register_count[np.argsort(first)] = np.arange(len(distinct))
+        self.register_id = register_count[inverse]
+        self.register_count = len(distinct)
+        self.order = np.argsort(self.register_id, kind="stable")
+        self.edges = np.searchsorted(self.register_id[self.order], np.arange(self.register_count + 1))
 
-    def rows(self, place: int) -> NDArray[np.intp]:
+    def rows(self, register_id: int) -> NDArray[np.intp]:
         """The rows of one register."""
         if self.order is None:
             return np.arange(len(self.kind))
-        return self.order[self.edges[place] : self.edges[place + 1]]
+        return self.order[self.edges[register_id] : self.edges[register_id + 1]]
 
-    def failures_behind(self, rows: NDArray[np.intp], own: NDArray[np.intp]) -> NDArray[np.intp]:
+    def find_aborted_writes(self, rows: NDArray[np.intp], own: NDArray[np.intp]) -> NDArray[np.intp]:
         """Find failed writes among the register's `own` rows that would have written a value that `rows` saw."""
         aborted: NDArray[np.intp] = own[self.aborted[own] & (self.kind[own] == NO_STEP)]
         if len(aborted):
             aborted = aborted[np.isin(self.intended[aborted], self.expected[rows])]
         return aborted
 
-    def key(self, place: int) -> Any:
+    def key(self, register_id: int) -> Any:
         """The key of a register."""
-        first_row = 0 if self.order is None else self.rows(place)[0]
+        first_row = 0 if self.order is None else self.rows(register_id)[0]
         return self.operations.keys[self.operations.key[first_row]]
 
     def register(self, rows: NDArray[np.intp]) -> RegisterSteps:
@@ -235,7 +235,7 @@ class RegisterColumns:
         argument = operations.argument[rows]
         values = operations.values
         if isinstance(values, ValueTable):
-            # Pairs of numbers are taken apart already. Their codes follow the codes of null (0) and the numbers.
+            # Pairs of numbers are already split. Their codes follow the codes of null (0) and the numbers.
             pair = argument - 1 - len(values.numbers)
             plain = (pair >= 0) & (pair < len(values.firsts))
             self.expected[rows[plain]] = values.firsts[pair[plain]]
@@ -269,14 +269,14 @@ class RegisterColumns:
             self.expected[row], self.produced[row] = pairs[argument]
 
     def _parse_rejection(self, row: int, completion: Op, header: Header) -> None:
-        """Interpret a failed compare-and-set as the header says."""
+        """Interpret a failed compare-and-set according to the header."""
         if not header.is_mismatch(completion.error):
             return  # the failure reveals nothing about the state
         value = completion.value
         if header.fail_cas == "returned" and isinstance(value, list | tuple) and len(value) == 3:
             current = self.codes.code(value[2])
             self.kind[row] = READ
-            # A rejection that returns the very value that it expected contradicts itself.
+            # A rejection that returns the value that it expected contradicts itself.
             self.expected[row] = NO_VALUE if current == self.expected[row] else current
         else:
             self.kind[row] = NOT
@@ -297,7 +297,7 @@ class _ValueCodes:
             return 0
         numbers = self.source.numbers if isinstance(self.source, ValueTable) else None
         # The numbers of a history are sorted, and have the codes from 1 on. All other values need a dictionary, which
-        # is built when the first of them comes up.
+        # is built on first use.
         if numbers is not None and type(value) is int:
             index = int(np.searchsorted(numbers, value))
             if index < len(numbers) and numbers[index] == value:

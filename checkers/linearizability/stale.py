@@ -98,25 +98,25 @@ class _WritesByValue:
         offset = self.values * span
         self.so_far = np.maximum.accumulate(offset + response[order]) - offset
 
-    def latest_response(self, value: Numbers, moment: Numbers) -> Numbers:
-        """For each value, the latest response of its writes that were invoked before its moment, or _BEFORE_ALL."""
-        index = np.searchsorted(self.keys, value * self.span + moment + 2) - 1  # the last key before these two
+    def latest_response(self, value: Numbers, event: Numbers) -> Numbers:
+        """For each value, the latest response of its writes that were invoked before its event, or _BEFORE_ALL."""
+        index = np.searchsorted(self.keys, value * self.span + event + 2) - 1  # the last key before these two
         is_written = (index >= 0) & (self.values[index] == value)
         return np.where(is_written, self.so_far[index], _BEFORE_ALL)
 
 
-def find_possible_states(register: RegisterSteps, moment: int) -> tuple[int, ...]:
+def find_possible_states(register: RegisterSteps, event: int) -> tuple[int, ...]:
     """A superset of the states that the register may be in just before an event."""
     latest = {register.initial: -1}  # value → the latest response of its writes so far
     overwrites: dict[int, int] = {}  # value → the latest invocation of its writes that had responded
     for step, value in enumerate(register.produced):
-        if register.invoke[step] >= moment:
+        if register.invoke[step] >= event:
             break
         if value == NO_VALUE:
             continue
         end = register.response[step]
         latest[value] = max(latest.get(value, _BEFORE_ALL), end)
-        if end < moment:
+        if end < event:
             overwrites[value] = register.invoke[step]
     # Only a write of another value rules a value out. Of the two values written last, at least one is another.
     newest_two = sorted(overwrites.items(), key=lambda item: -item[1])[:2]
@@ -127,16 +127,16 @@ def find_possible_states(register: RegisterSteps, moment: int) -> tuple[int, ...
     return tuple(value for value, end in latest.items() if possible(value, end))
 
 
-def find_possible_states_in_columns(columns: RegisterColumns, place: int, moment: int) -> tuple[int, ...]:
-    """Like `find_possible_states`, for the register with the number `place`, without turning its columns into lists."""
-    rows = columns.rows(place)
+def find_possible_states_in_columns(columns: RegisterColumns, register_id: int, event: int) -> tuple[int, ...]:
+    """Like `find_possible_states`, but without converting the register's columns to lists."""
+    rows = columns.rows(register_id)
     invoke = columns.operations.invoke[rows]
-    rows = rows[: int(np.searchsorted(invoke, moment))]
+    rows = rows[: int(np.searchsorted(invoke, event))]
     rows = rows[(columns.produced[rows] != NO_VALUE) & (columns.kind[rows] != NO_STEP)]
     # int64, shape (writes + 1,): the value and the response of each write. The last row is the initial value, and -1.
     values = np.append(columns.produced[rows], columns.initial)
     ends = np.append(columns.operations.response[rows], -1)
-    completed = np.flatnonzero(ends[:-1] < moment)
+    completed = np.flatnonzero(ends[:-1] < event)
     possible = np.ones(len(values), dtype=np.bool_)
     for _ in range(2):  # the two values written last, as in `find_possible_states`
         if len(completed):

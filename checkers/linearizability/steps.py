@@ -1,11 +1,12 @@
 """The input of the searches: an object's numbered steps, and the effect of each action on each state.
 
 The searches are independent of the model. An object gives them `Steps`: when each step was invoked and completed,
-and which action it is; and `rows`, which say where an action leads. Steps with the same action are interchangeable.
+and which action it is; and `transitions`, which give the next state for each action. Steps with the same action are
+interchangeable.
 
-    after = steps.rows[state][action]      the next state; NOWHERE if the action is impossible in this state
+    after = steps.transitions[state][action]      the next state; NO_STATE if the action is impossible in this state
 
-States and actions are small numbers. The rows are filled in when the search gets there, so there may be infinitely many
+States and actions are small numbers. Transitions are computed on demand, so there may be infinitely many
 states.
 """
 
@@ -19,23 +20,23 @@ from typing import Any, Final
 
 from splitbrain.history.operations import NEVER
 
-NOWHERE: Final = -1
+NO_STATE: Final = -1
 """The next state for an action that is impossible."""
-ALTERED: Final = object()
+MERGED: Final = object()
 """Returned instead of a state that represents several real ones."""
-ENTRIES_KEPT: Final = 1_000_000
+CACHE_ENTRIES_MAX: Final = 1_000_000
 """The size of the transition cache. Further transitions are recomputed each time."""
 
 
 @dataclass(frozen=True)
 class Undecided:
-    """Neither an order nor a refutation was found; what happened before event `until` has an order."""
+    """Neither a linearization nor a refutation was found. The prefix before event `until` is linearizable."""
 
     until: int
 
 
 class TooManyStatesError(Exception):
-    """A search exceeded its memory limit for states."""
+    """A search exceeded its memory bound for states."""
 
 
 StepPath = Any
@@ -45,70 +46,70 @@ StepPath = Any
 class Transitions(dict[int, "TransitionRow"], ABC):
     """The transition table, filled on demand: state → action → next state."""
 
-    kept = 0
-    """The number of rows and entries in the cache, see ENTRIES_KEPT."""
-    lazy = False
-    """Whether states leave the order within a stretch open, see `batches`."""
+    cached_count = 0
+    """The number of rows and entries in the cache, see CACHE_ENTRIES_MAX."""
+    defers_order = False
+    """Whether states defer the order of puts within an interval, see `batches`."""
 
     @abstractmethod
-    def leads(self, state: int, action: int) -> int:
-        """The state after an action, or NOWHERE."""
+    def next_state(self, state: int, action: int) -> int:
+        """The state after an action, or NO_STATE."""
 
     def state(self, number: int) -> Any:
-        """The state with a number, in the model's representation, or ALTERED."""
+        """The state that has this number, in the model's representation, or MERGED."""
         return number
 
-    def closed(self, state: int) -> int:
-        """The same state in the next stretch."""
+    def end_interval(self, state: int) -> int:
+        """The same state in the next interval."""
         return state
 
-    def needed(self, actions: Sequence[int], given: Sequence[int], must: Iterable[int]) -> list[int]:
+    def select_relevant(self, actions: Sequence[int], optional: Sequence[int], required: Iterable[int]) -> list[int]:
         """Select the optional steps that can matter to the steps that must happen.
 
         Args:
             actions: The action of every step.
-            given: The steps that need not have happened.
-            must: The steps that certainly happened.
+            optional: The steps that need not have happened.
+            required: The steps that certainly happened.
         """
-        return list(given)
+        return list(optional)
 
-    def excess(self, steps: Steps) -> int | None:
-        """Find a step that no order gets past, if simple counting reveals one."""
+    def find_impossible_step(self, steps: Steps) -> int | None:
+        """Find a step that cannot be linearized, if simple counting reveals one."""
         return None
 
-    def arranged(self, order: Sequence[int], action: Sequence[int], stretches: Sequence[int]) -> list[int]:
-        """Turn an order that is correct except within stretches into a legal one.
+    def resolve_order(self, order: Sequence[int], action: Sequence[int], intervals: Sequence[int]) -> list[int]:
+        """Turn an order that is correct except within intervals into a legal one.
 
         Args:
             order: The steps in that order.
             action: The action of every step.
-            stretches: The stretch of each position in the order.
+            intervals: The interval of each position in the order.
         """
         return list(order)
 
     def __missing__(self, state: int) -> TransitionRow:
         row = TransitionRow(self, state)
-        if self.kept < ENTRIES_KEPT:
+        if self.cached_count < CACHE_ENTRIES_MAX:
             self[state] = row
-            self.kept += 1
+            self.cached_count += 1
         return row
 
 
 class TransitionRow(dict[int, int]):
     """Action → the state after it, from one state."""
 
-    __slots__ = ("rows", "state")
+    __slots__ = ("state", "transitions")
 
-    def __init__(self, rows: Transitions, state: int) -> None:
+    def __init__(self, transitions: Transitions, state: int) -> None:
         super().__init__()
-        self.rows = rows
+        self.transitions = transitions
         self.state = state
 
     def __missing__(self, action: int) -> int:
-        after = self.rows.leads(self.state, action)
-        if self.rows.kept < ENTRIES_KEPT:
+        after = self.transitions.next_state(self.state, action)
+        if self.transitions.cached_count < CACHE_ENTRIES_MAX:
             self[action] = after
-            self.rows.kept += 1
+            self.transitions.cached_count += 1
         return after
 
 
@@ -119,35 +120,35 @@ class Steps:
     Attributes:
         action: The action of each step.
         invoke, response: Event indices; the response of an indeterminate step is NEVER.
-        observes: For each action, whether it is read-only. Such steps are called observers, and the others movers.
+        is_read_only: For each action, whether it is read-only. The other steps are called mutators.
         initial: The state before the first step.
-        rows: The transitions.
-        moves: For each action of a register, (the state that it needs, the state that it writes), with -1 for none.
-            None for other models.
+        transitions: The transitions.
+        register_effects: For each action of a register, (the state that it needs, the state that it writes), with -1
+            for none. None for other models.
     """
 
     action: Sequence[int]
     invoke: Sequence[int]
     response: Sequence[int]
-    observes: Sequence[bool]
+    is_read_only: Sequence[bool]
     initial: int
-    rows: Transitions
-    moves: Sequence[tuple[int, int]] | None = None
+    transitions: Transitions
+    register_effects: Sequence[tuple[int, int]] | None = None
 
     def __len__(self) -> int:
         return len(self.action)
 
-    def stretch(self, moment: int) -> int:
-        """The number of the stretch that a limit belongs to: nothing was invoked between two limits of one stretch."""
-        return bisect_left(self.invoke, moment)
+    def interval(self, event_index: int) -> int:
+        """Return the number of the interval that contains a response. Each invocation starts a new interval."""
+        return bisect_left(self.invoke, event_index)
 
-    def alike(self) -> Sequence[int]:
+    def list_equivalent_actions(self) -> Sequence[int]:
         """For each action, a representative action that is possible in the same states."""
-        if self.moves is None:
-            return range(len(self.observes))
+        if self.register_effects is None:
+            return range(len(self.is_read_only))
         first: dict[int, int] = {}  # state → the first action that needs it
         representatives = []
-        for action, (needed, _) in enumerate(self.moves):
+        for action, (needed, _) in enumerate(self.register_effects):
             if needed < 0:
                 representatives.append(action)
             else:
@@ -155,83 +156,83 @@ class Steps:
         return representatives
 
 
-def insert_observers(steps: Steps, placed: Sequence[tuple[int, int]]) -> list[int]:
-    """Complete an order of movers, given as (step, limit at which it was placed), by inserting the observers.
+def insert_read_only_steps(steps: Steps, placed: Sequence[tuple[int, int]]) -> list[int]:
+    """Complete an order of mutators, given as (step, deadline at which it was placed), with the read-only steps.
 
-    Each observer goes into the first state that fits it while it was open.
+    Each read-only step is placed at the first state that matches it while it was pending.
     """
     action = steps.action
     invoke = steps.invoke
-    rows = steps.rows
-    # Replay the movers. State i results from mover i - 1, and lasts from `begins[i]` to `ends[i]`.
+    transitions = steps.transitions
+    # Replay the mutators. State i results from mutator i - 1, and lasts from `begins[i]` to `ends[i]`.
     states = [steps.initial]
     begins = [-1]
-    for step, moment in placed:
+    for step, event_index in placed:
         state = states[-1]
-        if rows.lazy and steps.stretch(moment) != steps.stretch(begins[-1]):
-            state = rows.closed(state)
-        states.append(rows[state][action[step]])
-        begins.append(moment)
+        if transitions.defers_order and steps.interval(event_index) != steps.interval(begins[-1]):
+            state = transitions.end_interval(state)
+        states.append(transitions[state][action[step]])
+        begins.append(event_index)
     ends = [*begins[1:], NEVER]
-    beside: list[list[int]] = [[] for _ in states]  # the observers of each state, by invocation
-    observes = steps.observes
+    reads_by_state: list[list[int]] = [[] for _ in states]  # the read-only steps of each state, by invocation
+    is_read_only = steps.is_read_only
     response = steps.response
     for step, kind in enumerate(action):
-        if observes[kind] and response[step] != NEVER:
-            # Start at the first state that ends after the invocation. The search has seen that a later one fits.
+        if is_read_only[kind] and response[step] != NEVER:
+            # Start at the first state that ends after the invocation. The search has shown that one matches.
             number = bisect_right(ends, invoke[step])
-            while rows[states[number]][kind] == NOWHERE:
+            while transitions[states[number]][kind] == NO_STATE:
                 number += 1
-            beside[number].append(step)
+            reads_by_state[number].append(step)
     order: list[int] = []
-    for number, observers in enumerate(beside):
+    for number, read_only in enumerate(reads_by_state):
         if number:
             order.append(placed[number - 1][0])
-        order += observers
+        order += read_only
     return order
 
 
-def truncate_steps(steps: Steps, moment: int) -> Steps:
+def truncate_steps(steps: Steps, event_index: int) -> Steps:
     """The steps as known before an event: those without a response by then become indeterminate."""
-    end = bisect_left(steps.invoke, moment)
-    response = [event if event < moment else NEVER for event in steps.response[:end]]
+    end = bisect_left(steps.invoke, event_index)
+    response = [event if event < event_index else NEVER for event in steps.response[:end]]
     return replace(steps, action=steps.action[:end], invoke=steps.invoke[:end], response=response)
 
 
-def find_stretches(steps: Steps, order: Sequence[int]) -> list[int]:
-    """For each position in an order, the stretch of the earliest response among the steps from there on."""
-    stretches = []
-    limit = NEVER
+def find_intervals(steps: Steps, order: Sequence[int]) -> list[int]:
+    """For each position in an order, the interval of the earliest response among the steps from there on."""
+    intervals = []
+    deadline = NEVER
     for step in reversed(order):
-        limit = min(limit, steps.response[step])
-        stretches.append(steps.stretch(limit))
-    return stretches[::-1]
+        deadline = min(deadline, steps.response[step])
+        intervals.append(steps.interval(deadline))
+    return intervals[::-1]
 
 
 def compute_end_state(steps: Steps, order: Sequence[int]) -> int:
-    """The state after an order of steps; NOWHERE if they are not legal in it."""
+    """The state after an order of steps; NO_STATE if they are not legal in it."""
     state = steps.initial
-    rows = steps.rows
+    transitions = steps.transitions
     action = steps.action
-    if not rows.lazy:
+    if not transitions.defers_order:
         for step in order:
-            state = rows[state][action[step]]
-            if state == NOWHERE:
+            state = transitions[state][action[step]]
+            if state == NO_STATE:
                 break
         return state
     last = -1
-    for step, stretch in zip(order, find_stretches(steps, order), strict=True):
-        if stretch != last:
-            state = rows.closed(state)
-            last = stretch
-        state = rows[state][action[step]]
-        if state == NOWHERE:
+    for step, interval in zip(order, find_intervals(steps, order), strict=True):
+        if interval != last:
+            state = transitions.end_interval(state)
+            last = interval
+        state = transitions[state][action[step]]
+        if state == NO_STATE:
             return state
-    return rows.closed(state)
+    return transitions.end_interval(state)
 
 
-def settle_order(steps: Steps, order: Sequence[int]) -> list[int]:
-    """Turn the result of a search into a legal order, by fixing the order within stretches."""
-    if not steps.rows.lazy:
+def finalize_order(steps: Steps, order: Sequence[int]) -> list[int]:
+    """Turn the result of a search into a legal order, by fixing the order within intervals."""
+    if not steps.transitions.defers_order:
         return list(order)
-    return steps.rows.arranged(order, steps.action, find_stretches(steps, order))
+    return steps.transitions.resolve_order(order, steps.action, find_intervals(steps, order))

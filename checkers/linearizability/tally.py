@@ -1,6 +1,6 @@
-"""Keeps the results for the objects of a history, and builds a verdict from them.
+"""Collects the results for the objects of a history, and builds a verdict from them.
 
-A checker may be stopped at any checkpoint. What is in its tally by then still counts, so a slow object never hides the
+A checker may be stopped at any checkpoint. The results recorded by then still count, so a slow object never hides the
 violation of another.
 """
 
@@ -70,28 +70,28 @@ class Tally:
     Attributes:
         total: The number of objects, or -1 until it is known.
         orders: The certificate of each linearizable object, such as {"key": "x", "order": [0, 3, 1]}.
-        broken: The anomalies of each object that has any.
-        undecided: Each undecided object, and the event before which it is known to have an order.
+        violations: The anomalies of each object that has any.
+        undecided: Each undecided object, and the event before which it is known to be linearizable.
         searched: How many objects needed a search.
         unknowable: Why more time would not make the history valid, as a clause; or "".
     """
 
     total: int = -1
     orders: dict[int, dict[str, Any]] = field(default_factory=dict)
-    broken: dict[int, tuple[Anomaly, ...]] = field(default_factory=dict)
+    violations: dict[int, tuple[Anomaly, ...]] = field(default_factory=dict)
     undecided: dict[int, tuple[CheckedObject, int]] = field(default_factory=dict)
     searched: int = 0
     unknowable: str = ""
 
     @property
     def decided(self) -> int:
-        """The number of objects that have an order or an anomaly."""
-        return len(self.orders) + len(self.broken)
+        """The number of objects that have a linearization or an anomaly."""
+        return len(self.orders) + len(self.violations)
 
     @property
     def anomalies(self) -> list[Anomaly]:
         """The anomalies of all objects."""
-        return [anomaly for anomalies in self.broken.values() for anomaly in anomalies]
+        return [anomaly for anomalies in self.violations.values() for anomaly in anomalies]
 
     @property
     def counts(self) -> dict[str, int]:
@@ -101,7 +101,7 @@ class Tally:
     @property
     def answer(self) -> Answer:
         """The result for the whole history."""
-        if self.broken:
+        if self.violations:
             return "invalid"
         if self._is_incomplete():
             return "unknown"
@@ -118,23 +118,23 @@ class Tally:
         if isinstance(result, list):
             self.orders[number] = {"key": target.key, "order": result}
         else:
-            self.broken[number] = result
+            self.violations[number] = result
         self.undecided.pop(number, None)
 
-    def watch(self, target: CheckedObject, budget: Budget) -> Callable[[], bool]:
-        """Build the `spent` function for a search. It also reports progress now and then."""
+    def build_timeout_check(self, target: CheckedObject, budget: Budget) -> Callable[[], bool]:
+        """Build the `is_out_of_time` callback for a search. It also reports progress periodically."""
         done = f"{self.decided} of {self.decided + len(self.undecided)} keys decided"
         budget.report(f"{done}, searching {describe_key(target.key)} ({len(target)} operations)")
         rounds = 0
 
-        def spent() -> bool:
+        def is_out_of_time() -> bool:
             nonlocal rounds
             rounds += 1
             if rounds % REPORTED_EVERY == 0:
                 budget.report(f"{done}, searched {describe_key(target.key)} for {rounds} rounds")
             return budget.spent()
 
-        return spent
+        return is_out_of_time
 
     def build_verdict(
         self, checker: str, summary: str, counts: dict[str, int], budget: Budget, select: Selection = select_anomalies
@@ -155,7 +155,7 @@ class Tally:
         return replace(verdict, anomalies=self.complete_anomalies(verdict.anomalies))
 
     def complete_anomalies(self, listed: Sequence[Anomaly]) -> tuple[Anomaly, ...]:
-        """Add what is too expensive to compute for anomalies that the verdict does not list."""
+        """Add the details that are too expensive to compute for unlisted anomalies."""
         return tuple(listed)
 
     def _explain_undecided(self, budget: Budget) -> str:

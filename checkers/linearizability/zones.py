@@ -4,8 +4,8 @@ If every value is written once, each read identifies its write, and no other ope
 on one value. A successful compare-and-set joins its new value to its old one: a chain. Only two events of a chain
 matter:
 
-    finished   the earliest response: the register certainly held a value of the chain by then
-    starting   the latest invocation: the register will certainly hold one after that
+    first_response   the earliest response: the register certainly held a value of the chain by then
+    last_invoke      the latest invocation: the register will certainly hold one after that
 
 The register is linearizable exactly if every chain is in order, and no two chains each begin before the other ends
 (Gibbons and Korach, "Testing Shared Memories", SIAM J. Comput. 1997). So at most four operations, and the writes of
@@ -31,7 +31,7 @@ from splitbrain.checkers.linearizability.refutation import RegisterRefutation
 from splitbrain.checkers.linearizability.register import NO_VALUE, NOT, READ, WRITE, RegisterSteps
 from splitbrain.history.operations import NEVER
 
-VIRTUAL = -1
+INITIAL_WRITE = -1
 """The step that wrote the initial value, before everything."""
 
 
@@ -41,51 +41,51 @@ class ValueChain:
 
     Attributes:
         order: The steps, in a legal order.
-        finished, finished_by: The earliest response, and its step.
-        starting, starting_by: The latest invocation, and its step.
+        first_response, first_response_step: The earliest response, and its step.
+        last_invoke, last_invoke_step: The latest invocation, and its step.
     """
 
     order: list[int]
-    finished: int
-    finished_by: int
-    starting: int
-    starting_by: int
+    first_response: int
+    first_response_step: int
+    last_invoke: int
+    last_invoke_step: int
 
     @property
     def is_forward(self) -> bool:
         """Whether one step ended before another began. The register then stays in this chain for the time between."""
-        return self.finished < self.starting
+        return self.first_response < self.last_invoke
 
 
 def decide(register: RegisterSteps) -> list[int] | RegisterRefutation | None:
     """Return a legal order of the steps, a refutation, or None if the rules do not apply."""
-    owner = _owners(register)
-    if owner is None or NOT in register.kind:
+    writer_of = _find_writers(register)
+    if writer_of is None or NOT in register.kind:
         return None
-    return _ZoneRules(register, owner).decide()
+    return _ZoneRules(register, writer_of).decide()
 
 
-def _owners(register: RegisterSteps) -> dict[int, int] | None:
+def _find_writers(register: RegisterSteps) -> dict[int, int] | None:
     """Value → the step that writes it; None when some value has two, or is the initial one."""
-    owner: dict[int, int] = {register.initial: VIRTUAL}
+    writer_of: dict[int, int] = {register.initial: INITIAL_WRITE}
     for step, value in enumerate(register.produced):
-        if value != NO_VALUE and owner.setdefault(value, step) != step:
+        if value != NO_VALUE and writer_of.setdefault(value, step) != step:
             return None
-    return owner
+    return writer_of
 
 
 class _ZoneRules:
-    """Applies the rules to one register, and collects what breaks them."""
+    """Applies the rules to one register, and collects their violations."""
 
-    def __init__(self, register: RegisterSteps, owner: dict[int, int]) -> None:
+    def __init__(self, register: RegisterSteps, writer_of: dict[int, int]) -> None:
         self.register = register
-        self.owner = owner
+        self.writer_of = writer_of
         self.readers: defaultdict[int, list[int]] = defaultdict(list)  # value → its reads, by invocation
         self.successor: dict[int, int] = {}  # value → the compare-and-set that replaced it
         self.refutations: list[RegisterRefutation] = []
 
     def decide(self) -> list[int] | RegisterRefutation:
-        """Apply the rules in three rounds. Each round relies on those before it having found nothing."""
+        """Apply the rules in three passes. Each pass assumes that the earlier ones found no violation."""
         happened = self._happened()
         self._link_values(happened)
         if self.refutations:
@@ -108,18 +108,18 @@ class _ZoneRules:
         """Mark the definite steps, and the indeterminate ones whose value a marked step saw."""
         expected = self.register.expected
         response = self.register.response
-        owner = self.owner
+        writer_of = self.writer_of
         happened = [end != NEVER for end in response]
         indeterminate = [step for step, end in enumerate(response) if end == NEVER]
         if indeterminate:
-            seen = {value for value, sure in zip(expected, happened, strict=True) if sure}
+            seen = {value for value, took_effect in zip(expected, happened, strict=True) if took_effect}
             todo = [step for step in indeterminate if self.register.produced[step] in seen]
             # Invariant: every step in `todo` happened. If it is a compare-and-set, so did the write that it replaced.
             while todo:
                 step = todo.pop()
                 happened[step] = True
-                before = owner.get(expected[step], VIRTUAL)
-                if before != VIRTUAL and not happened[before]:
+                before = writer_of.get(expected[step], INITIAL_WRITE)
+                if before != INITIAL_WRITE and not happened[before]:
                     todo.append(before)
         return happened
 
@@ -129,7 +129,7 @@ class _ZoneRules:
         for step, (kind, value) in enumerate(zip(register.kind, register.expected, strict=True)):
             if kind == WRITE or not happened[step]:
                 continue
-            if value not in self.owner:
+            if value not in self.writer_of:
                 self._refute("unwritten-value", steps=(step,), culprit=step)
             elif kind == READ:
                 self.readers[value].append(step)
@@ -143,8 +143,8 @@ class _ZoneRules:
     def _chains(self, happened: list[bool]) -> list[ValueChain]:
         """Build the chain of each write that happened. A compare-and-set that none of them reaches shows a cycle."""
         kind = self.register.kind
-        roots = [step for step, sure in enumerate(happened) if sure and kind[step] == WRITE]
-        chains = [self._chain(root) for root in (VIRTUAL, *roots)]
+        roots = [step for step, took_effect in enumerate(happened) if took_effect and kind[step] == WRITE]
+        chains = [self._chain(root) for root in (INITIAL_WRITE, *roots)]
         if self.successor and not self.refutations:
             placed = {step for chain in chains for step in chain.order}
             unreached = [step for step in self.successor.values() if step not in placed]
@@ -156,17 +156,19 @@ class _ZoneRules:
     def _chain(self, root: int) -> ValueChain:
         """Collect the chain that begins with a write, checking the order inside it on the way."""
         register = self.register
-        if root == VIRTUAL:
+        if root == INITIAL_WRITE:
             value = register.initial
-            chain = ValueChain(order=[], finished=-1, finished_by=root, starting=-2, starting_by=root)
+            chain = ValueChain(
+                order=[], first_response=-1, first_response_step=root, last_invoke=-2, last_invoke_step=root
+            )
         else:
             value = register.produced[root]
             chain = ValueChain(
                 order=[root],
-                finished=register.response[root],
-                finished_by=root,
-                starting=register.invoke[root],
-                starting_by=root,
+                first_response=register.response[root],
+                first_response_step=root,
+                last_invoke=register.invoke[root],
+                last_invoke_step=root,
             )
         # Invariant: the chain ends with the step that wrote `value`. No value is written twice, so none comes back.
         while True:
@@ -184,16 +186,16 @@ class _ZoneRules:
         invoke = self.register.invoke
         response = self.register.response
         soonest = min(steps, key=response.__getitem__)
-        if response[soonest] < chain.starting:
-            pair = (chain.starting_by, soonest)
+        if response[soonest] < chain.last_invoke:
+            pair = (chain.last_invoke_step, soonest)
             self._refute("chain-order", steps=pair, culprit=self._culprit(*pair))
-        if response[soonest] < chain.finished:
-            chain.finished = response[soonest]
-            chain.finished_by = soonest
+        if response[soonest] < chain.first_response:
+            chain.first_response = response[soonest]
+            chain.first_response_step = soonest
         latest = steps[-1]  # steps are ordered by invocation
-        if invoke[latest] > chain.starting:
-            chain.starting = invoke[latest]
-            chain.starting_by = latest
+        if invoke[latest] > chain.last_invoke:
+            chain.last_invoke = invoke[latest]
+            chain.last_invoke_step = latest
         chain.order += steps
 
     def _culprit(self, first: int, then: int) -> int:
@@ -205,37 +207,37 @@ class _ZoneRules:
         path: list[int] = []
         while step not in path:
             path.append(step)
-            step = self.owner[self.register.expected[step]]
+            step = self.writer_of[self.register.expected[step]]
         return tuple(sorted(path[path.index(step) :]))
 
     # ── chains against each other ────────────────────────────────────────────────────────────────────────────────────
 
     def _check_overlaps(self, chains: list[ValueChain]) -> dict[int, ValueChain]:
         """Report conflicting zones. Returns id(backward chain) → the forward chain in whose zone it starts."""
-        forward = sorted((chain for chain in chains if chain.is_forward), key=attrgetter("finished"))
+        forward = sorted((chain for chain in chains if chain.is_forward), key=attrgetter("first_response"))
         # Sorted by their start, forward zones overlap somewhere exactly if two neighbors do.
         for first, other in pairwise(forward):
-            if other.finished < first.starting:
+            if other.first_response < first.last_invoke:
                 self._report_conflict(first, other)
-        begins = [chain.finished for chain in forward]
+        begins = [chain.first_response for chain in forward]
         covering: dict[int, ValueChain] = {}
         for chain in chains:
             if chain.is_forward:
                 continue
-            index = bisect_right(begins, chain.starting) - 1  # the last forward zone to start before this one
-            if index >= 0 and forward[index].starting > chain.starting:
+            index = bisect_right(begins, chain.last_invoke) - 1  # the last forward zone to start before this one
+            if index >= 0 and forward[index].last_invoke > chain.last_invoke:
                 covering[id(chain)] = forward[index]
-                if chain.finished < forward[index].starting:
+                if chain.first_response < forward[index].last_invoke:
                     self._report_conflict(forward[index], chain)
         return covering
 
     def _report_conflict(self, first: ValueChain, other: ValueChain) -> None:
         """Report two chains that each ended a step before the other began one."""
         # The culprit is the step that still saw the older value, and not a later one that saw the newer value.
-        # Nothing is older than the initial value, whose chain has finished at -1.
-        older, newer = sorted((first, other), key=attrgetter("finished"))
-        steps = (older.finished_by, newer.starting_by, newer.finished_by, older.starting_by)
-        self._refute("blocks", steps=steps, culprit=older.starting_by)
+        # Nothing is older than the initial value, whose chain has its first response at -1.
+        older, newer = sorted((first, other), key=attrgetter("first_response"))
+        steps = (older.first_response_step, newer.last_invoke_step, newer.first_response_step, older.last_invoke_step)
+        self._refute("blocks", steps=steps, culprit=older.last_invoke_step)
 
 
 def _linearization(chains: list[ValueChain], covering: dict[int, ValueChain]) -> list[int]:
@@ -243,10 +245,10 @@ def _linearization(chains: list[ValueChain], covering: dict[int, ValueChain]) ->
 
     def sort_key(chain: ValueChain) -> tuple[int, int, int]:
         if chain.is_forward:
-            return (chain.finished, 0, 0)
+            return (chain.first_response, 0, 0)
         cover = covering.get(id(chain))
         if cover is None:
-            return (chain.starting, 0, 0)
-        return (cover.finished, 1, chain.starting)
+            return (chain.last_invoke, 0, 0)
+        return (cover.first_response, 1, chain.last_invoke)
 
     return [step for chain in sorted(chains, key=sort_key) for step in chain.order]

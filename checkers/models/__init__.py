@@ -1,4 +1,4 @@
-"""Finds models by name, and exports what the author of a model needs.
+"""Finds models by name, and exports the API for writing models.
 
 A model is one declaration (see `declaration`), and is registered as an entry point:
 
@@ -18,7 +18,7 @@ from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import frozen
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.models.decision import Decision, build_anomaly_from_calls
-from splitbrain.checkers.models.declaration import IMPOSSIBLE, UNKNOWN, Model, observation
+from splitbrain.checkers.models.declaration import IMPOSSIBLE, UNKNOWN, Model, as_successful
 
 __all__ = [
     "IMPOSSIBLE",
@@ -26,13 +26,13 @@ __all__ = [
     "Call",
     "Decision",
     "Model",
+    "as_successful",
     "build_anomaly_from_calls",
     "format_value",
     "frozen",
     "is_built_in",
     "is_model",
     "model",
-    "observation",
 ]
 
 _BUILT_IN_MODULES: Final = ("registers", "transactions", "collections", "locks", "delivery")
@@ -55,7 +55,7 @@ def model(name: str) -> Model:
     """Look up a model by its name or a synonym.
 
     Raises:
-        PlanError: There is no such model (the message names the nearest one), or it cannot be loaded.
+        PlanError: There is no such model (the message suggests the closest name), or it cannot be loaded.
     """
     declared = _find_built_in(name) or registry.load("models", name)
     if not isinstance(declared, Model):

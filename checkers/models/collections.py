@@ -10,10 +10,10 @@ from collections.abc import Callable, Collection, Sequence
 from typing import Any, Final
 
 from splitbrain.checkers.core.calls import Call
-from splitbrain.checkers.core.json_values import Decimal, parse_reported_change
+from splitbrain.checkers.core.json_values import JsonFloat, parse_reported_change
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.core.wording import format_value
-from splitbrain.checkers.models.declaration import IMPOSSIBLE, UNKNOWN, Model, Sentinel, keep_maximal, observation
+from splitbrain.checkers.models.declaration import IMPOSSIBLE, UNKNOWN, Model, Sentinel, as_successful, keep_maximal
 from splitbrain.checkers.models.deferred import create_checker, create_linearizability, import_checkers, import_rule
 from splitbrain.history.header import Header
 from splitbrain.history.operations import FAIL
@@ -47,7 +47,7 @@ def _declare_sequence(name: str, *, put: str, take: str, removes: str, summary: 
         if call.status != FAIL:
             return call
         if call.f == take and call.error == "empty":
-            return observation(call, None)
+            return as_successful(call, None)
         return None
 
     return Model(
@@ -256,7 +256,7 @@ def _step_counter(state: int, call: Call) -> Any:
 
 def _to_number(value: Any) -> Any:
     """Unfreeze a float, so that 1.0 equals a sum of 1."""
-    return float(value) if isinstance(value, Decimal) else value
+    return float(value) if isinstance(value, JsonFloat) else value
 
 
 def _explain_fractions(initial: Any, calls: Sequence[Call]) -> str:

@@ -46,7 +46,7 @@ def build_anomaly_from_calls(
         name: The name of the anomaly, such as "fifo-inversion".
         calls: The calls that show it. They need not include the culprit, and None is skipped.
         culprit: The call that reveals it.
-        sentence: What happened, for the user.
+        sentence: A description of the anomaly, for the user.
         rule: The rule that the verifier applies, such as "queue-values". Without one, the verifier searches for an
             order of the whole object, and the witness keeps only the calls whose outcome is known.
         **certificate: The JSON data that the verifier needs for this rule.

@@ -10,8 +10,8 @@ the checker `linearizability` then decides whether a concurrent history can be e
 
     COUNTER = Model("counter", ("increment", "read"), step, initial=0, is_read_only=lambda call: call.f == "read")
 
-Other models, such as a bank, have no `step` and name their own `checkers`. docs/how-to/writing-a-model.md is the
-tutorial, and the modules beside this one have examples.
+Other models, such as a bank, have no `step` and specify their own `checkers`. docs/how-to/writing-a-model.md is the
+tutorial, and the other modules of this package have examples.
 """
 
 from __future__ import annotations
@@ -81,11 +81,11 @@ CheckerChoice = Callable[[Header, Collection[str]], Sequence[Checker]]
 
 @dataclass(frozen=True)
 class Model:
-    """A data type: what its operations mean, and how its histories are checked.
+    """A data type: the semantics of its operations, and the checkers for its histories.
 
     `name`, `fs` and `step` define the object, together with `initial`. `key`, `is_read_only`, `removes`, `canonicalize`
-    and `fast_rule` only make checks faster, and must be right: a wrong one can hide a violation or report a false one.
-    A model needs a `step`, or `checkers`, or both.
+    and `fast_rule` only make checks faster, and must be correct: a wrong one can hide a violation or report a false
+    one. A model needs a `step`, or `checkers`, or both.
 
     Values of a history arrive in hashable form: lists as tuples, maps as tuples of (key, value). 1, 1.0 and true are
     three different values, as in JSON. Numbers that `step` computes itself compare as usual in Python.
@@ -97,14 +97,14 @@ class Model:
             result in that state. States must be hashable, and `step` must return a new one instead of changing the old.
             There can be only one next state. If `call.result` is UNKNOWN, accept any result.
         initial: The state before the first call, or a function that computes it from the header's `initial`.
-        key: The part of the object that a call is about; by default the key of the operation. Each part is checked
+        key: The part of the object that a call accesses; by default the key of the operation. Each part is checked
             independently, so calls on one part must never affect another. A set, for example, can be checked element by
             element, but not if it has a function that reads the whole set. It gets the call as it was recorded.
         is_read_only: Whether a call, given its result, leaves every possible state as it is. A write of the value that
             happens to be there already is not read-only.
         interpret: Given a call and the header, returns the call as `step` should see it, or None if it reveals nothing
             about the state. By default, failed calls are dropped. A dequeue that failed with "empty" does reveal the
-            state: return `observation(call, None)` for it.
+            state: return `as_successful(call, None)` for it.
         describe_call: Describes a call, as in "write 5".
         describe_state: Describes a state, as in "[1, 2]".
         removes: For unbounded queues and stacks whose `fs` are (put, take): which element a take removes, "oldest" or
@@ -120,17 +120,17 @@ class Model:
         checkers: Given the header of a history and the functions that occur in it, creates its checkers. By default
             that is `linearizability`.
         summary: One line for `splitbrain list models`.
-        cost, source: The running time of a check, and where its algorithm comes from; "" for its first checker's.
+        cost, source: The running time of a check, and the source of its algorithm; "" uses those of its first checker.
         synonyms: Other names for the same model, as used by other tools. Register it under each of them.
         is_transactional: Whether its operations are transactions, which `--check` may check at any isolation level.
-        levels: The isolation levels of a model that has only a few, the strongest first. Its checkers know them by
-            these names only.
+        levels: The isolation levels of a model that has only a few, the strongest first. Its checkers accept only these
+            names.
         begins_empty: Whether its checkers assume an empty initial state, so that `--initial` is rejected.
-        untouched: What a read of an untouched object returns if the header has no `initial`, such as a counter's 0. A
-            history whose reads return nothing else has not shown that any write arrived.
+        untouched: The result of reading a never-written object if the header has no `initial`, such as a counter's 0. A
+            history whose reads return nothing else does not show that any write took effect.
         begins_full: Whether its objects hold data from the beginning, as a bank does.
         has_stateless_processes: Whether no process holds anything between its operations, such as a stream or a lock.
-            Then a history with many equal times can be proven invalid without trying every order of them.
+            Then a history with many equal timestamps can be proven invalid without trying every order of them.
         from_unknown: The same model with an `initial` that stands for any state, if it has such a form. It checks a
             history whose header says `initial_unknown`.
     """
@@ -173,7 +173,7 @@ class Model:
         return self.step is not _reject_step
 
     def choose_start(self, header: Header) -> Model:
-        """Return the form of this model that starts as the header says."""
+        """Return the form of this model for the header's initial state."""
         return self.from_unknown if header.initial_unknown and self.from_unknown else self
 
     def initial_state(self, header: Header) -> Any:
@@ -207,6 +207,6 @@ def keep_maximal(values: Iterable[Any], is_part: Callable[[Any, Any], bool]) -> 
     return maximal
 
 
-def observation(call: Call, result: Any) -> Call:
+def as_successful(call: Call, result: Any) -> Call:
     """Turn a failed call that reveals something about the state into one that succeeded with this result."""
     return msgspec.structs.replace(call, status=OK, result=result)

@@ -1,10 +1,11 @@
-"""Lets the built-in models name their rules and checkers without importing them.
+"""Lets the built-in models refer to their rules and checkers without importing them.
 
     fast_rule=import_rule("datatypes.queue:decide")
     checkers=import_checkers("datatypes:ExactlyOnce")
 
 A check of a small file spends most of its time on imports, and needs one checker of thirty. A verifier reads these
-declarations too, and must share no code with the rules. A plugin needs none of this, and names its functions directly.
+declarations too, and must share no code with the rules. A plugin needs none of this, and refers to its functions
+directly.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ def import_rule(location: str) -> FastRule:
 
 
 def import_checkers(location: str) -> CheckerChoice:
-    """Return a choice of checkers that is the same one for every history."""
+    """Return a `CheckerChoice` that creates the same checker for every history."""
 
     def choose(_header: Header, _functions: Collection[str]) -> list[Checker]:
         return [create_checker(location)]
@@ -47,7 +48,7 @@ def create_checker(location: str) -> Checker:
 
 
 def create_linearizability(header: Header) -> Checker:
-    """Create the checker `linearizability` for the model that a header names."""
+    """Create the checker `linearizability` for the header's model."""
     checker: Checker = _import("linearizability:Linearizability")(header.model)
     return checker
 

@@ -6,7 +6,7 @@ from math import inf
 from typing import Any, Final
 
 from splitbrain.checkers.core.calls import Call
-from splitbrain.checkers.core.json_values import Truth
+from splitbrain.checkers.core.json_values import JsonBool
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.models.declaration import IMPOSSIBLE, UNKNOWN, Model
 from splitbrain.checkers.models.deferred import import_checkers, import_rule
@@ -36,7 +36,7 @@ MUTEX: Final = Model(
     name="mutex",
     fs=("acquire", "release"),
     step=_step_mutex,
-    initial=lambda value: value in (Truth(True), "held"),
+    initial=lambda value: value in (JsonBool(True), "held"),
     is_read_only=lambda call: call.status == FAIL,
     interpret=_interpret_mutex_failure,
     describe_state=lambda state: "held" if state else "free",

@@ -1,7 +1,7 @@
 """Models of registers and of key-value strings.
 
-The linearizability checker checks a `register` in columns, by rules of its own. The model defines the same behaviour,
-and tests compare the two.
+The linearizability checker checks a `register` in columns, with specialized rules. The model defines the same
+behaviour, and tests compare the two.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def _step_register(state: Any, call: Call) -> Any:
     if call.status != FAIL:
         return new if expected == state else IMPOSSIBLE
 
-    # A failed compare-and-set saw another value than it expected. Its result is () or (expected, new, value seen).
+    # A failed compare-and-set saw a value other than the expected one. Its result is () or (expected, new, value seen).
     if expected == state:
         return IMPOSSIBLE
     if len(call.result) >= 3 and call.result[2] != state:
@@ -67,7 +67,7 @@ def _describe_register_call(call: Call) -> str:
 
 
 @dataclass(frozen=True)
-class _Unread:
+class _UnknownInitial:
     """An initial value that no call has observed yet: any that ends with `suffix` and is not `excluded`."""
 
     suffix: str = ""
@@ -77,20 +77,20 @@ class _Unread:
         has_suffix = not self.suffix or (isinstance(value, str) and value.endswith(self.suffix))
         return has_suffix and value not in self.excluded
 
-    def append(self, text: str) -> _Unread:
+    def append(self, text: str) -> _UnknownInitial:
         excluded = frozenset(value + text for value in self.excluded if isinstance(value, str))
-        return _Unread(self.suffix + text, excluded)
+        return _UnknownInitial(self.suffix + text, excluded)
 
 
 def _allow_unknown_start(known: Model) -> Model:
-    """Give a model of single values its `from_unknown`, in which the first call that sees the value fixes it."""
+    """Add `from_unknown` to a single-value model: the first call that reads the initial value determines it."""
 
     def step(state: Any, call: Call) -> Any:
-        if not isinstance(state, _Unread):
+        if not isinstance(state, _UnknownInitial):
             return known.step(state, call)
         if call.f == "append":
             return state.append(call.argument)
-        if call.status == FAIL and not call.result:  # a failed compare-and-set that does not say what it saw
+        if call.status == FAIL and not call.result:  # a failed compare-and-set that does not return the current value
             return replace(state, excluded=state.excluded | {call.argument[0]})
         if call.f == "cas":
             seen = call.result[2] if call.status == FAIL else call.argument[0]
@@ -101,16 +101,16 @@ def _allow_unknown_start(known: Model) -> Model:
         return known.step(seen, call) if state.may_be(seen) else IMPOSSIBLE
 
     def describe_state(state: Any) -> str:
-        return "its unknown first value" if isinstance(state, _Unread) else known.describe_state(state)
+        return "its unknown first value" if isinstance(state, _UnknownInitial) else known.describe_state(state)
 
     def interpret(call: Call, header: Header) -> Call | None:
-        is_unanswered_read = call.result is UNKNOWN and known.is_read_only(call)
-        return None if is_unanswered_read else known.interpret(call, header)
+        is_indeterminate_read = call.result is UNKNOWN and known.is_read_only(call)
+        return None if is_indeterminate_read else known.interpret(call, header)
 
     unknown = replace(
         known,
         step=step,
-        initial=_Unread(),
+        initial=_UnknownInitial(),
         is_read_only=lambda _: False,  # the first read changes what is known
         interpret=interpret,
         describe_state=describe_state,
@@ -154,15 +154,15 @@ SESSION: Final = Model(
 # ── several registers at a time ──────────────────────────────────────────────────────────────────────────────────────
 
 
-def _list_steps(call: Call) -> Any:
-    """Return the steps (f, name, value) of a transaction; with the values that it read, if it has a result."""
+def _list_micro_ops(call: Call) -> Any:
+    """Return a transaction's micro-operations (f, name, value), with the values read, if it has a result."""
     return call.argument if call.result is UNKNOWN else call.result
 
 
 def _step_transaction(state: Any, call: Call) -> Any:
     """The state is ((name, value), ...), sorted by name. A register that was never written reads as null."""
     registers = dict(state)
-    for f, name, value in _list_steps(call):
+    for f, name, value in _list_micro_ops(call):
         if f not in _READS:
             registers[name] = value
         elif call.result is not UNKNOWN and registers.get(name) != value:
@@ -175,8 +175,8 @@ _UNSEEN: Final = Sentinel("a value that no read has seen")
 
 def _canonicalize_registers(calls: Sequence[Call]) -> Callable[[Any], Any]:
     """Merge all values of a register that no read returned."""
-    steps = [step for call in calls if call.result is not UNKNOWN for step in call.result]
-    seen = {(name, value) for f, name, value in steps if f in _READS}
+    micro_ops = [micro_op for call in calls if call.result is not UNKNOWN for micro_op in call.result]
+    seen = {(name, value) for f, name, value in micro_ops if f in _READS}
 
     def canonicalize(state: Any) -> Any:
         return tuple((name, value if (name, value) in seen else _UNSEEN) for name, value in state)
@@ -190,7 +190,7 @@ def _has_only_reads(call: Call) -> bool:
 
 def _describe_transaction(call: Call) -> str:
     phrases = []
-    for f, name, value in _list_steps(call):
+    for f, name, value in _list_micro_ops(call):
         verb = "read" if f in _READS else "wrote"
         phrases.append(f"{verb} {name} = {format_value(value)}")
     return " and ".join(phrases)
@@ -233,12 +233,12 @@ def _step_kv(state: Any, call: Call) -> Any:
 def _interpret_kv(call: Call, header: Header) -> Call | None:
     if call.f == "append" and not isinstance(call.argument, str):
         raise ValueError("expected a string to append")
-    kept = _interpret_failure(call, header)
-    if kept is None or kept.f != "cas":
-        return kept
-    expected, new = map(_null_to_empty, kept.argument)
-    result = tuple(map(_null_to_empty, kept.result)) if kept.status == FAIL else kept.result
-    return msgspec.structs.replace(kept, argument=(expected, new), result=result)
+    interpreted = _interpret_failure(call, header)
+    if interpreted is None or interpreted.f != "cas":
+        return interpreted
+    expected, new = map(_null_to_empty, interpreted.argument)
+    result = tuple(map(_null_to_empty, interpreted.result)) if interpreted.status == FAIL else interpreted.result
+    return msgspec.structs.replace(interpreted, argument=(expected, new), result=result)
 
 
 def _describe_kv_call(call: Call) -> str:
@@ -253,17 +253,17 @@ def _null_to_empty(value: Any) -> Any:
 
 def _canonicalize_strings(calls: Sequence[Call]) -> Callable[[Any], Any]:
     """Merge all strings that are not a prefix of any response, since no call can match them after any append."""
-    answers = {_null_to_empty(call.result) for call in calls if call.f == "get"}
-    answers.update(call.argument[0] for call in calls if call.f == "cas")
-    answers.update(call.result[2] for call in calls if call.status == FAIL and call.result)
-    strings = (answer for answer in answers if isinstance(answer, str))
-    longest = keep_maximal(strings, lambda answer, other: other.startswith(answer))
+    responses = {_null_to_empty(call.result) for call in calls if call.f == "get"}
+    responses.update(call.argument[0] for call in calls if call.f == "cas")
+    responses.update(call.result[2] for call in calls if call.status == FAIL and call.result)
+    strings = (response for response in responses if isinstance(response, str))
+    longest = keep_maximal(strings, lambda response, other: other.startswith(response))
     if len(longest) > RESPONSES_MAX:
         return lambda state: state
     unseen = "?" * (1 + max(map(len, longest), default=0))  # longer than every response, so a prefix of none
 
     def canonicalize(state: Any) -> Any:
-        if not isinstance(state, str) or any(answer.startswith(state) for answer in longest):
+        if not isinstance(state, str) or any(response.startswith(state) for response in longest):
             return state
         return unseen
 

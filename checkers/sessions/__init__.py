@@ -12,8 +12,8 @@ The session guarantees, PRAM and causal consistency:
 Sequential consistency:
 
     sequential                 the checker, and the search for one order of all operations
-    moves                      the value that each operation finds and leaves
-    guesses, saturation        what is tried before the search
+    accesses                   the value that each operation reads and writes
+    guesses, saturation        heuristics and inference before the search
 
 `token` checks the session tokens of the system.
 """

@@ -1,8 +1,8 @@
 """Finds an order of writes that meets conditions of the form "this write comes after all others in this list".
 
-    lists = Lists.of(items, group, moment)         lists of writes: one for each group, sorted by moment
-    lists.until(group, moment)                     (start, stop): the part of a list before a moment
-    arrange(conditions, writes, rank, spent)       an order, or writes that wait for one another in a cycle
+    lists = Lists.of(items, group, time)         lists of writes: one for each group, sorted by time
+    lists.until(group, time)                     (start, stop): the part of a list before a time
+    arrange(conditions, writes, rank, spent)       an order, or writes that form a dependency cycle
 
 The search starts with a likely order and changes it only where conditions are violated. There, it takes the writes one
 by one. Each waits for the last write in its lists that is not placed yet, and is looked at again when that one is. This
@@ -28,11 +28,11 @@ STARTS_MAX: Final = 64
 WRITES_PER_BUDGET_CHECK: Final = 10_000
 
 
-class Lists(NamedTuple):
-    """Lists of writes, concatenated in `items`. `ends` holds the sort key of each item: group * span + moment.
+class WriteLists(NamedTuple):
+    """Lists of writes, concatenated in `items`. `ends` holds the sort key of each item: group * span + time.
 
     Both are int64 arrays of the shape (items,). With span 100, items = [4, 9, 6] and ends = [3, 8, 105] mean that
-    group 0 has write 4 at moment 3 and write 9 at moment 8, and that group 1 has write 6 at moment 5.
+    group 0 has write 4 at time 3 and write 9 at time 8, and that group 1 has write 6 at time 5.
     """
 
     items: Column
@@ -40,17 +40,17 @@ class Lists(NamedTuple):
     span: int
 
     @classmethod
-    def of(cls, items: Column, group: Column, moment: Column) -> Lists:
-        """Build one list for each group, sorted by moment. The three arrays have one entry for each write."""
-        span = int(moment.max(initial=0)) + 2
-        ends = group * span + moment
+    def of(cls, items: Column, group: Column, time: Column) -> WriteLists:
+        """Build one list for each group, sorted by time. The three arrays have one entry for each write."""
+        span = int(time.max(initial=0)) + 2
+        ends = group * span + time
         order: Column = np.argsort(ends, kind="stable")
         return cls(items=items[order], ends=ends[order], span=span)
 
-    def until(self, group: Column, moment: Column) -> tuple[Column, Column]:
-        """Where the list of a group begins in `items`, and where its part before a moment ends."""
+    def until(self, group: Column, time: Column) -> tuple[Column, Column]:
+        """Where the list of a group begins in `items`, and where its part before a time ends."""
         start = np.searchsorted(self.ends, group * self.span)
-        stop = np.searchsorted(self.ends, group * self.span + np.minimum(moment, self.span - 1))
+        stop = np.searchsorted(self.ends, group * self.span + np.minimum(time, self.span - 1))
         return start, stop
 
     def running_max(self, score: Column) -> Column:
@@ -65,7 +65,7 @@ class Lists(NamedTuple):
         return maximum
 
 
-class Wait(NamedTuple):
+class WriteDependency(NamedTuple):
     """`after` must follow `before` because of `rule`. `read` is the read that requires it, or -1."""
 
     before: int
@@ -83,16 +83,16 @@ class OrderConditions:
     """
 
     rule: str
-    lists: Lists
+    lists: WriteLists
     after: Column
     start: Column
     stop: Column
     read: Column | None = None
 
     @classmethod
-    def after_prefix(cls, rule: str, lists: Lists, writes: Column, group: Column, moment: Column) -> OrderConditions:
-        """Each write comes after what the list of its group has before its moment."""
-        start, stop = lists.until(group, moment)
+    def after_prefix(cls, rule: str, lists: WriteLists, writes: Column, group: Column, time: Column) -> OrderConditions:
+        """Order each write after the prefix of its group's list that ends at its time."""
+        start, stop = lists.until(group, time)
         return cls(rule=rule, lists=lists, after=writes, start=start, stop=stop)
 
     def only(self, selection: Column) -> OrderConditions:
@@ -115,17 +115,17 @@ class OrderConditions:
 
 
 def arrange(
-    conditions: Sequence[OrderConditions], writes: Column, rank: Column, spent: Callable[[], bool]
-) -> Column | list[Wait] | None:
+    conditions: Sequence[OrderConditions], writes: Column, rank: Column, is_out_of_time: Callable[[], bool]
+) -> Column | list[WriteDependency] | None:
     """Put the writes into an order that meets all conditions.
 
     Args:
         writes: The numbers of the writes.
         rank: For each write, its position in a likely order, from 0.
-        spent: Returns whether the time limit is reached.
+        is_out_of_time: Returns whether the time limit is reached.
 
     Returns:
-        The order; or writes that have to wait for one another in a cycle; or None on timeout.
+        The order; or writes that form a dependency cycle; or None on timeout.
     """
     order = writes[np.argsort(rank[writes])]
     # A violated condition spans a range of ranks. For each rank, count the ranges that begin there less those that end.
@@ -136,15 +136,15 @@ def arrange(
         np.add.at(opened, last, -1)
     if not opened.any():
         return order
-    # Writes need to move only within the stretches that violated conditions span. A position is covered if it lies in
-    # the same stretch as the next one.
+    # Writes need to move only within the intervals that violated conditions span. A position is covered if it lies in
+    # the same interval as the next one.
     covered = np.cumsum(opened)[:-1] > 0
     inside = covered | np.append(False, covered[:-1])
-    result = _Arrangement(conditions, order[inside], len(rank)).run(spent)
+    result = _Arrangement(conditions, order[inside], len(rank)).run(is_out_of_time)
     if not isinstance(result, np.ndarray):
         return result
-    stretch = np.append(0, np.cumsum(~covered))
-    order[inside] = result[np.argsort(stretch[rank[result]], kind="stable")]
+    interval = np.append(0, np.cumsum(~covered))
+    order[inside] = result[np.argsort(interval[rank[result]], kind="stable")]
     return order
 
 
@@ -171,8 +171,8 @@ class _Arrangement:
             for after, start, stop, read in zip(batch.after.tolist(), starts, stops, reads, strict=True):
                 self.conditions[after].append((start, stop, rule, read))
 
-    def run(self, spent: Callable[[], bool]) -> Column | list[Wait] | None:
-        """Place the writes one by one; returns what `arrange` returns."""
+    def run(self, is_out_of_time: Callable[[], bool]) -> Column | list[WriteDependency] | None:
+        """Place the writes one by one; the result is as in `arrange`."""
         order: list[int] = []
         met = dict.fromkeys(self.writes, 0)  # how many of its conditions are known to be met
         waiting: dict[int, list[int]] = {}
@@ -181,7 +181,7 @@ class _Arrangement:
         # ready and some are left, they wait in a cycle.
         while ready:
             write = ready.pop()
-            if len(order) % WRITES_PER_BUDGET_CHECK == 0 and spent():
+            if len(order) % WRITES_PER_BUDGET_CHECK == 0 and is_out_of_time():
                 return None
             conditions = self.conditions[write]
             while met[write] < len(conditions):
@@ -223,33 +223,33 @@ class _Arrangement:
 
     # ── why there is no order ────────────────────────────────────────────────────────────────────────────────────────
 
-    def _find_cycle(self) -> list[Wait]:
+    def _find_cycle(self) -> list[WriteDependency]:
         """Find any cycle, then return the shortest cycle through one of its writes."""
         write = next(write for write in self.writes if not self.placed[write])
         path: list[int] = []
         seen: set[int] = set()
-        while write not in seen:  # following what each write waits for leads into a cycle
+        while write not in seen:  # following the dependencies leads into a cycle
             seen.add(write)
             path.append(write)
-            write = next(self._waits(write)).before
+            write = next(self._dependencies(write)).before
         on_cycle = path[path.index(write) :]
         return min((self._cycle_through(start) for start in on_cycle[:STARTS_MAX]), key=len)
 
-    def _cycle_through(self, write: int) -> list[Wait]:
-        """Find the shortest cycle through a write. The `after` of each wait is the `before` of the next."""
+    def _cycle_through(self, write: int) -> list[WriteDependency]:
+        """Find the shortest cycle through a write. The `after` of each dependency is the `before` of the next."""
 
-        def blockers(after: int) -> Iterator[tuple[int, Wait]]:
-            return ((wait.before, wait) for wait in self._waits(after))
+        def blockers(after: int) -> Iterator[tuple[int, WriteDependency]]:
+            return ((dependency.before, dependency) for dependency in self._dependencies(after))
 
         backwards = find_shortest_path(write, blockers, is_goal=lambda other: other == write)
         return backwards[::-1]
 
-    def _waits(self, write: int) -> Iterator[Wait]:
-        """Yield a wait for each unplaced write that must precede this one."""
+    def _dependencies(self, write: int) -> Iterator[WriteDependency]:
+        """Yield a dependency for each unplaced write that must precede this one."""
         for start, stop, rule, read in self.conditions[write]:
             position = self._skip_placed(stop)
             while position > start:
                 before = self.items[position - 1]
                 if before != write:
-                    yield Wait(before=before, after=write, rule=self.rules[rule], read=read)
+                    yield WriteDependency(before=before, after=write, rule=self.rules[rule], read=read)
                 position = self._skip_placed(position - 1)

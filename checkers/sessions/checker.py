@@ -6,7 +6,7 @@
     causal-convergent    all four, with one order of writes for all sessions, whatever their real time (CCv)
     causal               no session reads a value that it knows to be overwritten, and no write is its own cause (CC)
 
-An operation names its session; otherwise its process is its session. Only acknowledged writes count. An indeterminate
+An operation's session defaults to its process. Only acknowledged writes count. An indeterminate
 write counts once it was read. A successful compare-and-set is a write; the value that it read is ignored.
 
 If guarantees do not hold together, the verdict names the smallest violated subsets: single guarantees if one is
@@ -30,7 +30,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from splitbrain.base.deadline import TimeIsUp, overtime
+from splitbrain.base.deadline import DeadlineExceeded, overtime
 from splitbrain.base.words import format_count
 from splitbrain.checkers.certificates.sessions import verify_sessions
 from splitbrain.checkers.core.calls import select_anomalies
@@ -57,10 +57,10 @@ from splitbrain.checkers.sessions.explain import INTEGRITY, WRITE_ORDER, Session
 from splitbrain.checkers.sessions.kinds import KINDS
 from splitbrain.checkers.sessions.trace import NOTHING, ReadTrace, build_trace
 from splitbrain.history import History
-from splitbrain.verdicts.verdict import Anomaly, Answer, Verdict, answers_by_guarantee
+from splitbrain.verdicts.verdict import Anomaly, Answer, Verdict, results_by_guarantee
 
 KEYS_NAMED_MAX: Final = 3
-Spent = Callable[[], bool]
+TimeoutCheck = Callable[[], bool]
 
 
 _INFO: Final = CheckerInfo(
@@ -83,7 +83,7 @@ class Sessions:
 
     Attributes:
         guarantees: A subset of `GUARANTEES`.
-        definition: What the order of writes must respect. Real time is dropped if the history has none.
+        definition: The constraints on the order of writes. Real time is dropped if the history has none.
     """
 
     guarantees: tuple[str, ...] = GUARANTEES
@@ -96,7 +96,7 @@ class Sessions:
 
     def check(self, history: History, budget: Budget) -> Verdict:
         trace = build_trace(history)
-        rules = Rules.of(self.guarantees, self.definition.known_by(history.header))
+        rules = Rules.of(self.guarantees, self.definition.adapt_to(history.header))
         return _SessionCheck(self.info, trace, rules, budget.spent).verdict()
 
 
@@ -201,20 +201,20 @@ class Causal:
 def merge_session_checkers(checkers: Sequence[Checker]) -> list[Checker]:
     """Replace the checkers of single session guarantees, if there are several, by one for all of them."""
     singles = [checker for checker in checkers if isinstance(checker, Sessions) and len(checker.guarantees) == 1]
-    asked = {checker.guarantees[0] for checker in singles}
-    if len(asked) < 2:
+    requested = {checker.guarantees[0] for checker in singles}
+    if len(requested) < 2:
         return list(checkers)
-    together = Sessions(tuple(guarantee for guarantee in GUARANTEES if guarantee in asked))
+    together = Sessions(tuple(guarantee for guarantee in GUARANTEES if guarantee in requested))
     return [together, *(checker for checker in checkers if checker not in singles)]
 
 
 class _SessionCheck:
     """Checks one history under one set of rules."""
 
-    def __init__(self, info: CheckerInfo, trace: ReadTrace, rules: Rules, spent: Spent) -> None:
+    def __init__(self, info: CheckerInfo, trace: ReadTrace, rules: Rules, is_out_of_time: TimeoutCheck) -> None:
         self.info = info
         self.rules = rules
-        self.spent = spent
+        self.is_out_of_time = is_out_of_time
         self.trace = trace.split_by_key() if rules.definition.per_key else trace
         self.counts = {"reads": int(trace.reads.sum()), "writes": len(trace.writes), "keys": len(trace.keys)}
         self.part_names: list[str] = []
@@ -229,13 +229,13 @@ class _SessionCheck:
             return self._verdict("unknown", "Nothing was read or written.", reason=reason)
         try:
             findings, certificate = self._decide()
-        except TimeIsUp:
+        except DeadlineExceeded:
             if not trace.impossible:
                 raise
             # An impossible read is a violation, however little else was checked.
             findings = Findings()
             certificate = {}
-        self.counts["obliged_reads"] = findings.obliged
+        self.counts["obliged_reads"] = findings.constrained_reads
         if findings or trace.impossible:
             with overtime():
                 return self._invalid_verdict(findings)
@@ -243,7 +243,7 @@ class _SessionCheck:
             why = findings.why_inconclusive or _describe_ambiguous_reads(trace)
             reason = f"checked by {self.rules.definition}, {why}"
             return self._verdict("unknown", "Not every read could be checked.", reason=reason)
-        summary = self._describe_valid(findings.obliged)
+        summary = self._describe_valid(findings.constrained_reads)
         caveat = ""
         if RYW not in self.rules and MR not in self.rules:  # only these two require a read to see a write
             summary += " Add monotonic-reads to check the order in which other sessions see the writes."
@@ -251,13 +251,15 @@ class _SessionCheck:
         return self._verdict("valid", summary, certificate=certificate, caveat=caveat)
 
     def _decide(self) -> tuple[Findings, dict[str, Any]]:
-        return check(self.trace, self.rules, self.spent)
+        return check(self.trace, self.rules, self.is_out_of_time)
 
-    def _describe_valid(self, obliged: int) -> str:
+    def _describe_valid(self, constrained_reads: int) -> str:
         order = str(self.rules.definition)
-        if not obliged:
+        if not constrained_reads:
             return f"No violation, but no read depended on an earlier write; checked by {order}."
-        return f"{order[0].upper()}{order[1:]} explains all {obliged:,} reads that depend on an earlier write."
+        return (
+            f"{order[0].upper()}{order[1:]} explains all {constrained_reads:,} reads that depend on an earlier write."
+        )
 
     def _verdict(
         self, answer: Answer, summary: str, reason: str = "", parts: tuple[Verdict, ...] | None = None, **more: Any
@@ -265,7 +267,7 @@ class _SessionCheck:
         """Build the verdict. Unless `parts` is given, every guarantee gets the same result."""
         if parts is None:
             parts = tuple(build_part_verdict(name, answer, summary=summary, reason=reason) for name in self.part_names)
-        of_parts = answers_by_guarantee(parts)
+        of_parts = results_by_guarantee(parts)
         guarantees = {name: of_parts.get(name, answer) for name in self.info.checked}
         return Verdict(
             self.info.name,
@@ -281,14 +283,14 @@ class _SessionCheck:
     def _invalid_verdict(self, findings: Findings) -> Verdict:
         """Report the smallest violated sets of guarantees, and for each guarantee whether it is in one."""
         trace = self.trace
-        broken: dict[str, Verdict] = {}
+        violated: dict[str, Verdict] = {}
         if trace.impossible:
-            broken[INTEGRITY] = self._report_impossible_reads()
-        for rules, violated in self._find_minimal_violations(findings).items():
+            violated[INTEGRITY] = self._report_impossible_reads()
+        for rules, subset_findings in self._find_minimal_violations(findings).items():
             with overtime():  # that search may have used up the time
                 explain = SessionExplainer(trace, rules)
-                broken[explain.guarantee] = self._report_stale_reads(explain, violated, explain.stale)
-        counts = {name: part.counts["anomalies"] for name, part in broken.items()}
+                violated[explain.guarantee] = self._report_stale_reads(explain, subset_findings, explain.stale)
+        counts = {name: part.counts["anomalies"] for name, part in violated.items()}
         self.counts["anomalies"] = sum(counts.values())
         violations = [
             f"{format_count(number, 'violation')} of {name.replace('+', ' together with ')}"
@@ -297,10 +299,10 @@ class _SessionCheck:
         reads = format_count(self.counts["reads"], "read")
         summary = f"Checked by {self.rules.definition}: {', '.join(violations)} in {reads}."
         if not self.part_names:
-            verdict = self._merge_parts(summary, list(broken.values()))
+            verdict = self._merge_parts(summary, list(violated.values()))
         else:
-            verdict = self._verdict("invalid", summary, parts=(*self._list_other_parts(broken), *broken.values()))
-        return self.rules.definition.named_in(verdict)
+            verdict = self._verdict("invalid", summary, parts=(*self._list_other_parts(violated), *violated.values()))
+        return self.rules.definition.annotate(verdict)
 
     def _report_impossible_reads(self) -> Verdict:
         explain = SessionExplainer(self.trace, self.rules)
@@ -338,15 +340,17 @@ class _SessionCheck:
         return with_anomalies(verdict, anomalies, select_anomalies(anomalies))
 
     def _list_other_parts(self, by_guarantee: Mapping[str, Verdict]) -> Iterator[Verdict]:
-        """Yield a verdict for each guarantee that has no anomalies of its own."""
+        """Yield a verdict for each guarantee that has no anomalies itself."""
         for name in self.part_names:
             if name in by_guarantee:
                 continue
             # Every guarantee presupposes INTEGRITY and WRITE_ORDER, so it is violated with them.
-            broken = [other for other in by_guarantee if other in (INTEGRITY, WRITE_ORDER)]
+            violated = [other for other in by_guarantee if other in (INTEGRITY, WRITE_ORDER)]
             combination = next((other for other in by_guarantee if name in other.split("+")), None)
-            if broken:
-                yield build_part_verdict(name, "invalid", summary=f"Follows from the violation of {', '.join(broken)}.")
+            if violated:
+                yield build_part_verdict(
+                    name, "invalid", summary=f"Follows from the violation of {', '.join(violated)}."
+                )
             elif combination:
                 others = " and ".join(other for other in combination.split("+") if other != name)
                 summary = f"Violated in combination with {others}; no violation of it alone was found."
@@ -360,21 +364,21 @@ class _SessionCheck:
             return {}
         # Invariant: all smaller sets hold. The empty set is violated if versions contradict real time.
         for size in range(len(self.rules.guarantees)):
-            broken: dict[Rules, Findings] = {}
+            violated: dict[Rules, Findings] = {}
             for subset in combinations([name for name in GUARANTEES if name in self.rules], size):
                 rules = Rules.of(subset, self.rules.definition)
-                if self.spent():
+                if self.is_out_of_time():
                     return {self.rules: findings}
                 try:
-                    wrong, _ = check(self.trace, rules, self.spent)
-                except TimeIsUp:
+                    wrong, _ = check(self.trace, rules, self.is_out_of_time)
+                except DeadlineExceeded:
                     return {self.rules: findings}
                 if wrong:
-                    broken[rules] = wrong
-            if broken and size == 0:  # a cycle of writes
-                return broken | self._find_stale_reads()
-            if broken:
-                return broken
+                    violated[rules] = wrong
+            if violated and size == 0:  # a cycle of writes
+                return violated | self._find_stale_reads()
+            if violated:
+                return violated
         return {self.rules: findings}
 
     def _find_stale_reads(self) -> dict[Rules, Findings]:
@@ -390,8 +394,8 @@ class _SessionCheck:
 class _CausalCheck(_SessionCheck):
     """Checks one history for causal consistency alone."""
 
-    def __init__(self, info: CheckerInfo, trace: ReadTrace, rules: Rules, spent: Spent) -> None:
-        super().__init__(info, trace, rules, spent)
+    def __init__(self, info: CheckerInfo, trace: ReadTrace, rules: Rules, is_out_of_time: TimeoutCheck) -> None:
+        super().__init__(info, trace, rules, is_out_of_time)
         self.part_names = []
 
     def _decide(self) -> tuple[Findings, dict[str, Any]]:
@@ -399,13 +403,13 @@ class _CausalCheck(_SessionCheck):
         findings, certificate = super()._decide()
         if not findings or findings.why_inconclusive:
             return findings, certificate
-        findings = exact.find_overwritten_reads(self.trace, self.rules, self.spent)
-        certificate = {"asked": self.rules.asked(), "by": "closure"}
+        findings = exact.find_overwritten_reads(self.trace, self.rules, self.is_out_of_time)
+        certificate = {"asked": self.rules.encode(), "by": "closure"}
         if findings.order is not None:
             certificate["order"] = self.trace.invoke[findings.order].tolist()
         return findings, certificate
 
-    def _describe_valid(self, obliged: int) -> str:
+    def _describe_valid(self, constrained_reads: int) -> str:
         return f"None of {self.counts['reads']:,} reads returned a value that its session knew to be overwritten."
 
     def _invalid_verdict(self, findings: Findings) -> Verdict:
@@ -423,29 +427,29 @@ class _CausalCheck(_SessionCheck):
         return self._merge_parts(summary, parts)
 
 
-def check(trace: ReadTrace, rules: Rules, spent: Spent) -> tuple[Findings, dict[str, Any]]:
+def check(trace: ReadTrace, rules: Rules, is_out_of_time: TimeoutCheck) -> tuple[Findings, dict[str, Any]]:
     """Decide whether some order of the writes explains every read.
 
     The fast path tries one likely order, and looks for reads that their own session proves stale. On 50,000
     operations it takes 0.1 to 0.4 s; `exact` alone takes 1 to 6 s.
 
     Returns:
-        What was found, and the certificate if there is an order.
+        The findings, and the certificate if there is an order.
     """
-    certificate: dict[str, Any] = {"asked": rules.asked()}
+    certificate: dict[str, Any] = {"asked": rules.encode()}
     has_versions = bool(trace.trusted[trace.keys].all())
     rank = trace.version if has_versions else likely_order.rank_writes_by_time(trace)
-    obliged = likely_order.explains_all_reads(trace, rules, rank)
-    if obliged is None:
+    constrained_reads = likely_order.explains_all_reads(trace, rules, rank)
+    if constrained_reads is None:
         stale = likely_order.find_stale_reads(trace, rules)
         if len(stale):
             return Findings(stale=stale.tolist()), certificate
-        findings = exact.check(trace, rules, spent)
+        findings = exact.check(trace, rules, is_out_of_time)
     elif has_versions:
-        return Findings(obliged=obliged), certificate | {"by": "versions"}
+        return Findings(constrained_reads=constrained_reads), certificate | {"by": "versions"}
     else:
         writes = trace.writes[rank[trace.writes] > NOTHING]
-        findings = Findings(order=writes[np.argsort(rank[writes])], obliged=obliged)
+        findings = Findings(order=writes[np.argsort(rank[writes])], constrained_reads=constrained_reads)
     if findings.order is not None:
         certificate |= {"by": "order", "order": trace.invoke[findings.order].tolist()}
     elif findings.orders:

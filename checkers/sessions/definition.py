@@ -37,7 +37,7 @@ ORDERS: Final = {
 
 @dataclass(frozen=True)
 class Definition:
-    """What the order of writes has to respect.
+    """The constraints on the order of writes.
 
     Attributes:
         order: "real-time": all sessions agree on one order, and a write that ended before another began comes first, as
@@ -49,13 +49,13 @@ class Definition:
     order: Literal["real-time", "convergent", "weak"] = "real-time"
     per_key: bool = False
 
-    def known_by(self, header: Header) -> Definition:
+    def adapt_to(self, header: Header) -> Definition:
         """Drop the real-time requirement if the header says that only sessions are ordered."""
         if header.order == "session" and self.order == "real-time":
             return replace(self, order="convergent")
         return self
 
-    def named_in(self, verdict: Verdict) -> Verdict:
+    def annotate(self, verdict: Verdict) -> Verdict:
         """Return the verdict, annotated with this definition."""
         return msgspec.structs.replace(verdict, definition=str(self), shared_order=self.order != "weak")
 
@@ -90,7 +90,7 @@ class Rules:
     def __contains__(self, guarantee: str) -> bool:
         return guarantee in self.guarantees
 
-    def asked(self) -> dict[str, Any]:
+    def encode(self) -> dict[str, Any]:
         """Describe the rules for a certificate."""
         return {
             "guarantees": sorted(self.guarantees),

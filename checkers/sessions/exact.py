@@ -26,8 +26,8 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.base.deadline import checkpoint
-from splitbrain.checkers.sessions.arrange import Lists, OrderConditions, Wait, arrange
+from splitbrain.base.deadline import check_deadline
+from splitbrain.checkers.sessions.arrange import OrderConditions, WriteDependency, WriteLists, arrange
 from splitbrain.checkers.sessions.definition import MR, MW, RYW, WFR, Rules
 from splitbrain.checkers.sessions.likely_order import rank_writes_by_time
 from splitbrain.checkers.sessions.trace import INITIAL, NOTHING, Column, ReadTrace
@@ -35,9 +35,9 @@ from splitbrain.history.operations import NEVER
 
 Clock = NDArray[np.int32]
 """Shape (width,), or (reads, width) for a block of reads. `_VectorClocks` says what the columns mean."""
-NUMBERS_AT_ONCE: Final = 1 << 21
+CLOCK_ENTRIES_PER_BLOCK: Final = 1 << 21
 """The maximum number of clock entries in one block of reads."""
-TIME_OVER: Final = "the time ran out before every read was checked."
+TIMEOUT_REASON: Final = "the time ran out before every read was checked."
 
 
 @dataclass
@@ -50,16 +50,16 @@ class Findings:
         cycle: Writes that must precede one another in a cycle, if no single read is stale.
         order: An order of the writes that explains every read.
         orders: One order per session, if no single order does.
-        obliged: How many reads had to see some write.
+        constrained_reads: The number of reads that must observe some write.
         why_inconclusive: Why the result is inconclusive, or "".
     """
 
     stale: list[int] = field(default_factory=list)
     newer: dict[int, int] = field(default_factory=dict)
-    cycle: list[Wait] = field(default_factory=list)
+    cycle: list[WriteDependency] = field(default_factory=list)
     order: Column | None = None
     orders: dict[int, Column] = field(default_factory=dict)
-    obliged: int = 0
+    constrained_reads: int = 0
     why_inconclusive: str = ""
 
     def __bool__(self) -> bool:
@@ -81,7 +81,7 @@ class _VectorClocks:
 
     Attributes:
         implied: For each write, the clock that a reader of it must also see.
-        keep: Whether to keep `implied` for writes that have no readers left.
+        retains_clocks: Whether to keep `implied` for writes that have no readers left.
         events: Invocations and responses as (number of the operation, whether it is the response).
         complete: Whether `views` has reached the last read.
     """
@@ -94,17 +94,17 @@ class _VectorClocks:
             self.width *= 2
         self.zero = np.zeros(self.width, np.int32)
         self.implied: dict[int, Clock] = {}
-        self.keep = False
+        self.retains_clocks = False
         self.complete = False
         self.events = self._events_in_time_order()
         if not trace.real_time:
             self.events = self._events_in_causal_order()
-            if self.keep:
+            if self.retains_clocks:
                 self._iterate_to_fixpoint()
 
-    def views(self, spent: Callable[[], bool]) -> Iterator[tuple[Column, Clock]]:
+    def views(self, is_out_of_time: Callable[[], bool]) -> Iterator[tuple[Column, Clock]]:
         """Yield blocks of (reads, their clocks). Stops without setting `complete` if the time limit is reached."""
-        block_size = max(1, NUMBERS_AT_ONCE // self.width)
+        block_size = max(1, CLOCK_ENTRIES_PER_BLOCK // self.width)
         reads: list[int] = []
         views: list[Clock] = []
         for read, view in self._run():
@@ -114,7 +114,7 @@ class _VectorClocks:
                 yield np.array(reads), np.stack(views)
                 reads = []
                 views = []
-                if spent():
+                if is_out_of_time():
                     return
         if reads:
             yield np.array(reads), np.stack(views)
@@ -138,7 +138,7 @@ class _VectorClocks:
 
         has_written = dict.fromkeys(session_of, zero)
         has_read = dict.fromkeys(session_of, zero)
-        required: dict[int, Clock] = {}  # what each running read must see because of its own session
+        required: dict[int, Clock] = {}  # the clock that its session requires of each pending read
         # These three serve only to drop clocks that nothing needs any more.
         readers_left = Counter(source)
         events_left = Counter(session_of[number] for number, _ in self.events)
@@ -181,7 +181,7 @@ class _VectorClocks:
                     has_read[session] = clock
                     readers_left[write] -= 1
 
-            if is_response and write in finished and not readers_left[write] and not self.keep:
+            if is_response and write in finished and not readers_left[write] and not self.retains_clocks:
                 del implied[write]
                 finished.remove(write)
             events_left[session] -= 1
@@ -190,7 +190,7 @@ class _VectorClocks:
                 has_read[session] = zero
 
     def _join(self, first: Clock, second: Clock) -> Clock:
-        """The clock of all that either has. It may be one of the two, to save a copy."""
+        """Return the pointwise maximum of two clocks. To save a copy, it may be one of the arguments."""
         if first is self.zero or first is second:
             return second
         if second is self.zero:
@@ -201,16 +201,16 @@ class _VectorClocks:
         """List all invocations and responses as (operation number, whether it is the response)."""
         trace = self.trace
         ended = np.flatnonzero(trace.response != NEVER)
-        moments = np.concatenate([trace.invoke, trace.response[ended]])
+        indices = np.concatenate([trace.invoke, trace.response[ended]])
         numbers = np.concatenate([np.arange(len(trace)), ended])
-        order = np.argsort(moments)
+        order = np.argsort(indices)
         is_response = order >= len(trace)
         return list(zip(numbers[order].tolist(), is_response.tolist(), strict=True))
 
     def _events_in_causal_order(self) -> list[tuple[int, bool]]:
         """Reorder the events of a history without real time, so that a write begins before a read of it ends.
 
-        Sessions can wait for one another in a cycle. Then one proceeds anyway, and `keep` is set.
+        Sessions can wait for one another in a cycle. Then one proceeds anyway, and `retains_clocks` is set.
         """
         trace = self.trace
         queues: dict[int, deque[tuple[int, bool]]] = {}
@@ -222,9 +222,9 @@ class _VectorClocks:
         ready = list(queues)
         # Invariant: every session with events left is ready, or waits for a write that has not begun.
         while ready or waiting:
-            checkpoint()
+            check_deadline()
             if not ready:
-                self.keep = True
+                self.retains_clocks = True
                 write = next(iter(waiting))
                 begun.add(write)
                 ready = waiting.pop(write)
@@ -256,41 +256,41 @@ class _VectorClocks:
 # ── what that means for the order of writes ──────────────────────────────────────────────────────────────────────────
 
 
-def check(trace: ReadTrace, rules: Rules, spent: Callable[[], bool]) -> Findings:
-    """Decide whether some order of the writes explains every read. Gives up when `spent` returns True."""
+def check(trace: ReadTrace, rules: Rules, is_out_of_time: Callable[[], bool]) -> Findings:
+    """Decide whether some order of the writes explains every read. Stops once `is_out_of_time()` is true."""
     findings = Findings()
     clocks = _VectorClocks(trace, rules)
-    obligations = _Obligations(trace, rules, clocks.width)
+    constraints = _VisibilityConstraints(trace, rules, clocks.width)
     conditions: list[OrderConditions] = []
-    for reads, views in clocks.views(spent):
-        checkpoint()
-        block = obligations.of_block(reads, views)
+    for reads, views in clocks.views(is_out_of_time):
+        check_deadline()
+        block = constraints.of_block(reads, views)
         findings.stale += block.stale.tolist()
-        findings.obliged += block.obliged
+        findings.constrained_reads += block.constrained_reads
         conditions.append(block.conditions)
     if findings.stale:
         return findings
     if clocks.complete:
-        _arrange(trace, rules, conditions, findings, spent)
+        _arrange(trace, rules, conditions, findings, is_out_of_time)
     else:
-        findings.why_inconclusive = TIME_OVER
+        findings.why_inconclusive = TIMEOUT_REASON
     return findings
 
 
-def find_overwritten_reads(trace: ReadTrace, rules: Rules, spent: Callable[[], bool]) -> Findings:
-    """Find reads of a write that their session knew to be overwritten. Gives up when `spent` returns True.
+def find_overwritten_reads(trace: ReadTrace, rules: Rules, is_out_of_time: Callable[[], bool]) -> Findings:
+    """Find reads of a write that their session knew to be overwritten. Stops once `is_out_of_time()` is true.
 
     Such a read had to see another write of its key, which in turn implies the write that the read returned.
     """
     findings = Findings()
     clocks = _VectorClocks(trace, rules)
-    clocks.keep = True
-    obligations = _Obligations(trace, rules, clocks.width)
+    clocks.retains_clocks = True
+    constraints = _VisibilityConstraints(trace, rules, clocks.width)
     timeline = trace.timeline.tolist()
     position = trace.place.tolist()
-    for reads, views in clocks.views(spent):
-        block = obligations.of_block(reads, views)
-        findings.obliged += block.obliged
+    for reads, views in clocks.views(is_out_of_time):
+        block = constraints.of_block(reads, views)
+        findings.constrained_reads += block.constrained_reads
         findings.newer.update(dict.fromkeys(block.stale.tolist(), -1))
         batch = block.conditions
         last = batch.lists.items[batch.stop - 1]  # the last write of a list implies all that the earlier ones do
@@ -304,10 +304,10 @@ def find_overwritten_reads(trace: ReadTrace, rules: Rules, spent: Callable[[], b
                 findings.newer[read] = write
     findings.stale = sorted(findings.newer)
     if not findings and not clocks.complete:
-        findings.why_inconclusive = TIME_OVER
+        findings.why_inconclusive = TIMEOUT_REASON
     elif not findings and not trace.real_time:
         # Without real time, writes can form a causal cycle. Otherwise they have an order, whatever was read.
-        _arrange(trace, rules, [], findings, spent)
+        _arrange(trace, rules, [], findings, is_out_of_time)
     return findings
 
 
@@ -315,12 +315,12 @@ class _CheckedReads(NamedTuple):
     """The reads of a block that are certainly stale, how many had to see a write, and conditions for the others."""
 
     stale: Column
-    obliged: int
+    constrained_reads: int
     conditions: OrderConditions
 
 
-class _Obligations:
-    """What reads have to see, as conditions on the order of writes.
+class _VisibilityConstraints:
+    """Translates the visible writes of each read into conditions on the order of writes.
 
     There is one list of writes for each key and clock column, named key * width + column. The entry of a clock in that
     column says how much of the list a read of the key has to see.
@@ -339,7 +339,7 @@ class _Obligations:
         column = np.concatenate([trace.timeline[writes], trace.timeline[reads] + len(trace.timelines)])
         name = trace.key[shown_by] * width + column
         self.names = np.unique(name)
-        self.lists = Lists.of(items, name, trace.place[shown_by])
+        self.lists = WriteLists.of(items, name, trace.place[shown_by])
 
         # Shape (items,): the maximum from the start of an item's list up to the item.
         self.newest_version = self.lists.running_max(trace.version)
@@ -363,7 +363,7 @@ class _Obligations:
         conditions = OrderConditions(rule="sees", lists=self.lists, after=source, start=start, stop=stop, read=read)
         return _CheckedReads(
             stale=np.unique(read[is_stale]),
-            obliged=len(np.unique(read)),
+            constrained_reads=len(np.unique(read)),
             conditions=conditions.only(is_needed),
         )
 
@@ -386,7 +386,11 @@ class _Obligations:
 
 
 def _arrange(
-    trace: ReadTrace, rules: Rules, seen: Sequence[OrderConditions], findings: Findings, spent: Callable[[], bool]
+    trace: ReadTrace,
+    rules: Rules,
+    seen: Sequence[OrderConditions],
+    findings: Findings,
+    is_out_of_time: Callable[[], bool],
 ) -> None:
     """Search for one order for all reads. If there is none and the definition allows it, search per session."""
     if WFR in rules and not trace.real_time:
@@ -396,12 +400,12 @@ def _arrange(
     rank = rank_writes_by_time(trace)
     writes = trace.writes[rank[trace.writes] > NOTHING]  # without those that may not have happened
     fixed = list(_base_conditions(trace, rules, writes))
-    result = arrange([*fixed, *seen], writes, rank, spent)
+    result = arrange([*fixed, *seen], writes, rank, is_out_of_time)
     if isinstance(result, list) and rules.definition.order == "weak" and trace.reads.any():
         sessions = trace.history.operations.session[trace.row]
         for session in np.unique(sessions[trace.reads]).tolist():
             own_conditions = [batch.only(sessions[batch.read] == session) for batch in seen]
-            result = arrange([*fixed, *own_conditions], writes, rank, spent)
+            result = arrange([*fixed, *own_conditions], writes, rank, is_out_of_time)
             if not isinstance(result, np.ndarray):
                 break
             findings.orders[session] = result
@@ -409,43 +413,46 @@ def _arrange(
             return
         findings.orders = {}
     if result is None:
-        findings.why_inconclusive = TIME_OVER
+        findings.why_inconclusive = TIMEOUT_REASON
     elif isinstance(result, list):
         findings.cycle = result
     else:
         findings.order = result
 
 
-def _find_read_of_own_future(trace: ReadTrace) -> list[Wait]:
+def _find_read_of_own_future(trace: ReadTrace) -> list[WriteDependency]:
     """Find a write that must follow itself, because its session had read it. `arrange` looks only at other writes."""
     reads = np.flatnonzero(trace.source >= 0)
     writes = trace.source[reads]
     is_early = (trace.session[reads] == trace.session[writes]) & (trace.response[reads] < trace.invoke[writes])
-    return [Wait(before=write, after=write, rule="read-before", read=-1) for write in writes[is_early][:1].tolist()]
+    return [
+        WriteDependency(before=write, after=write, rule="read-before", read=-1)
+        for write in writes[is_early][:1].tolist()
+    ]
 
 
 def _base_conditions(trace: ReadTrace, rules: Rules, writes: Column) -> Iterator[OrderConditions]:
-    """Derive what versions, real time and sessions require of the order of writes, regardless of reads."""
+    """Derive the conditions that follow from versions, real time and sessions, regardless of reads."""
     reads = np.flatnonzero(trace.source >= 0)
     scope = trace.key if rules.definition.per_key else np.zeros_like(trace.key)
     versioned = writes[trace.version[writes] > NOTHING]
-    versions = Lists.of(versioned, trace.key[versioned], trace.version[versioned])
+    versions = WriteLists.of(versioned, trace.key[versioned], trace.version[versioned])
     yield OrderConditions.after_prefix("version", versions, versioned, trace.key[versioned], trace.version[versioned])
     if rules.definition.order == "real-time":
         finished = writes[trace.response[writes] != NEVER]
-        by_response = Lists.of(finished, scope[finished], trace.response[finished])
+        by_response = WriteLists.of(finished, scope[finished], trace.response[finished])
         yield OrderConditions.after_prefix("real-time", by_response, writes, scope[writes], trace.invoke[writes])
     write, timeline, length = _session_prefixes(trace, writes)
     if MW in rules and rules.definition.order != "real-time":  # real time implies session order
-        written = Lists.of(writes, trace.timeline[writes], trace.place[writes])
+        written = WriteLists.of(writes, trace.timeline[writes], trace.place[writes])
         yield OrderConditions.after_prefix("session", written, write, timeline, length)
     if WFR in rules:
-        returned = Lists.of(trace.source[reads], trace.timeline[reads], trace.place[reads])
+        returned = WriteLists.of(trace.source[reads], trace.timeline[reads], trace.place[reads])
         yield OrderConditions.after_prefix("read-before", returned, write, timeline, length)
 
 
 def _session_prefixes(trace: ReadTrace, numbers: Column) -> tuple[Column, Column, Column]:
-    """Find what had ended in its session when each of some operations began.
+    """Find the session prefix that had completed when each of these operations began.
 
     Returns three columns. The row (7, 2, 3) says that operation 7 began after the first 3 operations of timeline 2.
     """

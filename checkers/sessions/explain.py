@@ -19,7 +19,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from splitbrain.checkers.core.wording import format_key, format_plain, format_version
-from splitbrain.checkers.sessions.arrange import Wait
+from splitbrain.checkers.sessions.arrange import WriteDependency
 from splitbrain.checkers.sessions.definition import GUARANTEES, Rules
 from splitbrain.checkers.sessions.paths import RETURNED, Hop, find_earlier_read, find_path
 from splitbrain.checkers.sessions.trace import INITIAL, NOTHING, ImpossibleRead, ReadTrace
@@ -104,20 +104,20 @@ class SessionExplainer:
         steps = [{"before": self._invoke(newer), "after": before, **self._sees_step(read, hops)}, back]
         return self._anomaly(self.guarantee, sentence, shown, read, "stale-read", {"steps": steps})
 
-    def cycle(self, waits: Sequence[Wait]) -> Anomaly:
+    def cycle(self, dependencies: Sequence[WriteDependency]) -> Anomaly:
         """Explain writes that must precede one another in a cycle."""
         parts: list[str] = []
         steps: list[dict[str, Any]] = []
         shown: list[int] = []
         reads: list[int] = []
-        last = max(range(len(waits)), key=lambda position: waits[position].read)
-        for wait in [*waits[last + 1 :], *waits[: last + 1]]:  # the culprit comes last
-            before, after, rule, read = wait
+        last = max(range(len(dependencies)), key=lambda position: dependencies[position].read)
+        for dependency in [*dependencies[last + 1 :], *dependencies[: last + 1]]:  # the culprit comes last
+            before, after, rule, read = dependency
             step: dict[str, Any] = {"before": self._invoke(before), "after": self._invoke(after), "rule": rule}
             if rule == "sees":
                 hops = find_path(self.trace, self.rules, read, before)
                 step |= self._sees_step(read, hops)
-                parts.append(self._describe_read(wait, hops))
+                parts.append(self._describe_read(dependency, hops))
                 shown += [read, *self._ops_on_path(hops)]
                 reads.append(read)
             else:
@@ -127,7 +127,7 @@ class SessionExplainer:
                     shown += [read, after]
                 else:
                     shown += [before, after]
-                parts.append(self._describe_order(wait))
+                parts.append(self._describe_order(dependency))
             steps.append(step)
         sentence = f"These writes have no valid order: {'; '.join(parts)}."
         culprit = max(reads or shown, key=self._invoke)
@@ -144,7 +144,7 @@ class SessionExplainer:
             ops=tuple(sorted({self._invoke(number) for number in shown})),
             culprit=self._invoke(culprit),
             rule=rule,
-            certificate=certificate | {"asked": self.rules.asked()},
+            certificate=certificate | {"asked": self.rules.encode()},
         )
 
     # ── what is known of the order ───────────────────────────────────────────────────────────────────────────────────
@@ -195,26 +195,26 @@ class SessionExplainer:
             parts.append(f"{before}{self._client(here)} had {did} {self._format_value(hop.write)}")
         return ", and ".join(parts)
 
-    def _describe_read(self, wait: Wait, hops: Sequence[Hop]) -> str:
+    def _describe_read(self, dependency: WriteDependency, hops: Sequence[Hop]) -> str:
         """A read that puts one write before another."""
-        before = self._format_value(wait.before)
-        after = self._format_value(wait.after)
-        read = wait.read
+        before = self._format_value(dependency.before)
+        after = self._format_value(dependency.after)
+        read = dependency.read
         if len(hops) == 1 and hops[0].rule != RETURNED:
             did = "wrote" if hops[0].rule == "own-write" else "read"
             return f"{self._client(read)} {did} {before}, then read {after}"
         return f"{self._client(read)} read {after}, not {before}, although {self._describe_path(read, hops)}"
 
-    def _describe_order(self, wait: Wait) -> str:
-        before = self._format_value(wait.before)
-        after = self._format_value(wait.after)
-        who = self._client(wait.after)
+    def _describe_order(self, dependency: WriteDependency) -> str:
+        before = self._format_value(dependency.before)
+        after = self._format_value(dependency.after)
+        who = self._client(dependency.after)
         return {
             "session": f"{who} wrote {before} before {after}",
             "read-before": f"{who} read {before} before it wrote {after}",
             "version": f"{after} has a newer version than {before}",
             "real-time": f"the write of {before} completed before the write of {after} began",
-        }[wait.rule]
+        }[dependency.rule]
 
     def _format_value(self, number: int) -> str:
         """A value, with its key where there are several."""

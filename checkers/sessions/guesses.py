@@ -2,7 +2,7 @@
 
 Given an order of the writes of each key, everything else follows:
 
-    operations keep the order of their session, and a write precedes the reads of its value
+    operations respect session order, and a write precedes the reads of its value
     each write, and all reads of it, precede the next write of its key
 
 Any order with these properties explains the history, and one exists unless they form a cycle. Two guesses are tried:
@@ -21,9 +21,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise
 
-from splitbrain.base.deadline import checkpoint, with_checkpoints
+from splitbrain.base.deadline import check_deadline, with_deadline_checks
 from splitbrain.checkers.core.graphs import walk_topologically
-from splitbrain.checkers.sessions.moves import NOTHING, Moves
+from splitbrain.checkers.sessions.accesses import NOTHING, RegisterAccesses
 from splitbrain.checkers.sessions.saturation import Saturation
 from splitbrain.history.operations import NEVER
 
@@ -31,41 +31,41 @@ Versions = Mapping[int, Sequence[int]]
 """Key → its writes, in order."""
 
 
-def guess_order(moves: Moves, known: Saturation) -> list[int] | None:
-    """Try both guesses. Returns an order of all moves that respects the known edges, or None."""
-    order = guess_by_time(moves, known)
+def guess_order(accesses: RegisterAccesses, known: Saturation) -> list[int] | None:
+    """Try both guesses. Returns an order of all accesses that respects the known edges, or None."""
+    order = guess_by_time(accesses, known)
     if order is not None:
         return order
-    return guess_by_known_edges(moves, known)
+    return guess_by_known_edges(accesses, known)
 
 
-def guess_by_time(moves: Moves, known: Saturation) -> list[int] | None:
+def guess_by_time(accesses: RegisterAccesses, known: Saturation) -> list[int] | None:
     """Guess that the writes of each key are ordered as in a linearizable store; None if that fails."""
     chains: dict[int, list[_Chain]] = {}
-    for chain in _find_chains(moves, known.source):
-        key = moves.moves[chain.writes[0]].key
+    for chain in _find_chains(accesses, known.source):
+        key = accesses.ops[chain.writes[0]].key
         chains.setdefault(key, []).append(chain)
     versions = {key: _sort_by_zones(of_key) for key, of_key in chains.items()}
-    return _complete_order(moves, known, versions)
+    return _complete_order(accesses, known, versions)
 
 
-def guess_by_known_edges(moves: Moves, known: Saturation) -> list[int] | None:
+def guess_by_known_edges(accesses: RegisterAccesses, known: Saturation) -> list[int] | None:
     """Guess that the writes follow the known edges, and otherwise their completions; None if that fails."""
     versions: dict[int, list[int]] = {}
-    order = _sort_topologically(known.followers(), [move.response for move in moves.moves])
+    order = _sort_topologically(known.followers(), [access.response for access in accesses.ops])
     if order is None:
         return None
     for number in order:
-        move = moves.moves[number]
-        if move.leaves is not NOTHING:
-            versions.setdefault(move.key, []).append(number)
-    return _complete_order(moves, known, versions)
+        access = accesses.ops[number]
+        if access.written_value is not NOTHING:
+            versions.setdefault(access.key, []).append(number)
+    return _complete_order(accesses, known, versions)
 
 
-def _complete_order(moves: Moves, known: Saturation, versions: Versions) -> list[int] | None:
-    """Order all moves, given the order of the writes of each key; None if that leads to a cycle."""
+def _complete_order(accesses: RegisterAccesses, known: Saturation, versions: Versions) -> list[int] | None:
+    """Order all accesses, given the order of the writes of each key; None if that leads to a cycle."""
     ordered_count = sum(len(writes) for writes in versions.values())
-    write_count = sum(move.leaves is not NOTHING for move in moves.moves)
+    write_count = sum(access.written_value is not NOTHING for access in accesses.ops)
     if ordered_count < write_count:
         return None  # two compare-and-sets replace the same value
     followers = known.followers()
@@ -80,12 +80,12 @@ def _complete_order(moves: Moves, known: Saturation, versions: Versions) -> list
         overwriter = next_write.get(source)
         if overwriter is not None and overwriter != reader:
             followers[reader].append(overwriter)
-    return _sort_topologically(followers, [move.invoke for move in moves.moves])
+    return _sort_topologically(followers, [access.invoke for access in accesses.ops])
 
 
 def _sort_topologically(followers: Sequence[Sequence[int]], rank: Sequence[int]) -> list[int] | None:
     """Sort the nodes of a graph, breaking ties by rank; None if it has a cycle."""
-    order = list(with_checkpoints(walk_topologically(followers, rank)))
+    order = list(with_deadline_checks(walk_topologically(followers, rank)))
     if len(order) < len(followers):
         return None
     return order
@@ -113,26 +113,26 @@ class _Chain:
         self.last_start = max(self.last_start, invoke)
 
 
-def _find_chains(moves: Moves, source: Sequence[int]) -> Iterator[_Chain]:
+def _find_chains(accesses: RegisterAccesses, source: Sequence[int]) -> Iterator[_Chain]:
     """Yield a chain for each write that does not depend on another one."""
     successor: dict[int, int] = {}  # write → the compare-and-set that replaced its value
     readers: dict[int, list[int]] = {}
     roots = []
-    for number, move in enumerate(moves.moves):
-        if move.leaves is not NOTHING and source[number] >= 0:
+    for number, access in enumerate(accesses.ops):
+        if access.written_value is not NOTHING and source[number] >= 0:
             successor[source[number]] = number
-        elif move.leaves is not NOTHING:
+        elif access.written_value is not NOTHING:
             roots.append(number)
         elif source[number] >= 0:
             readers.setdefault(source[number], []).append(number)
     for root in roots:
-        checkpoint()
+        check_deadline()
         chain = _Chain()
         write: int | None = root
         while write is not None:
             chain.writes.append(write)
             for number in (write, *readers.get(write, ())):
-                chain.include(moves.moves[number].invoke, moves.moves[number].response)
+                chain.include(accesses.ops[number].invoke, accesses.ops[number].response)
             write = successor.get(write)
         yield chain
 

@@ -22,7 +22,7 @@ from __future__ import annotations
 import numpy as np
 
 from splitbrain.checkers.sessions.definition import MR, MW, RYW, WFR, Rules
-from splitbrain.checkers.sessions.trace import INITIAL, NOTHING, UNKNOWN, Column, Marks, ReadTrace, pair_codes
+from splitbrain.checkers.sessions.trace import INITIAL, NOTHING, UNKNOWN, Column, Mask, ReadTrace, pair_codes
 from splitbrain.history.operations import NEVER
 
 
@@ -42,10 +42,10 @@ def explains_all_reads(trace: ReadTrace, rules: Rules, rank: Column) -> int | No
     """Try to confirm that the order of writes given by `rank` explains every read.
 
     Returns:
-        How many reads had to see some write, or None if the order is not confirmed. None proves nothing.
+        The number of reads that must observe some write, or None if the order is not confirmed. None proves nothing.
     """
     writes = trace.writes[rank[trace.writes] > NOTHING]
-    if not _keeps_versions(trace, writes, rank):
+    if not _respects_versions(trace, writes, rank):
         return None
     finished = writes[trace.response[writes] != NEVER]
     reads = np.flatnonzero(trace.source != UNKNOWN)
@@ -105,7 +105,7 @@ def find_stale_reads(trace: ReadTrace, rules: Rules) -> Column:
     source_ended[source == INITIAL] = NOTHING
     source_version = np.where(trace.version[source] > NOTHING, trace.version[source], NEVER)
 
-    def knew_newer(shown_by: Column, writes: Column) -> Marks:
+    def knew_newer(shown_by: Column, writes: Column) -> Mask:
         """Mark the reads whose session knew a newer write. It knows writes[i] once shown_by[i] has ended."""
         is_newer = np.zeros(len(reads), np.bool_)
         for age, of_source in ((trace.invoke, source_ended), (trace.version, source_version)):
@@ -132,7 +132,7 @@ def _session_and_key(trace: ReadTrace, rules: Rules) -> Column:
     return pair_codes(trace.session, trace.key)
 
 
-def _keeps_versions(trace: ReadTrace, writes: Column, rank: Column) -> bool:
+def _respects_versions(trace: ReadTrace, writes: Column, rank: Column) -> bool:
     """Whether the writes of each key are in the order of their versions, where these are known."""
     versioned = writes[trace.version[writes] > NOTHING]
     if not len(versioned) or rank is trace.version:

@@ -85,7 +85,7 @@ def _next_hops(
 def _earlier_in_session(
     trace: ReadTrace, number: int, rule: str, since: int, scanned: dict[tuple[str, int], int]
 ) -> Iterator[int]:
-    """List what an operation's session completed between the event `since` and its start, the latest first.
+    """List the operations of a session that completed between the event `since` and this one, latest first.
 
     `scanned` maps (rule, timeline) to how much of the timeline was listed before. That part is skipped.
     """

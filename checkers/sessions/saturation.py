@@ -20,14 +20,14 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.checkers.core.graphs import find_shortest_path, walk_topologically
-from splitbrain.checkers.sessions.moves import NOTHING, Moves
+from splitbrain.checkers.sessions.accesses import NOTHING, RegisterAccesses
 
 CLOCKS_BYTES_MAX: Final = 1 << 30
 ROUNDS_MAX: Final = 1_000
 CYCLES_MAX: Final = 64
-"""From how many moves a short cycle is looked for. More could only shorten the explanation."""
+"""From how many accesses a short cycle is looked for. More could only shorten the explanation."""
 
 
 class _TimelineWrites(NamedTuple):
@@ -37,7 +37,7 @@ class _TimelineWrites(NamedTuple):
     writes: list[int]
 
 
-class MoveEdge(msgspec.Struct, frozen=True):
+class PrecedenceEdge(msgspec.Struct, frozen=True):
     """`before` precedes `after`.
 
     Attributes:
@@ -55,41 +55,41 @@ class MoveEdge(msgspec.Struct, frozen=True):
 
 
 class Saturation:
-    """The graph of known edges between moves.
+    """The graph of known edges between accesses.
 
     Attributes:
-        cycle: The moves of a cycle, once one is found.
-        source: For each move, the write that it read, or -1.
+        cycle: The accesses of a cycle, once one is found.
+        source: For each access, the write that it read, or -1.
         rounds: The number of rounds so far.
     """
 
-    def __init__(self, moves: Moves) -> None:
-        self.moves = moves
+    def __init__(self, accesses: RegisterAccesses) -> None:
+        self.accesses = accesses
         self.cycle: list[int] = []
         self.rounds = 0
-        self._edges: list[dict[int, MoveEdge]] = [{} for _ in moves.moves]  # before → after → edge
-        self._needs: list[list[int]] = [[] for _ in moves.moves]
+        self._edges: list[dict[int, PrecedenceEdge]] = [{} for _ in accesses.ops]  # before → after → edge
+        self._predecessors: list[list[int]] = [[] for _ in accesses.ops]
         self._round_added: dict[tuple[int, int], int] = {}
-        self.source = [-1] * len(moves.moves)
-        for number in range(len(moves.moves)):
-            checkpoint()
-            for other in moves.before(number):
-                self._add(MoveEdge(before=other, after=number, rule="session"))
-        if moves.unique:
+        self.source = [-1] * len(accesses.ops)
+        for number in range(len(accesses.ops)):
+            check_deadline()
+            for other in accesses.before(number):
+                self._add(PrecedenceEdge(before=other, after=number, rule="session"))
+        if accesses.unique:
             self._add_read_edges()
 
-    def needs(self, number: int) -> Sequence[int]:
-        """The direct predecessors of a move in other timelines."""
-        return self._needs[number]
+    def predecessors(self, number: int) -> Sequence[int]:
+        """The direct predecessors of an access in other timelines."""
+        return self._predecessors[number]
 
     def followers(self) -> list[list[int]]:
-        """A copy of the successors of each move."""
+        """A copy of the successors of each access."""
         return [list(edges) for edges in self._edges]
 
-    def run(self, spent: Callable[[], bool]) -> str:
+    def run(self, is_out_of_time: Callable[[], bool]) -> str:
         """Add edges until none is new. Returns a short description of the outcome."""
-        moves = self.moves
-        clocks_bytes = len(moves.moves) * len(moves.timelines) * np.dtype(np.int32).itemsize
+        accesses = self.accesses
+        clocks_bytes = len(accesses.ops) * len(accesses.timelines) * np.dtype(np.int32).itemsize
         if clocks_bytes > CLOCKS_BYTES_MAX:
             if self._sort_topologically() is None:
                 return "a cycle"
@@ -101,7 +101,7 @@ class Saturation:
             order = self._sort_topologically()
             if order is None:
                 return "a cycle"
-            if spent():
+            if is_out_of_time():
                 return "cut short"
             if not self._round(order):
                 return "complete"
@@ -109,65 +109,65 @@ class Saturation:
 
     # ── edges ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _add(self, edge: MoveEdge) -> bool:
+    def _add(self, edge: PrecedenceEdge) -> bool:
         """Add an edge, and return whether it is new."""
         known = self._edges[edge.before]
         if edge.after in known or edge.before == edge.after:
             return False
         known[edge.after] = edge
         self._round_added[edge.before, edge.after] = self.rounds
-        if self.moves.timeline[edge.before] != self.moves.timeline[edge.after]:
-            self._needs[edge.after].append(edge.before)
+        if self.accesses.timeline[edge.before] != self.accesses.timeline[edge.after]:
+            self._predecessors[edge.after].append(edge.before)
         return True
 
     def _add_read_edges(self) -> None:
-        moves = self.moves
+        accesses = self.accesses
         first_writes: dict[int, dict[int, int]] = {}  # key → timeline → its first write of the key
-        for number, move in enumerate(moves.moves):
-            if move.leaves is not NOTHING:
-                first_writes.setdefault(move.key, {}).setdefault(moves.timeline[number], number)
-        for number, move in enumerate(moves.moves):
-            checkpoint()
-            if move.finds is NOTHING:
+        for number, access in enumerate(accesses.ops):
+            if access.written_value is not NOTHING:
+                first_writes.setdefault(access.key, {}).setdefault(accesses.timeline[number], number)
+        for number, access in enumerate(accesses.ops):
+            check_deadline()
+            if access.read_value is NOTHING:
                 continue
-            if move.finds != moves.initial:
-                self.source[number] = moves.writers[move.key, move.finds][0]
-                self._add(MoveEdge(before=self.source[number], after=number, rule="read-from"))
+            if access.read_value != accesses.initial:
+                self.source[number] = accesses.writers[access.key, access.read_value][0]
+                self._add(PrecedenceEdge(before=self.source[number], after=number, rule="read-from"))
                 continue
-            for first in first_writes.get(move.key, {}).values():
+            for first in first_writes.get(access.key, {}).values():
                 # A compare-and-set on the initial value is itself the first write, so link it to the next one.
                 after = first if first != number else self._next_write(number)
                 if after is not None:
-                    self._add(MoveEdge(before=number, after=after, rule="initial"))
+                    self._add(PrecedenceEdge(before=number, after=after, rule="initial"))
 
     def _next_write(self, number: int) -> int | None:
-        """The next write of the key in the timeline of a move."""
-        moves = self.moves
-        timeline = moves.timelines[moves.timeline[number]]
-        for other in timeline[moves.place[number] + 1 :]:
-            if moves.moves[other].key == moves.moves[number].key and moves.moves[other].leaves is not NOTHING:
+        """The next write of the key in the timeline of an access."""
+        accesses = self.accesses
+        timeline = accesses.timelines[accesses.timeline[number]]
+        for other in timeline[accesses.place[number] + 1 :]:
+            if accesses.ops[other].key == accesses.ops[number].key and accesses.ops[other].written_value is not NOTHING:
                 return other
         return None
 
     def _writes_by_timeline(self) -> dict[int, dict[int, _TimelineWrites]]:
         """Index the writes by key and timeline."""
-        moves = self.moves
+        accesses = self.accesses
         index: dict[int, dict[int, _TimelineWrites]] = {}
-        for number, move in enumerate(moves.moves):
-            if move.leaves is NOTHING:
+        for number, access in enumerate(accesses.ops):
+            if access.written_value is NOTHING:
                 continue
-            of_key = index.setdefault(move.key, {})
-            timeline = moves.timeline[number]
+            of_key = index.setdefault(access.key, {})
+            timeline = accesses.timeline[number]
             if timeline not in of_key:
                 of_key[timeline] = _TimelineWrites(positions=[], writes=[])
-            of_key[timeline].positions.append(moves.place[number])
+            of_key[timeline].positions.append(accesses.place[number])
             of_key[timeline].writes.append(number)
         return index
 
     # ── rounds ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _sort_topologically(self) -> list[int] | None:
-        """Order the moves by all edges. If there is a cycle, store it and return None."""
+        """Order the accesses by all edges. If there is a cycle, store it and return None."""
         numbers = range(len(self._edges))
         order = list(walk_topologically(self._edges, ranks=numbers))
         if len(order) == len(numbers):
@@ -176,12 +176,12 @@ class Saturation:
         return None
 
     def _find_cycle(self, unsorted: set[int]) -> list[int]:
-        """Find a short cycle among the moves that could not be sorted, which lie on a cycle or behind one."""
+        """Find a short cycle among the accesses that could not be sorted, which lie on a cycle or behind one."""
         attempts = (self._find_path(start, start, ROUNDS_MAX + 1) for start in sorted(unsorted))
         cycles = [cycle for cycle in islice(attempts, CYCLES_MAX) if cycle]
         if cycles:
             return min(cycles, key=len)
-        # All of those lie behind a cycle, so go on to the first move that lies on one.
+        # All of those lie behind a cycle, so continue to the first access that lies on one.
         return next(cycle for cycle in attempts if cycle)
 
     def _find_path(self, start: int, goal: int, before_round: int) -> list[int]:
@@ -199,62 +199,62 @@ class Saturation:
         """Compute the clocks and add the edges that follow from them. Returns the number of new edges."""
         clocks = self._clocks(order)
         added = 0
-        for number in range(len(self.moves.moves)):
+        for number in range(len(self.accesses.ops)):
             for edge in self._derive_edges(number, clocks):
                 if self._add(edge):
                     added += 1
         return added
 
     def _clocks(self, order: Iterable[int]) -> NDArray[np.int32]:
-        """For each move and timeline, how many moves of that timeline precede it, counting itself.
+        """For each access and timeline, how many accesses of that timeline precede it, counting itself.
 
-        Shape (moves, timelines), int32. The second move of timeline 0 has the row [2, 3] if it follows the third move
-        of timeline 1.
+        Shape (accesses, timelines), int32. The second access of timeline 0 has the row [2, 3] if it follows the third
+        access of timeline 1.
         """
-        moves = self.moves
-        clocks = np.zeros((len(moves.moves), len(moves.timelines)), np.int32)
-        # Invariant: all predecessors of this move have passed their clocks on to it.
+        accesses = self.accesses
+        clocks = np.zeros((len(accesses.ops), len(accesses.timelines)), np.int32)
+        # Invariant: all predecessors of this access have passed their clocks on to it.
         for number in order:
             clock = clocks[number]
-            clock[moves.timeline[number]] = moves.place[number] + 1
+            clock[accesses.timeline[number]] = accesses.place[number] + 1
             for after in self._edges[number]:
                 np.maximum(clocks[after], clock, out=clocks[after])
         return clocks
 
-    def _derive_edges(self, read: int, clocks: NDArray[np.int32]) -> Iterator[MoveEdge]:
-        """Apply both rules to a move that read a write. One edge per timeline is enough; the others follow from it."""
-        moves = self.moves
+    def _derive_edges(self, read: int, clocks: NDArray[np.int32]) -> Iterator[PrecedenceEdge]:
+        """Apply both rules to an access that read a write. One edge per timeline implies the others."""
+        accesses = self.accesses
         source = self.source[read]
         if source < 0:
             return
         clock = clocks[read]
-        seen_of_source_timeline = clocks[:, moves.timeline[source]].item
-        for timeline, (positions, writes) in self._writes[moves.moves[read].key].items():
+        seen_of_source_timeline = clocks[:, accesses.timeline[source]].item
+        for timeline, (positions, writes) in self._writes[accesses.ops[read].key].items():
             # The last write that precedes the read also precedes the source.
             preceding = int(clock[timeline])
-            if timeline == moves.timeline[read]:
-                preceding -= 1  # a move counts in its own clock, but a compare-and-set does not precede itself
+            if timeline == accesses.timeline[read]:
+                preceding -= 1  # an access counts in its own clock, but a compare-and-set does not precede itself
             count = bisect_left(positions, preceding)
             if count and writes[count - 1] != source:
-                yield MoveEdge(before=writes[count - 1], after=source, rule="overwrites", read=read)
+                yield PrecedenceEdge(before=writes[count - 1], after=source, rule="overwrites", read=read)
             # The first write that follows the source also follows the read. Clocks grow along a timeline.
-            first = bisect_left(writes, moves.place[source] + 1, key=seen_of_source_timeline)
+            first = bisect_left(writes, accesses.place[source] + 1, key=seen_of_source_timeline)
             while first < len(writes) and writes[first] in (source, read):
                 first += 1
             if first < len(writes):
-                yield MoveEdge(before=read, after=writes[first], rule="overwritten", read=read)
+                yield PrecedenceEdge(before=read, after=writes[first], rule="overwritten", read=read)
 
     # ── proof ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def proof(self) -> tuple[list[MoveEdge], list[MoveEdge]]:
+    def proof(self) -> tuple[list[PrecedenceEdge], list[PrecedenceEdge]]:
         """Return the derived edges that the cycle depends on, in order of derivation, and the cycle."""
-        proven: dict[tuple[int, int], MoveEdge] = {}
+        proven: dict[tuple[int, int], PrecedenceEdge] = {}
         cycle = [self._edges[before][after] for before, after in pairwise(self.cycle)]
         for edge in cycle:
             self._prove(edge, proven)
         return list(proven.values()), [proven.get((edge.before, edge.after), edge) for edge in cycle]
 
-    def _prove(self, edge: MoveEdge, proven: dict[tuple[int, int], MoveEdge]) -> None:
+    def _prove(self, edge: PrecedenceEdge, proven: dict[tuple[int, int], PrecedenceEdge]) -> None:
         """Add an edge to `proven`, after the derived edges on its path. Iterative, since proofs can be deep."""
         todo = [(edge, False)]
         paths: dict[tuple[int, int], list[int]] = {}

@@ -33,10 +33,10 @@ from splitbrain.checkers.certificates.sequential import verify_sequential
 from splitbrain.checkers.core.json_values import Token
 from splitbrain.checkers.core.protocol import REGISTER_MODELS, Budget, CheckerInfo
 from splitbrain.checkers.core.wording import format_key, format_plain
+from splitbrain.checkers.sessions.accesses import NOTHING, RegisterAccesses
 from splitbrain.checkers.sessions.guesses import guess_by_known_edges, guess_order
 from splitbrain.checkers.sessions.kinds import KINDS
-from splitbrain.checkers.sessions.moves import NOTHING, Moves
-from splitbrain.checkers.sessions.saturation import MoveEdge, Saturation
+from splitbrain.checkers.sessions.saturation import PrecedenceEdge, Saturation
 from splitbrain.history import History
 from splitbrain.verdicts.verdict import Anomaly, Verdict
 
@@ -71,48 +71,49 @@ class Sequential:
         if unsupported:
             reason = f"it checks reads, writes and cas, and the history also has {', '.join(map(str, unsupported))}."
             return Verdict(self.info.name, "unknown", "Nothing could be decided.", reason=reason)
-        moves = Moves(history)
-        counts = {"operations": len(moves.moves), "sessions": len(moves.timelines_of)}
-        if not moves.informative:
+        accesses = RegisterAccesses(history)
+        counts = {"operations": len(accesses.ops), "sessions": len(accesses.timelines_of)}
+        if not accesses.total_count:
             reason = "no operation is a read, a write or a cas."
             return Verdict(self.info.name, "unknown", "Nothing could be decided.", counts=counts, reason=reason)
-        unwritten = _find_unwritten_value(moves)
+        unwritten = _find_unwritten_value(accesses)
         if unwritten is not None:
-            return self._invalid(moves, unwritten, counts)
-        return self._decide(moves, budget, counts)
+            return self._invalid(accesses, unwritten, counts)
+        return self._decide(accesses, budget, counts)
 
-    def _decide(self, moves: Moves, budget: Budget, counts: dict[str, int]) -> Verdict:
+    def _decide(self, accesses: RegisterAccesses, budget: Budget, counts: dict[str, int]) -> Verdict:
         """Try the three methods, the cheapest first. Only the search can cope with repeated values."""
-        saturation = Saturation(moves)
+        saturation = Saturation(accesses)
         state = "skipped"
-        if moves.unique:
-            order = guess_order(moves, saturation)
+        if accesses.unique:
+            order = guess_order(accesses, saturation)
             if order is not None:
-                return self._verdict_for_order(moves, order, counts)
+                return self._verdict_for_order(accesses, order, counts)
             state = saturation.run(budget.spent)
         counts["saturation_rounds"] = saturation.rounds
         if saturation.cycle:
-            return self._invalid(moves, _cycle_anomaly(moves, saturation), counts)
-        if moves.unique:
-            order = guess_by_known_edges(moves, saturation)  # the derived edges may have improved this guess
+            return self._invalid(accesses, _cycle_anomaly(accesses, saturation), counts)
+        if accesses.unique:
+            order = guess_by_known_edges(accesses, saturation)  # the derived edges may have improved this guess
             if order is not None:
-                return self._verdict_for_order(moves, order, counts)
-        search = OrderSearch(moves, saturation)
+                return self._verdict_for_order(accesses, order, counts)
+        search = OrderSearch(accesses, saturation)
         result = search.run(budget)
         counts["states_searched"] = search.states
         if result == "none":
-            return self._invalid(moves, _no_order_anomaly(moves), counts)
+            return self._invalid(accesses, _no_order_anomaly(accesses), counts)
         if result == "order":
-            return self._verdict_for_order(moves, search.order, counts)
-        reason = f"{result}; saturation: {state}; at most {search.deepest:,} of {len(moves.moves):,} operations placed."
+            return self._verdict_for_order(accesses, search.order, counts)
+        placed = f"{search.deepest:,} of {len(accesses.ops):,}"
+        reason = f"{result}; saturation: {state}; at most {placed} operations placed."
         return self._inconclusive(reason, counts)
 
-    def _verdict_for_order(self, moves: Moves, order: Sequence[int], counts: dict[str, int]) -> Verdict:
-        if moves.silent:
-            reason = f"{moves.silent:,} failed compare-and-sets that do not return the current value were ignored."
+    def _verdict_for_order(self, accesses: RegisterAccesses, order: Sequence[int], counts: dict[str, int]) -> Verdict:
+        if ignored := accesses.ignored_cas_count:
+            reason = f"{ignored:,} failed compare-and-sets that do not return the current value were ignored."
             return self._inconclusive(reason, counts)
-        summary = f"All {len(moves.moves):,} operations have a total order consistent with every session."
-        certificate = {"order": [moves.moves[number].invoke for number in order]}
+        summary = f"All {len(accesses.ops):,} operations have a total order consistent with every session."
+        certificate = {"order": [accesses.ops[number].invoke for number in order]}
         return Verdict(self.info.name, "valid", summary, counts=counts, certificate=certificate)
 
     def _inconclusive(self, reason: str, counts: dict[str, int]) -> Verdict:
@@ -120,8 +121,9 @@ class Sequential:
             self.info.name, "unknown", "Sequential consistency could not be decided.", counts=counts, reason=reason
         )
 
-    def _invalid(self, moves: Moves, anomaly: Anomaly, counts: dict[str, int]) -> Verdict:
-        summary = f"{len(moves.moves):,} operations of {len(moves.timelines_of):,} sessions have no valid total order."
+    def _invalid(self, accesses: RegisterAccesses, anomaly: Anomaly, counts: dict[str, int]) -> Verdict:
+        session_count = len(accesses.timelines_of)
+        summary = f"{len(accesses.ops):,} operations of {session_count:,} sessions have no valid total order."
         return Verdict(self.info.name, "invalid", summary, anomalies=(anomaly,), counts=counts | {"anomalies": 1})
 
 
@@ -129,45 +131,45 @@ class OrderSearch:
     """Depth-first search for an order. A state is the position in each timeline and the value of each key.
 
     Attributes:
-        order: The numbers of the moves, once an order is found.
+        order: The numbers of the accesses, once an order is found.
         states: How many states were visited.
-        deepest: The most moves that were placed at one time.
+        deepest: The most accesses that were placed at one time.
     """
 
-    def __init__(self, moves: Moves, saturation: Saturation) -> None:
-        self.moves = moves
+    def __init__(self, accesses: RegisterAccesses, saturation: Saturation) -> None:
+        self.accesses = accesses
         self.saturation = saturation
         self.order: list[int] = []
         self.states = 0
         self.deepest = 0
         codes: dict[Token, int] = {NOTHING: NO_VALUE}
-        self._finds = [codes.setdefault(move.finds, len(codes)) for move in moves.moves]
-        self._leaves = [codes.setdefault(move.leaves, len(codes)) for move in moves.moves]
-        self._key = [move.key for move in moves.moves]
-        self._pending_readers = Counter(zip(self._key, self._finds, strict=True))  # by (key, value)
-        self._required = sum(not optional for optional in moves.optional)  # moves that must still be placed
-        # The state, as two arrays of int32. _reached = [2, 0] says that two moves of timeline 0 are placed and none
+        self._read_values = [codes.setdefault(access.read_value, len(codes)) for access in accesses.ops]
+        self._written_values = [codes.setdefault(access.written_value, len(codes)) for access in accesses.ops]
+        self._key = [access.key for access in accesses.ops]
+        self._pending_readers = Counter(zip(self._key, self._read_values, strict=True))  # by (key, value)
+        self._required = sum(not optional for optional in accesses.optional)  # accesses that must still be placed
+        # The state, as two arrays of int32. _reached = [2, 0] says that two accesses of timeline 0 are placed and none
         # of timeline 1. _store = [3] says that key 0 has value number 3.
-        self._reached = array("i", [0] * len(moves.timelines))
-        initial = codes.setdefault(moves.initial, len(codes))
+        self._reached = array("i", [0] * len(accesses.timelines))
+        initial = codes.setdefault(accesses.initial, len(codes))
         self._store = array("i", [initial] * (1 + max(self._key, default=0)))
-        self._done = [False] * len(moves.moves)
+        self._done = [False] * len(accesses.ops)
 
     def run(self, budget: Budget) -> str:
         """Return "order" (and set `order`), "none", or the reason for giving up."""
-        placed: list[tuple[int, int]] = []  # each move, with the value that its key had before
+        placed: list[tuple[int, int]] = []  # each access, with the value that its key had before
         tried: set[bytes] = set()
         states_max = STATES_BYTES_MAX // (STATE_BYTES + len(self._state()))
         choices = [self._choices()]
-        # Invariant: `placed` is a legal start of an order, and choices[i] has the moves that are still to be tried
-        # after its first i moves.
+        # Invariant: `placed` is a legal start of an order, and choices[i] has the accesses that are still to be tried
+        # after its first i accesses.
         while self._required:
             if not choices[-1]:
                 choices.pop()
                 if not placed:
                     return "none"
                 number, value_before = placed.pop()
-                self._take_back(number, value_before)
+                self._undo(number, value_before)
                 continue
             number = choices[-1].pop()
             placed.append((number, self._store[self._key[number]]))
@@ -192,46 +194,46 @@ class OrderSearch:
 
     def _place(self, number: int) -> None:
         key = self._key[number]
-        self._reached[self.moves.timeline[number]] += 1
+        self._reached[self.accesses.timeline[number]] += 1
         self._done[number] = True
-        self._pending_readers[key, self._finds[number]] -= 1
-        if self._leaves[number] != NO_VALUE:
-            self._store[key] = self._leaves[number]
-        if not self.moves.optional[number]:
+        self._pending_readers[key, self._read_values[number]] -= 1
+        if self._written_values[number] != NO_VALUE:
+            self._store[key] = self._written_values[number]
+        if not self.accesses.optional[number]:
             self._required -= 1
 
-    def _take_back(self, number: int, value_before: int) -> None:
+    def _undo(self, number: int, value_before: int) -> None:
         key = self._key[number]
-        self._reached[self.moves.timeline[number]] -= 1
+        self._reached[self.accesses.timeline[number]] -= 1
         self._done[number] = False
-        self._pending_readers[key, self._finds[number]] += 1
+        self._pending_readers[key, self._read_values[number]] += 1
         self._store[key] = value_before
-        if not self.moves.optional[number]:
+        if not self.accesses.optional[number]:
             self._required += 1
 
     def _choices(self) -> list[int]:
-        """List the moves that may come next, the best last. A read that fits is always safe to take immediately."""
-        moves = self.moves
+        """List the accesses that may come next, the best last. A read that fits is always safe to take immediately."""
+        accesses = self.accesses
         done = self._done
         writes = []
         for timeline, position in enumerate(self._reached):
-            if position == len(moves.timelines[timeline]):
+            if position == len(accesses.timelines[timeline]):
                 continue
-            number = moves.timelines[timeline][position]
+            number = accesses.timelines[timeline][position]
             key = self._key[number]
-            finds = self._finds[number]
-            leaves = self._leaves[number]
+            read_value = self._read_values[number]
+            written_value = self._written_values[number]
             now = self._store[key]
-            if finds not in (NO_VALUE, now):
+            if read_value not in (NO_VALUE, now):
                 continue
-            if any(not done[other] for other in self.saturation.needs(number)):
+            if any(not done[other] for other in self.saturation.predecessors(number)):
                 continue
-            if leaves == NO_VALUE:
+            if written_value == NO_VALUE:
                 return [number]
             other_readers = self._pending_readers[key, now]
-            if finds != NO_VALUE:
+            if read_value != NO_VALUE:
                 other_readers -= 1
-            if moves.unique and other_readers and now != leaves:
+            if accesses.unique and other_readers and now != written_value:
                 # Overwriting a unique value would leave its remaining readers without it.
                 continue
             writes.append(number)
@@ -239,21 +241,25 @@ class OrderSearch:
         return sorted(writes, reverse=True)
 
 
-def _find_unwritten_value(moves: Moves) -> Anomaly | None:
+def _find_unwritten_value(accesses: RegisterAccesses) -> Anomaly | None:
     """Find a read of a value that no operation wrote."""
-    for move, optional in zip(moves.moves, moves.optional, strict=True):
-        explained = move.finds is NOTHING or move.finds == moves.initial or (move.key, move.finds) in moves.writers
+    for access, optional in zip(accesses.ops, accesses.optional, strict=True):
+        explained = (
+            access.read_value is NOTHING
+            or access.read_value == accesses.initial
+            or (access.key, access.read_value) in accesses.writers
+        )
         if not explained and not optional:
-            what = f"{_format_found(moves, move.row)}{_format_location(moves, move.key)}"
-            text = f"{_format_client(moves, move.row)} found {what}, which was never written."
+            what = f"{_format_value_read(accesses, access.row)}{_format_location(accesses, access.key)}"
+            text = f"{_format_client(accesses, access.row)} found {what}, which was never written."
             text = text[0].upper() + text[1:]
-            certificate = {"ops": [move.invoke]}
-            return _anomaly(moves, text, [move.invoke], "unwritten-value", certificate, move.key)
+            certificate = {"ops": [access.invoke]}
+            return _anomaly(accesses, text, [access.invoke], "unwritten-value", certificate, access.key)
     return None
 
 
 @overtime()
-def _cycle_anomaly(moves: Moves, saturation: Saturation) -> Anomaly:
+def _cycle_anomaly(accesses: RegisterAccesses, saturation: Saturation) -> Anomaly:
     edges, cycle = saturation.proof()
     involved: set[int] = set()
     for edge in cycle:
@@ -261,32 +267,37 @@ def _cycle_anomaly(moves: Moves, saturation: Saturation) -> Anomaly:
         if edge.read >= 0:
             involved.add(edge.read)
     shown = sorted(involved)
-    parts = [_describe_edge(moves, edge) for edge in cycle]
+    parts = [_describe_edge(accesses, edge) for edge in cycle]
     certificate = {
-        "edges": [_certify(moves, edge) for edge in edges],
-        "circle": [_certify(moves, edge) for edge in cycle],
+        "edges": [_certify(accesses, edge) for edge in edges],
+        "circle": [_certify(accesses, edge) for edge in cycle],
     }
     sentence = f"{'; '.join(parts)}: no total order satisfies all of these constraints."
-    keys = {moves.moves[number].key for number in shown}
+    keys = {accesses.ops[number].key for number in shown}
     key = keys.pop() if len(keys) == 1 else None
-    ops = [moves.moves[number].invoke for number in shown][:OPS_SHOWN_MAX]
-    return _anomaly(moves, sentence[0].upper() + sentence[1:], ops, "order-cycle", certificate, key)
+    ops = [accesses.ops[number].invoke for number in shown][:OPS_SHOWN_MAX]
+    return _anomaly(accesses, sentence[0].upper() + sentence[1:], ops, "order-cycle", certificate, key)
 
 
-def _no_order_anomaly(moves: Moves) -> Anomaly:
-    ops = [move.invoke for move in moves.moves]
+def _no_order_anomaly(accesses: RegisterAccesses) -> Anomaly:
+    ops = [access.invoke for access in accesses.ops]
     sentence = f"All orders of the {len(ops)} operations that the sessions allow were tried; none explains every read."
-    return _anomaly(moves, sentence, ops[-OPS_SHOWN_MAX:], "no-order", {}, None)
+    return _anomaly(accesses, sentence, ops[-OPS_SHOWN_MAX:], "no-order", {}, None)
 
 
 def _anomaly(
-    moves: Moves, sentence: str, ops: Sequence[int], rule: str, certificate: dict[str, Any], key: int | None
+    accesses: RegisterAccesses,
+    sentence: str,
+    ops: Sequence[int],
+    rule: str,
+    certificate: dict[str, Any],
+    key: int | None,
 ) -> Anomaly:
     return Anomaly(
         name="non-sequential",
         guarantee="sequential",
         sentence=sentence,
-        key=None if key is None else moves.history.operations.keys[key],
+        key=None if key is None else accesses.history.operations.keys[key],
         ops=tuple(ops),
         culprit=max(ops),
         rule=rule,
@@ -294,26 +305,26 @@ def _anomaly(
     )
 
 
-def _certify(moves: Moves, edge: MoveEdge) -> dict[str, Any]:
+def _certify(accesses: RegisterAccesses, edge: PrecedenceEdge) -> dict[str, Any]:
     entry: dict[str, Any] = {
-        "before": moves.moves[edge.before].invoke,
-        "after": moves.moves[edge.after].invoke,
+        "before": accesses.ops[edge.before].invoke,
+        "after": accesses.ops[edge.after].invoke,
         "rule": edge.rule,
     }
     if edge.read >= 0:
-        entry["read"] = moves.moves[edge.read].invoke
+        entry["read"] = accesses.ops[edge.read].invoke
     if edge.path:
-        entry["path"] = [moves.moves[number].invoke for number in edge.path]
+        entry["path"] = [accesses.ops[number].invoke for number in edge.path]
     return entry
 
 
-def _describe_edge(moves: Moves, edge: MoveEdge) -> str:
-    before = _describe_move(moves, edge.before)
-    after = _describe_move(moves, edge.after)
-    who = _format_client(moves, moves.moves[edge.before].row)
+def _describe_edge(accesses: RegisterAccesses, edge: PrecedenceEdge) -> str:
+    before = _describe_access(accesses, edge.before)
+    after = _describe_access(accesses, edge.after)
+    who = _format_client(accesses, accesses.ops[edge.before].row)
     if edge.rule == "session":
         return f"{who} {before} before it {after}"
-    other = _format_client(moves, moves.moves[edge.after].row)
+    other = _format_client(accesses, accesses.ops[edge.after].row)
     reason = {
         "read-from": "whose value it found",
         "initial": "and found the initial value",
@@ -323,20 +334,20 @@ def _describe_edge(moves: Moves, edge: MoveEdge) -> str:
     return f"{who} {before} before {other} {after}, {reason}"
 
 
-def _describe_move(moves: Moves, number: int) -> str:
-    move = moves.moves[number]
-    operations = moves.history.operations
-    if move.leaves is NOTHING:
-        return f"read {_format_found(moves, move.row)}{_format_location(moves, move.key)}"
-    value = operations.values[operations.argument[move.row]]
-    if move.finds is NOTHING:
-        return f"wrote {format_plain(value)}{_format_location(moves, move.key)}"
-    return f"changed {format_plain(value[0])} to {format_plain(value[1])}{_format_location(moves, move.key)}"
+def _describe_access(accesses: RegisterAccesses, number: int) -> str:
+    access = accesses.ops[number]
+    operations = accesses.history.operations
+    if access.written_value is NOTHING:
+        return f"read {_format_value_read(accesses, access.row)}{_format_location(accesses, access.key)}"
+    value = operations.values[operations.argument[access.row]]
+    if access.read_value is NOTHING:
+        return f"wrote {format_plain(value)}{_format_location(accesses, access.key)}"
+    return f"changed {format_plain(value[0])} to {format_plain(value[1])}{_format_location(accesses, access.key)}"
 
 
-def _format_found(moves: Moves, row: int) -> str:
+def _format_value_read(accesses: RegisterAccesses, row: int) -> str:
     """The value that a read or a compare-and-set found."""
-    operations = moves.history.operations
+    operations = accesses.history.operations
     result = operations.values[operations.result[row]]
     if operations.fs[operations.f[row]] == "read":
         return format_plain(result)
@@ -346,13 +357,13 @@ def _format_found(moves: Moves, row: int) -> str:
     return format_plain(expected)
 
 
-def _format_location(moves: Moves, key: int) -> str:
-    several = len({move.key for move in moves.moves}) > 1
-    return f" at {format_key(moves.history.operations.keys[key])}" if several else ""
+def _format_location(accesses: RegisterAccesses, key: int) -> str:
+    several = len({access.key for access in accesses.ops}) > 1
+    return f" at {format_key(accesses.history.operations.keys[key])}" if several else ""
 
 
-def _format_client(moves: Moves, row: int) -> str:
-    operations = moves.history.operations
+def _format_client(accesses: RegisterAccesses, row: int) -> str:
+    operations = accesses.history.operations
     name = operations.names[operations.session[row]]
     if operations.session[row] == operations.process[row]:
         return f"process {name}"

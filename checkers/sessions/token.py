@@ -1,13 +1,13 @@
 """Checks session tokens: a node must catch up with a read's token, and must hold the data that it claims to hold.
 
-    honoured    the node had applied at least the version in the read's token
-    honest      the node returned the newest write of the key up to the version that it claims to have applied
+    token       the node had applied at least the version in the read's token
+    data        the node returned the newest write of the key up to the version that it claims to have applied
 
-The first trusts the server, the second does not; both are needed. The completion of a read has `token` and `applied`,
-see `history.op`. Writes are known by their versions, from their own responses or from reads.
+The first check trusts the server, the second does not; both are needed. The completion of a read has `token` and
+`applied`, see `history.op`. Writes are known by their versions, from their own responses or from reads.
 
-    token 1.9, applied 1.8                                          not honoured
-    applied 1.9, returned 1.4 although the key was written at 1.7   not honest
+    token 1.9, applied 1.8                                          token-ignored
+    applied 1.9, returned 1.4 although the key was written at 1.7   token-dishonest
 
 Cost: O(n log n): the versions of each key are sorted once, and bisected for each read.
 Limitations: versions are positions in one log. If another node served the write in an earlier generation, it may have
@@ -21,7 +21,7 @@ from bisect import bisect_right
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from splitbrain.base.deadline import with_checkpoints
+from splitbrain.base.deadline import with_deadline_checks
 from splitbrain.checkers.certificates.token import verify_token
 from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.json_values import to_token
@@ -85,29 +85,29 @@ class _TokenCheck:
     writes: dict[Any, dict[Version, int]] = field(default_factory=dict)  # per key: version → invocation that shows it
     servers: dict[int, str | None] = field(default_factory=dict)  # the node that served each such invocation
     anomalies: list[Anomaly] = field(default_factory=list)
-    carried: int = 0  # reads with a token and an applied version
+    reads_with_token: int = 0  # reads with a token and an applied version
     reads_with_applied: int = 0  # reads with an applied version
 
     def verdict(self, name: str) -> Verdict:
         """Check every read that reports an applied version."""
         reads = self._collect_reads()
         ordered = {key: sorted(versions) for key, versions in self.writes.items()}
-        for invoke, read in with_checkpoints(reads):
-            self._check_honoured(invoke, read)
-            self._check_honest(invoke, read, ordered)
+        for invoke, read in with_deadline_checks(reads):
+            self._check_token_reached(invoke, read)
+            self._check_applied_version(invoke, read, ordered)
         counts = {
             "anomalies": len(self.anomalies),
-            "reads_with_token": self.carried,
+            "reads_with_token": self.reads_with_token,
             "reads_with_applied": self.reads_with_applied,
         }
-        if not self.carried:
+        if not self.reads_with_token:
             reason = "no successful read carried a token, so there was nothing to check."
             return Verdict(name, "unknown", "Tokens could not be checked.", counts=counts, reason=reason)
         if self.anomalies:
             summary = f"{len(self.anomalies):,} reads violated their token or their node's applied version."
             return with_anomalies(Verdict(name, "invalid", summary, counts=counts), self.anomalies)
         summary = (
-            f"All {self.carried:,} tokens were honoured, and {self.reads_with_applied:,} reads match "
+            f"All {self.reads_with_token:,} tokens were honoured, and {self.reads_with_applied:,} reads match "
             "their node's applied version."
         )
         return Verdict(name, "valid", summary, counts=counts, certificate={"reads": self.reads_with_applied})
@@ -124,7 +124,7 @@ class _TokenCheck:
             operations.completion.tolist(),
             strict=True,
         )
-        for f, status, invoke, completion in with_checkpoints(rows):
+        for f, status, invoke, completion in with_deadline_checks(rows):
             if status != OK or operations.fs[f] not in ("read", "write", "cas"):
                 continue
             op = self.history.events[completion]
@@ -138,18 +138,20 @@ class _TokenCheck:
                 reads.append((invoke, op))
         return reads
 
-    def _check_honoured(self, invoke: int, read: Op) -> None:
+    def _check_token_reached(self, invoke: int, read: Op) -> None:
         self.reads_with_applied += 1
         if read.token is None or read.applied is None:
             return
-        self.carried += 1
+        self.reads_with_token += 1
         if tuple(read.applied) < tuple(read.token):
             token = format_version(read.token)
             applied = format_version(read.applied)
-            sentence = f"{_where(read)} served a read that carried the token {token} when it was only at {applied}."
+            sentence = (
+                f"{_format_origin(read)} served a read that carried the token {token} when it was only at {applied}."
+            )
             self._add("token-ignored", sentence, read, rule="token-ignored", certificate={"read": invoke})
 
-    def _check_honest(self, invoke: int, read: Op, ordered: dict[Any, list[Version]]) -> None:
+    def _check_applied_version(self, invoke: int, read: Op, ordered: dict[Any, list[Version]]) -> None:
         key = to_token(read.key)
         versions = ordered.get(key, [])
         assert read.applied is not None
@@ -160,21 +162,21 @@ class _TokenCheck:
         newest = versions[position - 1]
         write = self.writes[key][newest]
         version = "no version" if read.version is None else format_version(read.version)
-        answer = f"{format_plain(read.value)} ({version})"
+        response = f"{format_plain(read.value)} ({version})"
         applied = format_version(read.applied)
         server = self.servers[write]
         certificate = {"read": invoke, "write": write}
         if newest[0] < read.applied[0] and server != read.node:
             # A new leader may have replaced the entry. Then the reader's node is right, and the other one was wrong.
             sentence = (
-                f"{_where(read)} was at {applied} and returned {answer}, but {server or 'a node'} served "
+                f"{_format_origin(read)} was at {applied} and returned {response}, but {server or 'a node'} served "
                 f"{format_version(newest)}. Either that version was rolled back, or {read.node or 'a node'} lacks it."
             )
             self._add("token-withdrawn", sentence, read, rule="token-dishonest", certificate=certificate)
             return
         sentence = (
-            f"{_where(read)} reported version {applied}, but returned "
-            f"{answer}, although the key was written at {format_version(newest)}."
+            f"{_format_origin(read)} reported version {applied}, but returned "
+            f"{response}, although the key was written at {format_version(newest)}."
         )
         self._add("token-dishonest", sentence, read, rule="token-dishonest", certificate=certificate)
 
@@ -193,5 +195,5 @@ class _TokenCheck:
         self.anomalies.append(anomaly)
 
 
-def _where(read: Op) -> str:
+def _format_origin(read: Op) -> str:
     return f"At {format_key(read.key)}, {read.node or 'a node'}"

@@ -17,7 +17,7 @@ if every successful operation on it has one, no two writes share one, and every 
 it returned. Then they order the writes of the key, and show which of several writes of one value a read returned.
 Otherwise they are ignored.
 
-A timeline is what one process of a session did, one operation after another. It ends with an indeterminate write,
+A timeline is a sequence of non-overlapping operations by one process of a session. It ends with an indeterminate write,
 because the next operation of the session may overlap it.
 
 Cost: O(n) if each value is written once and there are no versions; else O(n log n).
@@ -39,7 +39,7 @@ from splitbrain.history.operations import FAIL, NEVER, OK, Operations
 
 Column = NDArray[np.int64]
 """A one-dimensional array of int64."""
-Marks = NDArray[np.bool_]
+Mask = NDArray[np.bool_]
 """A one-dimensional array of bool."""
 INITIAL: Final = -1
 """The source of a read that returned the initial value."""
@@ -78,12 +78,12 @@ class ReadTrace:
         trusted: Shape (keys,), bool: whether the versions of the key with this code are trusted.
         ambiguous: The numbers of the reads that several writes can explain.
         impossible: The reads that no write explains. Their source is UNKNOWN.
-        real_time: Whether the order of events says what happened first in different sessions.
+        real_time: Whether the events are in real-time order.
     """
 
     history: History
     row: Column
-    reads: Marks
+    reads: Mask
     invoke: Column
     response: Column
     session: Column
@@ -91,7 +91,7 @@ class ReadTrace:
     key: Column
     source: Column
     version: Column
-    trusted: Marks
+    trusted: Mask
     ambiguous: Column
     impossible: tuple[ImpossibleRead, ...]
     real_time: bool
@@ -229,15 +229,15 @@ def pair_codes(major: Column, minor: Column) -> Column:
 
 
 class _Effects(NamedTuple):
-    """What each row of `history.operations` counts as. The arrays have the shape (rows,).
+    """The classification of each row of `history.operations`. The arrays have the shape (rows,).
 
     Attributes:
         value: The code of the value that was read or written. Equal values have equal codes.
         initial: The code of the initial value, or -1 if it does not occur.
     """
 
-    is_read: Marks
-    is_write: Marks
+    is_read: Mask
+    is_write: Mask
     value: Column
     initial: int
 
@@ -270,11 +270,11 @@ def _parse_effects(history: History) -> _Effects:
     return _Effects(is_read=is_read, is_write=is_write, value=value, initial=codes.get(initial, -1))
 
 
-def _calls(operations: Operations, f: str) -> Marks:
+def _calls(operations: Operations, f: str) -> Mask:
     """Mark the rows that call the function `f`."""
     if f not in operations.fs:
         return np.zeros(len(operations.f), np.bool_)
-    marks: Marks = operations.f == operations.fs.index(f)
+    marks: Mask = operations.f == operations.fs.index(f)
     return marks
 
 
@@ -308,7 +308,7 @@ class _CandidateWrites(NamedTuple):
     in_time: Column
     first: Column
 
-    def only_source(self, is_initial: Marks) -> Column:
+    def only_source(self, is_initial: Mask) -> Column:
         """For each read, the write or INITIAL if only that explains it; else UNKNOWN."""
         of_initial_value = np.where(self.in_time == 0, INITIAL, UNKNOWN)
         of_other_value = np.where(self.in_time == 1, self.first, UNKNOWN)
@@ -367,7 +367,7 @@ class _ReportedVersions:
     """
 
     def __init__(
-        self, values: _OperationValues, reported: Column, ended: Marks, readers: Column, writers: Column, source: Column
+        self, values: _OperationValues, reported: Column, ended: Mask, readers: Column, writers: Column, source: Column
     ) -> None:
         """`reported` and `ended` have an entry for each operation, and `source` has one for each of `readers`."""
         self.values = values
@@ -420,7 +420,7 @@ class _ReportedVersions:
         is_found = (self.sort_keys[position] == wanted) & (self.reported[reads] != NOTHING)
         return np.where(is_found, self.sorted_writes[position], -1)
 
-    def sources(self, reads: Column, is_initial: Marks) -> Column:
+    def sources(self, reads: Column, is_initial: Mask) -> Column:
         """Use the versions to find the sources of reads whose value was written more than once."""
         write = self._of_version(reads)
         # A version that no write reported can only belong to an indeterminate write, or to the initial value.

@@ -45,7 +45,7 @@ from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 PARTS_MAX: Final = 50
 AFTER_MS: Final = (0, 1, 10, 100, 1_000, 10_000)
-"""For each of these times, a measure says how often a read missed a write that had been complete for longer."""
+"""For each of these times, a measure reports how often a read missed a write that had been complete for longer."""
 NS_PER_MS: Final = 1_000_000
 Column = NDArray[np.int64]
 Mask = NDArray[np.bool_]
@@ -239,8 +239,8 @@ class _StalenessMeasurement:
         stale = counts["stale_reads"]
         reads = counts["reads"]
         if not stale:
-            caveat = "" if is_exact else ", as far as can be determined"
-            return f"None of {reads:,} reads missed a completed write{caveat}."
+            qualifier = "" if is_exact else ", as far as can be determined"
+            return f"None of {reads:,} reads missed a completed write{qualifier}."
         at_least = "" if is_exact else "at least "
         worst = counts["k_max"] - 1
         summary = f"{at_least}{stale:,} of {reads:,} reads missed completed writes: {at_least}{worst:,} at worst"
@@ -272,8 +272,8 @@ class _StalenessMeasurement:
         unconfirmed = [key for key, k in self._least_k.items() if k is None or k > allowed_k]
         if unconfirmed:
             examples = ", ".join(format_key(self._history.operations.keys[key]) for key in unconfirmed[:3])
-            share = f"{len(unconfirmed):,} of {samples.key_count:,} keys"
-            return f"without versions, the bound cannot be confirmed for {share}, including {examples}."
+            fraction = f"{len(unconfirmed):,} of {samples.key_count:,} keys"
+            return f"without versions, the bound cannot be confirmed for {fraction}, including {examples}."
         if self._delta_ms_max is not None and not self._has_times:
             return "the history has no timestamps."
         return ""

@@ -7,8 +7,8 @@
 write is certainly newer than a value if it began after some operation on that value had ended. Then the rank of a write
 is its beginning, the rank of a read is the first end of an operation on its value, and both numbers are lower bounds.
 
-All reads of all keys are counted at once. A running maximum finds the reads that missed something, and a wavelet matrix
-of the writes in order of their ends counts what they missed.
+All reads of all keys are counted in one vectorized pass. A running maximum finds the reads that missed something, and a
+wavelet matrix of the writes in order of their ends counts the missed writes.
 
 Cost: O((reads + writes) log writes).
 Source: k and delta are from Golab, Li and Shah, PODC 2011; the wavelet matrix from Claude, Navarro and Ordóñez, 2015.
@@ -40,7 +40,7 @@ class ReadsToCheck:
 
 
 @dataclass(frozen=True)
-class FinishedWrites:
+class CompletedWrites:
     """Writes, as int64 columns of shape (writes,), like `ReadsToCheck`.
 
     `ended` is the event that completed a write. For an indeterminate one, it is the end of the first read of its value.
@@ -54,7 +54,7 @@ class FinishedWrites:
 
 @dataclass(frozen=True)
 class MissedCounts:
-    """What each read missed, as int64 columns of shape (reads,). A read that missed nothing has (1, -1, -1).
+    """The writes that each read missed, as int64 columns of shape (reads,). A read that missed nothing has (1, -1, -1).
 
     Attributes:
         first, newest: Of the missed writes, the first to end and the one of highest rank; indices into the writes.
@@ -65,7 +65,7 @@ class MissedCounts:
     newest: Column
 
 
-def count_missed(reads: ReadsToCheck, writes: FinishedWrites) -> MissedCounts:
+def count_missed(reads: ReadsToCheck, writes: CompletedWrites) -> MissedCounts:
     """Count the writes that each read missed."""
     read_count = len(reads.row)
     write_count = len(writes.row)
@@ -80,8 +80,8 @@ def count_missed(reads: ReadsToCheck, writes: FinishedWrites) -> MissedCounts:
     _, ranks = np.unique(np.concatenate([writes.rank, reads.rank]), return_inverse=True)
     write_rank = ranks[:write_count]
     read_rank = ranks[write_count:]
-    highest_finished = find_newest_ranks(writes.key, writes.ended, write_rank, reads.key, reads.began)
-    stale = np.flatnonzero(highest_finished > read_rank)
+    highest_completed = find_newest_ranks(writes.key, writes.ended, write_rank, reads.key, reads.began)
+    stale = np.flatnonzero(highest_completed > read_rank)
     if not len(stale):
         return missed
 
@@ -92,13 +92,13 @@ def count_missed(reads: ReadsToCheck, writes: FinishedWrites) -> MissedCounts:
     rank_codes = rank_codes[by_rank]
     key = reads.key[stale]
     first_newer = np.searchsorted(rank_codes, key * span + read_rank[stale], side="right")
-    missed.newest[stale] = by_rank[np.searchsorted(rank_codes, key * span + highest_finished[stale])]
+    missed.newest[stale] = by_rank[np.searchsorted(rank_codes, key * span + highest_completed[stale])]
     missed.first[stale] = _find_first_to_end(writes, by_rank)[first_newer]
     missed.k[stale] = 1 + _count_newer(writes, by_rank, key, reads.began[stale], first_newer)
     return missed
 
 
-def _find_first_to_end(writes: FinishedWrites, by_rank: Column) -> Column:
+def _find_first_to_end(writes: CompletedWrites, by_rank: Column) -> Column:
     """For each position in `by_rank`, return the write that ended first among this and all newer ones of its key."""
     span = int(writes.ended.max()) + 1
     end_codes = writes.key * span + writes.ended
@@ -108,7 +108,7 @@ def _find_first_to_end(writes: FinishedWrites, by_rank: Column) -> Column:
     return by_end[np.searchsorted(end_codes[by_end], least_remaining)]
 
 
-def _count_newer(writes: FinishedWrites, by_rank: Column, key: Column, began: Column, first_newer: Column) -> Column:
+def _count_newer(writes: CompletedWrites, by_rank: Column, key: Column, began: Column, first_newer: Column) -> Column:
     """For each read, count the writes of its key that ended before it began, from `first_newer` on in `by_rank`."""
     position = np.empty(len(by_rank), np.int64)
     position[by_rank] = np.arange(len(by_rank))

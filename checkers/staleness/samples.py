@@ -14,7 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.checkers.sessions.trace import NOTHING, UNKNOWN, Column, ReadTrace, build_trace
-from splitbrain.checkers.staleness.missed import FinishedWrites, MissedCounts, ReadsToCheck, count_missed
+from splitbrain.checkers.staleness.missed import CompletedWrites, MissedCounts, ReadsToCheck, count_missed
 from splitbrain.checkers.staleness.zones import FOREVER, KeyOperations
 from splitbrain.history import History
 from splitbrain.history.operations import NEVER
@@ -45,7 +45,7 @@ class Samples:
     """
 
     reads: ReadsToCheck
-    writes: FinishedWrites
+    writes: CompletedWrites
     missed: MissedCounts
     is_exact: NDArray[np.bool_]
     key_count: int
@@ -55,7 +55,7 @@ class Samples:
 
 
 def collect_samples(history: History) -> Samples:
-    """Collect the reads and writes of a history, and count what each read missed."""
+    """Collect the reads and writes of a history, and count the writes that each read missed."""
     trace = build_trace(history)
     # These arrays have an entry for each operation of the trace, but only the entries of writes are used.
     first_read_end = np.full(len(trace), NEVER)
@@ -72,9 +72,9 @@ def collect_samples(history: History) -> Samples:
     reads = ReadsToCheck(
         row=trace.row[traced], key=trace.key[traced], rank=value_rank[trace.source[traced]], began=trace.invoke[traced]
     )
-    finished = trace.writes[ended[trace.writes] != NEVER]
-    writes = FinishedWrites(
-        row=trace.row[finished], key=trace.key[finished], rank=write_rank[finished], ended=ended[finished]
+    completed = trace.writes[ended[trace.writes] != NEVER]
+    writes = CompletedWrites(
+        row=trace.row[completed], key=trace.key[completed], rank=write_rank[completed], ended=ended[completed]
     )
     return Samples(
         reads=reads,
@@ -84,7 +84,7 @@ def collect_samples(history: History) -> Samples:
         key_count=len(trace.keys),
         versioned_key_count=int(trace.trusted[trace.keys].sum()),
         left_out_count=int(trace.reads.sum()) - len(traced),
-        unversioned=_group_unversioned(trace, np.concatenate([finished, traced])),
+        unversioned=_group_unversioned(trace, np.concatenate([completed, traced])),
     )
 
 
@@ -102,7 +102,7 @@ def _group_unversioned(trace: ReadTrace, numbers: Column) -> dict[int, Unversion
 def _build_unversioned_key(trace: ReadTrace, numbers: Column) -> UnversionedKey:
     rows = trace.row[numbers]
     is_read = trace.reads[numbers]
-    # Number the values in order of their writes. The initial one, whose write is -1, gets 0 even if nobody read it.
+    # Number the values in order of their writes. The initial one, whose write is -1, gets 0 even if it was never read.
     write_of_value = np.where(is_read, trace.source[numbers], numbers)
     value = np.searchsorted(np.union1d(write_of_value, [-1]), write_of_value)
     has_ended = trace.response[numbers] != NEVER

@@ -9,7 +9,7 @@ ended before its write began.
     k         the least number such that every read returned one of the last k writes
 
 The *size* of a conflict between u and v is min(last_begin(v) - first_end(u), last_begin(u) - first_end(v)). Gamma is
-the size of the largest conflict, or how much too early a read was.
+the size of the largest conflict, or the longest time by which a read preceded its write.
 
 Cost: gamma takes O(n log n) for n operations. Delta repeats that in a bisection, down to a microsecond. A k above 1
 needs a search, which is tried only on keys with up to SEARCHED_MAX operations, up to K_MAX, and for STATES_MAX states.
@@ -24,7 +24,7 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 
 SEARCHED_MAX: Final = 40
 K_MAX: Final = 8
@@ -74,15 +74,15 @@ class KeyZones:
         self._write_begin[operations.value[~is_read]] = operations.begin[~is_read]
         self._has_conflict = _has_conflict(self.first_end, self.last_begin)
 
-    def find_earliness(self) -> int:
+    def find_future_read_gap(self) -> int:
         """Return the longest time by which a read ended before the write of its value began, or 0."""
         return int((self._write_begin[self._read_value] - self._read_end).max(initial=0))
 
     def find_gamma(self) -> int:
         """Return by how much all operations must be widened to make the key linearizable."""
         if not self._has_conflict:
-            return self.find_earliness()
-        return max(self.find_earliness(), int(self._measure_value_conflicts().max()))
+            return self.find_future_read_gap()
+        return max(self.find_future_read_gap(), int(self._measure_value_conflicts().max()))
 
     def find_read_gammas(self) -> Column:
         """Return, for each read, the size of the largest conflict that it takes part in."""
@@ -104,7 +104,7 @@ class KeyZones:
         first_end = self.first_end[by_first_end]
         last_begin = self.last_begin[by_first_end]
         # For each prefix: the latest last_begin, the value that has it, and the second latest. The second takes the
-        # place of the first for operations on that very value.
+        # place of the first for operations on that same value.
         latest = np.maximum.accumulate(last_begin)
         latest_before = np.append(-FOREVER, latest[:-1])
         latest_index = np.maximum.accumulate(np.where(last_begin > latest_before, np.arange(len(last_begin)), 0))
@@ -155,7 +155,7 @@ class KeyZones:
         too_little = 0
         enough = 2 * int(latest_time) + 2  # moves every read before every write
         while enough - too_little > PRECISION_NS:
-            checkpoint()
+            check_deadline()
             middle = (too_little + enough) // 2
             if is_enough(middle):
                 enough = middle
@@ -165,7 +165,7 @@ class KeyZones:
 
     def find_least_k(self) -> int | None:
         """Return the smallest k for which the key is k-atomic, or None if it is unknown."""
-        if self.find_earliness():
+        if self.find_future_read_gap():
             return None
         if not self._has_conflict:
             return 1

@@ -2,8 +2,8 @@
 
 Start at `checker`. The other modules are, by stage:
 
-    parse steps into columns      table, column_reader, scans, phantoms
-    check each read in isolation     facts
+    parse micro-operations        table, column_reader, scans, phantoms
+    check each read on its own    facts
     order, unique values          uncommitted, committed, weak, strong; they use dependencies, dependency_graph,
                                   graph_arrays, cycles and solver
     order, repeated values        registers; it uses possible_writers, precedence, inference, ordering, visibility,

@@ -21,7 +21,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Final
 
-from splitbrain.base.deadline import with_checkpoints
+from splitbrain.base.deadline import with_deadline_checks
 from splitbrain.checkers.certificates.invariants import verify_bank
 from splitbrain.checkers.core.calls import Call, iterate_calls
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
@@ -91,7 +91,7 @@ class Bank:
         ]
         total, source = self._find_total(history.header.initial, reads)
         anomalies: list[Anomaly] = []
-        for read in with_checkpoints(reads):
+        for read in with_deadline_checks(reads):
             anomalies += self._check_read(read, total, source, first_read=reads[0])
         summary = ""
         why_inconclusive = ""

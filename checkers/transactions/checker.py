@@ -1,8 +1,8 @@
 """Checks whether transactions satisfy an isolation level, and finds the weakest levels that they violate.
 
-A transaction is a list of `["r", key, result]`, `["append", key, element]` and `["w", key, value]`; see `scans` for
-range and predicate reads. A read of a list reveals the order of the appends before it. A register reveals the order of
-its versions only where transactions read it before they write it.
+A transaction is a list of micro-operations: `["r", key, result]`, `["append", key, element]` and `["w", key, value]`;
+see `scans` for range and predicate reads. A read of a list reveals the order of the appends before it. A register
+reveals the order of its versions only where transactions read it before they write it.
 
     T1: append x 1, append y 1 → ok        T2: r x → [1], r y → []       T2 saw only a part of T1: G-single
 
@@ -14,7 +14,8 @@ Limitations: unless a single transaction shows a violation, the result is "unkno
 was appended twice, if values repeat in a history that also has lists, if a key is both written and appended to, or if
 the search runs out of time (the problem is NP-hard).
 
-Cost: O(n log n) for n steps and list elements, if reads reveal the order of versions. Each module names its source.
+Cost: O(n log n) for n micro-operations and list elements, if reads reveal the order of versions. Each module names its
+source.
 """
 
 from __future__ import annotations
@@ -28,17 +29,17 @@ from typing import Any, Final
 import msgspec
 import numpy as np
 
-from splitbrain.base.deadline import TimeIsUp, deadline_after, overtime
+from splitbrain.base.deadline import DeadlineExceeded, deadline_after, overtime
 from splitbrain.base.errors import UsageError
 from splitbrain.base.memory import gc_paused
 from splitbrain.checkers.certificates.transactions import EVENTS_PER_S, verify_transactions
 from splitbrain.checkers.core.examples import group_by_name, with_anomalies
-from splitbrain.checkers.core.protocol import SEARCH_ENDS, Budget, CheckerInfo
-from splitbrain.checkers.transactions.column_reader import LongHistory
+from splitbrain.checkers.core.protocol import SEARCH_HARD_LIMIT, Budget, CheckerInfo
+from splitbrain.checkers.transactions.column_reader import TabulatedHistory
 from splitbrain.checkers.transactions.committed import build_committed_graph
 from splitbrain.checkers.transactions.cycles import Cycle
 from splitbrain.checkers.transactions.dependency_graph import COMPONENTS_MAX, DependencyGraph
-from splitbrain.checkers.transactions.facts import Facts, StepAnomaly
+from splitbrain.checkers.transactions.facts import Facts, MicroOpAnomaly
 from splitbrain.checkers.transactions.kinds import KINDS
 from splitbrain.checkers.transactions.missing_appends import find_missing_appends
 from splitbrain.checkers.transactions.phantoms import allow_phantoms
@@ -68,7 +69,7 @@ from splitbrain.verdicts.guarantees import (
     Level,
     describe_unknown,
     level_of,
-    list_broken_levels,
+    list_violated_levels,
     select_weakest,
 )
 from splitbrain.verdicts.verdict import SEARCH_INCOMPLETE, Anomaly, Answer, Verdict
@@ -80,7 +81,7 @@ UNCONDITIONAL_RULES: Final = frozenset({"lost-start", "internal", "garbage-read"
 """Rules that apply even if the history cannot be checked as a whole."""
 VALUE_RULES: Final = frozenset({"internal", "garbage-read", "stray-row", "G1a", "non-repeatable-read"})
 """Rules for registers that don't depend on which transaction wrote a repeated value."""
-WITNESS_SHARE: Final = 0.3
+WITNESS_TIME_FRACTION: Final = 0.3
 """The fraction of the remaining time that is spent on shrinking a witness."""
 WEAKER_MAX: Final = 20_000
 """After a violation, weaker levels are checked too if the history has at most this many transactions."""
@@ -97,8 +98,8 @@ class Transactions:
     """Checks that transactions satisfy an isolation level.
 
     Like Elle (Kingsbury and Alvaro, VLDB 2020), it infers Adya's dependency graph from the reads, and searches it for
-    cycles that the level forbids. A transaction is a list of `["r", key, result]`, `["append", key, element]` and
-    `["w", key, value]`. The module docstring lists the cases in which the result is "unknown".
+    cycles that the level forbids. A transaction is a list of micro-operations: `["r", key, result]`, `["append", key,
+    element]` and `["w", key, value]`. The module docstring lists the cases in which the result is "unknown".
 
     Attributes:
         level: The name of the level; "" takes it from the history's header.
@@ -133,18 +134,18 @@ class Transactions:
 
     def watch(self, header: Header) -> TransactionWindow:
         """See `checkers.core.watching`."""
-        keeps_real_time = self.choose_level(header).order == REAL_TIME and header.order != "session"
-        return TransactionWindow(self, header, keeps_real_time=keeps_real_time)
+        respects_real_time = self.choose_level(header).order == REAL_TIME and header.order != "session"
+        return TransactionWindow(self, header, respects_real_time=respects_real_time)
 
     def check(self, history: History, budget: Budget) -> Verdict:
         level = self.choose_level(history.header)
         with gc_paused():
-            table = history.table if isinstance(history, LongHistory) else tabulate_history(history)
+            table = history.table if isinstance(history, TabulatedHistory) else tabulate_history(history)
             verdict = _IsolationCheck(self.info.name, history.header, table, level, budget).reach_verdict()
             if verdict.answer != "valid" or not (level.allows_phantoms and table.scans):
                 return verdict
-            # That checked only the rows that scans returned. What they did not return must still be read committed.
-            committed = list_broken_levels(COMMITTED, level.order)[0]
+            # This checked only the rows that scans returned. Absent rows must still satisfy read committed.
+            committed = list_violated_levels(COMMITTED, level.order)[0]
             with_absences = _IsolationCheck(self.info.name, history.header, table, committed, budget).reach_verdict()
             return verdict if with_absences.answer == "valid" else with_absences
 
@@ -152,7 +153,7 @@ class Transactions:
         """Return the option's level, else the header's, else the strongest that can be checked.
 
         Raises:
-            UsageError: The option names no level.
+            UsageError: The option is not a known level.
         """
         if self.level:
             chosen = level_of(self.level)
@@ -168,9 +169,9 @@ class _LevelResult:
     """The result for one level: anomalies and the levels that they violate, a certificate, or why there is neither."""
 
     anomalies: list[Anomaly] = field(default_factory=list)
-    broken: list[Level] = field(default_factory=list)
+    violated: list[Level] = field(default_factory=list)
     certificate: dict[str, Any] = field(default_factory=dict)
-    why_not: str = ""
+    why_inconclusive: str = ""
 
 
 class _IsolationCheck:
@@ -200,39 +201,39 @@ class _IsolationCheck:
     def reach_verdict(self) -> Verdict:
         """Report the reads that are wrong in any order, and then search for an order."""
         facts = self.facts
-        result = _LevelResult(why_not=facts.why_not)
-        if not result.why_not and not len(self.table):
-            result.why_not = "no operation is a transaction, a read or a write"
+        result = _LevelResult(why_inconclusive=facts.why_inconclusive)
+        if not result.why_inconclusive and not len(self.table):
+            result.why_inconclusive = "no operation is a transaction, a read or a write"
         findings = self._select_findings()
         names = {}  # by rule. Unlisted findings get the name of the last listed one.
         for finding in findings:
             anomaly = self.writer.report_finding(finding, self._name_guarantee(finding.strength, NO_ORDER))
             names[finding.rule] = anomaly.name
             result.anomalies.append(anomaly)
-            result.broken += list_broken_levels(finding.strength, NO_ORDER)
+            result.violated += list_violated_levels(finding.strength, NO_ORDER)
 
-        if not result.why_not:
-            result.why_not = TIME_IS_UP  # until the search says otherwise
+        if not result.why_inconclusive:
+            result.why_inconclusive = TIME_IS_UP  # until the search says otherwise
             # Anomalies that were found when the time limit is reached still count.
-            with suppress(TimeIsUp), deadline_after(self.budget.limit_s(SEARCH_ENDS)):
+            with suppress(DeadlineExceeded), deadline_after(self.budget.limit_s(SEARCH_HARD_LIMIT)):
                 self._check_order(result)
-            if result.why_not == TIME_IS_UP and facts.repeats:
-                result.why_not = self.registers.add_advice(TIME_IS_UP)
+            if result.why_inconclusive == TIME_IS_UP and facts.has_repeated_values:
+                result.why_inconclusive = self.registers.add_advice(TIME_IS_UP)
 
         unlisted = [(name, index) for rule, name in names.items() for index in facts.unlisted[rule]]
         cycle_count = len(result.anomalies) - len(findings)
         verdict = self._build_verdict(result, unlisted, is_complete=cycle_count < min(COMPONENTS_MAX, CYCLES_MAX))
         return msgspec.structs.replace(verdict, level=self.requested_level.name)
 
-    def _select_findings(self) -> list[StepAnomaly]:
+    def _select_findings(self) -> list[MicroOpAnomaly]:
         """Return the findings of `Facts` that violate the level, and that hold for a history like this one."""
         facts = self.facts
         findings = [finding for finding in facts.findings if finding.strength <= self.level.strength]
         if facts.has_invalid_initial:
             rules = UNCONDITIONAL_RULES - {"garbage-read"}
-        elif facts.why_not:
+        elif facts.why_inconclusive:
             rules = UNCONDITIONAL_RULES
-        elif facts.repeats:
+        elif facts.has_repeated_values:
             rules = VALUE_RULES
         else:
             return findings
@@ -242,13 +243,15 @@ class _IsolationCheck:
         """Search for an order, and update `result` in place, so that it survives a timeout."""
         if self.budget.spent():
             return
-        is_already_broken = self.facts.repeats and result.anomalies
-        if not is_already_broken:
+        is_already_violated = self.facts.has_repeated_values and result.anomalies
+        if not is_already_violated:
             searched = self._check(self.level)
             result.anomalies += searched.anomalies
-            result.broken += searched.broken
+            result.violated += searched.violated
             result.certificate = searched.certificate
-            result.why_not = searched.why_not  # set last: if time runs out earlier, the verdict must not be "valid"
+            result.why_inconclusive = (
+                searched.why_inconclusive
+            )  # set last: if time runs out earlier, the verdict must not be "valid"
         if result.anomalies:
             self._check_weaker_levels(result)
 
@@ -258,7 +261,7 @@ class _IsolationCheck:
         """Build the verdict.
 
         Args:
-            unlisted: The name and the invocation index of each finding that `Facts` did not keep.
+            unlisted: The name and the invocation index of each finding that `Facts` only counted.
             is_complete: False if a search for cycles may have stopped at its limit.
         """
         level = self.level.name
@@ -270,30 +273,30 @@ class _IsolationCheck:
             "acknowledged": acknowledged,
         }
         if anomalies:
-            broken = [other for other in LEVELS if other in result.broken]
+            violated = [other for other in LEVELS if other in result.violated]
             certificate = {}
             if self.requested_level.allows_phantoms:
-                broken.append(self.requested_level)
+                violated.append(self.requested_level)
                 certificate = {"level": level}  # tells the verifier that no anomaly may rely on a phantom
             if not is_complete:
                 counts[SEARCH_INCOMPLETE] = 1
             verdict = Verdict(
                 checker=self.name,
                 answer="invalid",
-                summary=_summarize_broken(broken),
+                summary=_summarize_violated(violated),
                 unlisted=group_by_name(unlisted),
                 counts=counts,
                 certificate=certificate,
-                guarantees=self._resolve_each_level(broken),
+                guarantees=self._resolve_each_level(violated),
             )
             return with_anomalies(verdict, anomalies)
-        if result.why_not:
+        if result.why_inconclusive:
             return Verdict(
                 checker=self.name,
                 answer="unknown",
                 summary=f"{level} could not be decided.",
                 counts=counts,
-                reason=f"{result.why_not[0].lower()}{result.why_not[1:]}.",
+                reason=f"{result.why_inconclusive[0].lower()}{result.why_inconclusive[1:]}.",
             )
         return Verdict(
             checker=self.name,
@@ -305,19 +308,19 @@ class _IsolationCheck:
             title=f"{level} transactions",
         )
 
-    def _resolve_each_level(self, broken: Sequence[Level]) -> dict[str, Answer]:
+    def _resolve_each_level(self, violated: Sequence[Level]) -> dict[str, Answer]:
         """The guarantees after a violation. A weaker level without an anomaly has no certificate, and is unknown."""
-        answers: dict[str, Answer] = {TRANSACTIONS: "invalid", self.level.name: "invalid"}
+        results: dict[str, Answer] = {TRANSACTIONS: "invalid", self.level.name: "invalid"}
         for level in LEVELS:
-            if level in broken:
-                answers[level.name] = "invalid"
+            if level in violated:
+                results[level.name] = "invalid"
             elif self.level.implies(level):
-                answers.setdefault(level.name, "unknown")
-        return answers
+                results.setdefault(level.name, "unknown")
+        return results
 
     def _name_guarantee(self, strength: int, order: int) -> str:
         """Identify the weakest level that an anomaly violates, among those that the requested level implies."""
-        for level in list_broken_levels(strength, order):
+        for level in list_violated_levels(strength, order):
             if self.level.implies(level):
                 return level.name
         return self.level.name
@@ -335,26 +338,26 @@ class _IsolationCheck:
     def _check(self, level: Level) -> _LevelResult:
         """Search for an order at one level. `Facts` has already checked single reads."""
         if level.order < REAL_TIME or self.has_real_time:
-            return self._check_checkable(level)
+            return self._check_with_known_order(level)
         # Without real time, session order can still show that the level is violated, but not that it holds.
-        result = self._check_checkable(Level(level.name, level.strength, SESSION))
-        if not result.anomalies and not result.why_not:
-            result.why_not = f"real-time order is unknown; checked by session order alone, {level.name} holds"
+        result = self._check_with_known_order(Level(level.name, level.strength, SESSION))
+        if not result.anomalies and not result.why_inconclusive:
+            result.why_inconclusive = f"real-time order is unknown; checked by session order alone, {level.name} holds"
         return result
 
-    def _check_checkable(self, level: Level) -> _LevelResult:
+    def _check_with_known_order(self, level: Level) -> _LevelResult:
         """Choose the algorithm for a level whose order the history records."""
         facts = self.facts
         if level.strength == UNCOMMITTED:
             return self._check_uncommitted(level)
-        if facts.repeats:
+        if facts.has_repeated_values:
             return self._check_registers(level)
         if level.strength == COMMITTED:
             return self._check_graph(build_committed_graph(facts, self.strong.weak_edges), level)
 
         result = self._check_weak(level) if level.strength <= CAUSAL else self._check_strong(level)
         has_wrong_reads = any(finding.strength <= level.strength for finding in facts.findings)
-        if result.why_not and not (facts.is_list.any() or has_wrong_reads or self.budget.spent()):
+        if result.why_inconclusive and not (facts.is_list.any() or has_wrong_reads or self.budget.spent()):
             return self._check_registers(level)  # it handles unique values too, and scales further
         return result
 
@@ -362,7 +365,7 @@ class _IsolationCheck:
         result = self._check_graph(self.uncommitted.graph, level)
         for finding in self.uncommitted.findings:
             result.anomalies.append(self.writer.report_finding(finding, self._name_guarantee(UNCOMMITTED, NO_ORDER)))
-            result.broken += LEVELS
+            result.violated += LEVELS
         return result
 
     def _check_graph(self, graph: DependencyGraph, level: Level) -> _LevelResult:
@@ -373,8 +376,8 @@ class _IsolationCheck:
         return self._certify(commits=self._list_invocations(commits))
 
     def _find_serial_order(self, order: int) -> Ints | None:
-        """Return the rows in a serial order that keeps `order`, if one is found without a search."""
-        if self.facts.repeats or self.facts.findings or not self.strong.knows_all_versions:
+        """Return the rows in a serial order that respects `order`, if one is found without a search."""
+        if self.facts.has_repeated_values or self.facts.findings or not self.strong.knows_all_versions:
             return None
         serial, _ = self.strong.graph.sort(order)
         return serial
@@ -392,12 +395,12 @@ class _IsolationCheck:
         if weak.order is not None:
             return self._certify(commits=self._list_invocations(weak.order))
 
-        result = _LevelResult(why_not=weak.why_not)
+        result = _LevelResult(why_inconclusive=weak.why_inconclusive)
         guarantee = self._name_guarantee(level.strength, level.order)
         for cycle in weak.cycles[:CYCLES_MAX]:
             result.anomalies.append(self.writer.report_weak_cycle(cycle, weak.visibility_paths, level, guarantee))
         if result.anomalies:
-            result.broken += list_broken_levels(level.strength, level.order)
+            result.violated += list_violated_levels(level.strength, level.order)
         return result
 
     def _check_strong(self, level: Level) -> _LevelResult:
@@ -407,10 +410,10 @@ class _IsolationCheck:
         if strong.pairs is not None:
             return self._certify_snapshots(strong)
         result = self._report_cycles(strong.cycles)
-        result.why_not = strong.why_not
+        result.why_inconclusive = strong.why_inconclusive
         if strong.proof is not None:
             result.anomalies.append(self.writer.report_proof(strong.proof, level.name))
-            result.broken += list_broken_levels(level.strength, level.order)
+            result.violated += list_violated_levels(level.strength, level.order)
         return result
 
     def _certify_snapshots(self, strong: StrongResult) -> _LevelResult:
@@ -432,18 +435,18 @@ class _IsolationCheck:
             if any(self.table.status[link.source] != OK for link in cycle.links):
                 strength = max(strength, COMMITTED)  # it may have aborted, and read uncommitted may read it anyway
             result.anomalies.append(self.writer.report_cycle(cycle, self._name_guarantee(strength, cycle.order)))
-            result.broken += list_broken_levels(strength, cycle.order)
+            result.violated += list_violated_levels(strength, cycle.order)
         return result
 
     def _check_registers(self, level: Level) -> _LevelResult:
         """Check registers by their possible writers, and shrink a violation to a witness."""
         searched = self.registers.check(level)
-        if searched.why_not:
-            return _LevelResult(why_not=searched.why_not)
+        if searched.why_inconclusive:
+            return _LevelResult(why_inconclusive=searched.why_inconclusive)
         if searched.suspects is None:
             return self._certify(**searched.certificate)
 
-        reserved_s = self.budget.left_s() * (1 - WITNESS_SHARE)
+        reserved_s = self.budget.left_s() * (1 - WITNESS_TIME_FRACTION)
         with overtime():
             problem = self.registers.build_problem(level)
         shrinker = WitnessShrinker(problem, level, lambda: self.budget.left_s() - reserved_s)
@@ -451,49 +454,49 @@ class _IsolationCheck:
 
         # Find the weakest levels that the witness violates. That may use the reserved time.
         shrinker.seconds_left = self.budget.left_s
-        weakest_broken: list[Level] = []
+        weakest_violated: list[Level] = []
         for other in LEVELS:
-            is_known_broken = any(other.implies(broken) for broken in weakest_broken)
-            if level.implies(other) and not is_known_broken and shrinker.breaks(witness, other):
-                weakest_broken.append(other)
-        weakest_broken = weakest_broken or [level]
+            is_known_violated = any(other.implies(violated) for violated in weakest_violated)
+            if level.implies(other) and not is_known_violated and shrinker.violates(witness, other):
+                weakest_violated.append(other)
+        weakest_violated = weakest_violated or [level]
 
-        result = _LevelResult(anomalies=[WitnessWriter(self.writer, witness).report(weakest_broken[0])])
-        for broken in weakest_broken:
-            result.broken += list_broken_levels(broken.strength, broken.order)
+        result = _LevelResult(anomalies=[WitnessWriter(self.writer, witness).report(weakest_violated[0])])
+        for violated in weakest_violated:
+            result.violated += list_violated_levels(violated.strength, violated.order)
         return result
 
     # ── weaker levels ────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _check_weaker_levels(self, result: _LevelResult) -> None:
         """Check the weaker levels too, to find the weakest ones that are violated."""
-        needs_search = self.facts.repeats or self.registers.results
+        needs_search = self.facts.has_repeated_values or self.registers.results
         txns_max = WEAKER_WITH_REPEATS_MAX if needs_search else WEAKER_MAX
         self.registers.budget = Budget(min(WEAKER_SEARCH_S, self.budget.left_s()), self.budget.now_ns)
         if len(self.table) > txns_max:
             return
         serial_levels = [level for level in LEVELS if level.strength == SERIAL and level.order < REAL_TIME]
-        kept = [level for level in serial_levels if self._find_serial_order(level.order) is not None]
+        satisfied = [level for level in serial_levels if self._find_serial_order(level.order) is not None]
         for strength in range(self.level.strength + 1):
-            self._check_variants(strength, kept, result)
+            self._check_variants(strength, satisfied, result)
 
-    def _check_variants(self, strength: int, kept: list[Level], result: _LevelResult) -> None:
+    def _check_variants(self, strength: int, satisfied: list[Level], result: _LevelResult) -> None:
         """Check the levels of one strength, which differ in the required order. Report the weakest violated one."""
         variants = [level for level in LEVELS if level.strength == strength and self.level.implies(level)]
-        weakest_broken = _LevelResult()
+        weakest_violated = _LevelResult()
         try:
             for level in reversed(variants):
-                is_broken = level in result.broken or level in weakest_broken.broken
-                is_kept = any(other.implies(level) for other in kept)
-                if is_broken or is_kept or self._is_too_costly(level):
+                is_violated = level in result.violated or level in weakest_violated.violated
+                is_satisfied = any(other.implies(level) for other in satisfied)
+                if is_violated or is_satisfied or self._is_too_costly(level):
                     continue
                 searched = self._check(level)
                 if not searched.anomalies:
                     break  # the variants with less order have none either
-                weakest_broken = searched
+                weakest_violated = searched
         finally:  # even if the time limit is reached
-            result.anomalies += weakest_broken.anomalies
-            result.broken += weakest_broken.broken
+            result.anomalies += weakest_violated.anomalies
+            result.violated += weakest_violated.violated
 
     def _is_too_costly(self, level: Level) -> bool:
         """Whether to skip a weaker level that was not requested."""
@@ -501,7 +504,7 @@ class _IsolationCheck:
         return self.budget.spent() or (is_quadratic and len(self.table) > WEAKER_CAUSAL_MAX)
 
 
-def _summarize_broken(levels: list[Level]) -> str:
+def _summarize_violated(levels: list[Level]) -> str:
     weakest_names = [level.name for level in select_weakest(levels)]
     other_names = [level.name for level in levels if level.name not in weakest_names]
     summary = f"Weakest level violated: {', '.join(weakest_names)}."

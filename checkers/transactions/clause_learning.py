@@ -12,8 +12,8 @@ Method: conflict-driven clause learning.
     propagate    if all literals of a clause but one are false, make that one true
     learn        if all are false, derive a clause that forbids the cause, and undo the levels that it does not need
 
-A cycle is a conflict like any other: one of its arcs must be false. A variable first gets the value that the caller
-thinks likely, which is nearly always right.
+A cycle is a conflict like any other: one of its arcs must be false. A variable first gets the caller's preferred value,
+which is nearly always right.
 
 Cost: exponential at worst, and one graph search for each arc that becomes true. The solver counts its work in steps:
 each literal, clause and arc that it visits is one. Unlike time, the count is the same in every run.
@@ -30,7 +30,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 
 Arc = tuple[int, int]
 ACTIVITY_GROWTH: Final = 1.05
@@ -91,8 +91,7 @@ class ClauseSearch:
         self._level_starts: list[int] = []
         self._propagated = 0  # how many literals of the trail have been propagated
 
-        # What to decide next: the unassigned variable that was most active in conflicts, with the value that it last
-        # had.
+        # The next decision: the most active unassigned variable, with its last value (phase saving).
         self._preferred = {variable: likely(variable) for variable in variables}
         self._activity = dict.fromkeys(variables, 0.0)
         self._activity_per_conflict = 1.0
@@ -140,7 +139,7 @@ class ClauseSearch:
         return None
 
     def _add_clause(self, clause: list[int]) -> bool:
-        """Add a clause, and assign its literal if only one is open. Return False if it cannot be satisfied."""
+        """Add a clause, and assign its literal if only one is unassigned. Return False if it cannot be satisfied."""
         if not clause:
             return False
         if len(clause) == 1:
@@ -152,9 +151,9 @@ class ClauseSearch:
             return True
         for literal in clause[:2]:
             self._watchers.setdefault(literal, []).append(clause)
-        still_open = [literal for literal in clause if abs(literal) not in self._value]
-        if len(still_open) == 1 and not any(map(self._is_true, clause)):
-            self._assign(still_open[0], reason=clause)
+        undecided = [literal for literal in clause if abs(literal) not in self._value]
+        if len(undecided) == 1 and not any(map(self._is_true, clause)):
+            self._assign(undecided[0], reason=clause)
         return True
 
     def _is_true(self, literal: int) -> bool:
@@ -281,7 +280,7 @@ class ClauseSearch:
         # Invariant: the clause so far follows from the formula, and its literals are false. They are `new_literals`,
         # those of lower levels in `earlier`, and `unresolved` seen ones of the current level in trail[:position].
         while True:
-            checkpoint()
+            check_deadline()
             for literal in new_literals:
                 variable = abs(literal)
                 if variable in seen or self._level[variable] == 0:  # level 0 is never undone, so it needs no mention
@@ -302,7 +301,7 @@ class ClauseSearch:
             new_literals = [other for other in self._reason[abs(latest)] if other != latest]
         if not earlier:
             return [-latest], 0
-        # The clause must watch the two literals that backtracking opens first, so the highest level goes in front.
+        # The clause must watch the two literals that backtracking unassigns first, so the highest level goes in front.
         earlier.sort(key=lambda literal: -self._level[abs(literal)])
         return [-latest, *earlier], self._level[abs(earlier[0])]
 

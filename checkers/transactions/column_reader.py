@@ -1,12 +1,12 @@
 """Reads a large file of transactions straight into columns, without an object per operation.
 
-    read_transactions(Path("history.jsonl"))     a `LongHistory`, or None: use `splitbrain.history.reader` instead
+    read_transactions(Path("history.jsonl"))     a `TabulatedHistory`, or None: use `splitbrain.history.reader` instead
 
 It accepts only the common type of large file: JSON lines in order, in which every client operation is a `txn`, keys are
 strings or integers, and values are integers. The general reader handles all other files, and explains errors. Both
 produce the same table.
 
-The file is decoded block by block, and only numbers are kept. A second pass fetches the steps of failed and
+The file is decoded block by block, and only numbers are kept. A second pass fetches the micro-ops of failed and
 indeterminate transactions from their invocations. Events are decoded again on demand.
 """
 
@@ -24,16 +24,16 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.base.deadline import checkpoint
-from splitbrain.base.memory import gc_paused, keep_pages
+from splitbrain.base.deadline import check_deadline
+from splitbrain.base.memory import gc_paused, retain_freed_memory
 from splitbrain.checkers.transactions.table import (
-    HUGE,
+    INLINE_LIMIT,
     NULL,
     READ,
     WRITE,
     Ints,
+    MicroOpColumns,
     Numbering,
-    StepColumns,
     TransactionColumns,
     TransactionTable,
     build_table,
@@ -44,18 +44,18 @@ from splitbrain.history import Header, History
 from splitbrain.history.columnar import find_completions
 from splitbrain.history.events import Events
 from splitbrain.history.fields import HarmlessFields
-from splitbrain.history.files import open_for_jumps
+from splitbrain.history.files import open_seekable
 from splitbrain.history.normalize import TimeCheck, is_in_order
 from splitbrain.history.op import NEMESIS, Op, Version
 from splitbrain.history.operations import FAIL, INFO, NEVER, OK, Operations
-from splitbrain.history.reader import describe_truncation, drop_cut_line, override_header, read_header
+from splitbrain.history.reader import describe_truncation, drop_truncated_line, override_header, read_header
 from splitbrain.history.validate import MODELS, MalformedError
 
 BLOCK_BYTES: Final = 1 << 22
 # The types of event, besides the outcomes OK, FAIL and INFO.
 INVOKE: Final = 3
 FAULT: Final = 4
-_STEP = tuple[Literal["r", "append", "w"], int | str, list[int] | int | None]
+_MICRO_OP = tuple[Literal["r", "append", "w"], int | str, list[int] | int | None]
 
 
 class _ClientEvent(msgspec.Struct, gc=False):
@@ -76,7 +76,7 @@ class _ClientEvent(msgspec.Struct, gc=False):
 
 
 _EVENTS: Final = msgspec.json.Decoder(_ClientEvent)
-_STEPS: Final = msgspec.json.Decoder(list[list[_STEP]])
+_MICRO_OPS: Final = msgspec.json.Decoder(list[list[_MICRO_OP]])
 _OP: Final = msgspec.json.Decoder(Op)
 _KINDS: Final[dict[str, int]] = {"invoke": INVOKE, "ok": OK, "fail": FAIL, "info": INFO, "fault": FAULT}
 # With `map`, these fetch a field of every event without a loop in the interpreter.
@@ -98,8 +98,8 @@ class _NemesisEvent(msgspec.Struct):
 
 
 @dataclass(frozen=True)
-class LongHistory(History):
-    """A history whose steps are already in a table, and whose events are decoded on demand."""
+class TabulatedHistory(History):
+    """A history whose micro-ops are already in a table, and whose events are decoded on demand."""
 
     table: TransactionTable = field(kw_only=True, repr=False)
 
@@ -117,11 +117,11 @@ class _EventValues(Sequence[Any]):
         return self.events[code - 1].value if code else None
 
 
-class NotPlainError(Exception):
+class UnsupportedFormatError(Exception):
     """The file needs the general reader."""
 
 
-def read_transactions(path: Path, changes: Mapping[str, Any] | None = None) -> LongHistory | None:
+def read_transactions(path: Path, changes: Mapping[str, Any] | None = None) -> TabulatedHistory | None:
     """Read a history, or return None if the file needs the general reader.
 
     Args:
@@ -136,13 +136,13 @@ def read_transactions(path: Path, changes: Mapping[str, Any] | None = None) -> L
         header = msgspec.structs.replace(header, model=header.model or "transactions")
         if MODELS.get(header.model) is not MODELS["transactions"]:
             return None
-        keep_pages()
+        retain_freed_memory()
         with gc_paused(), ExitStack() as opened:
-            file = opened.enter_context(open_for_jumps(path))
+            file = opened.enter_context(open_seekable(path))
             history = _TransactionReader(path, file, events_start).read(header)
             opened.pop_all()  # the history's events close the file
             return history
-    except (NotPlainError, MalformedError, OSError, KeyError, ValueError, OverflowError, RecursionError):
+    except (UnsupportedFormatError, MalformedError, OSError, KeyError, ValueError, OverflowError, RecursionError):
         return None
 
 
@@ -166,35 +166,35 @@ class _TransactionReader:
         self._processes: list[Ints] = []
         self._times: list[Ints] = []
         self._indices: list[Ints] = []
-        # For each block, the steps of the transactions that were acknowledged in it.
-        self._batches: list[StepColumns] = []
+        # For each block, the micro-ops of the transactions that were acknowledged in it.
+        self._batches: list[MicroOpColumns] = []
 
-    def read(self, header: Header) -> LongHistory:
+    def read(self, header: Header) -> TabulatedHistory:
         """Read the whole file."""
         for block in self._read_blocks():
             self._decode_block(block)
         if not self._kinds:
-            raise NotPlainError
+            raise UnsupportedFormatError
         kinds = _drain(self._kinds)
         processes = _drain(self._processes)
         times = _drain(self._times)
         if not is_in_order(_drain(self._indices), times, kinds == INVOKE):
-            raise NotPlainError
+            raise UnsupportedFormatError
         if TimeCheck(header).add(times, kinds == FAULT).disagrees:
-            raise NotPlainError
+            raise UnsupportedFormatError
         transactions, completion = _pair_events(kinds, processes)
         table = self._build_table(transactions, completion)
-        _require_plain_values(table)
+        _require_simple_values(table)
 
         notes = self._other_fields.notes
-        history = LongHistory(header, self._open_events(), self._describe_truncation(), notes=notes, table=table)
+        history = TabulatedHistory(header, self._open_events(), self._describe_truncation(), notes=notes, table=table)
         # Fill two cached properties, which would otherwise decode every event.
         history.__dict__["operations"] = _build_operations(transactions, completion, times, history.events)
         history.__dict__["fault_events"] = [history.events[index] for index in np.flatnonzero(kinds == FAULT).tolist()]
         return history
 
     def _build_table(self, transactions: TransactionColumns, completion: Ints) -> TransactionTable:
-        """Sort the steps by invocation, and number the keys in order of appearance."""
+        """Sort the micro-ops by invocation, and number the keys in order of appearance."""
         batches = self._batches
         self._batches = []  # so that they are freed on return
         acknowledged = np.flatnonzero(transactions.status == OK)
@@ -203,14 +203,14 @@ class _TransactionReader:
         if len(unacknowledged):
             batches.append(self._read_invocations(transactions.invoke[unacknowledged]))
             rows = np.concatenate([rows, unacknowledged])
-        steps = _merge_by_row(batches, rows)
+        micro_ops = _merge_by_row(batches, rows)
 
-        registers = set(steps.key[steps.f == WRITE].tolist())
+        registers = set(micro_ops.key[micro_ops.f == WRITE].tolist())
         if any(batch.list_keys & registers for batch in batches):  # a list in a register is one value
-            raise NotPlainError
+            raise UnsupportedFormatError
         keys = list(self._key_codes)
-        new_codes, old_codes = _renumber(steps.key, len(keys))
-        return build_table(transactions, replace(steps, key=new_codes), [keys[code] for code in old_codes.tolist()])
+        new_codes, old_codes = _renumber(micro_ops.key, len(keys))
+        return build_table(transactions, replace(micro_ops, key=new_codes), [keys[code] for code in old_codes.tolist()])
 
     def _describe_truncation(self) -> str:
         if not self._is_truncated:
@@ -230,10 +230,10 @@ class _TransactionReader:
         self._line_number = 2 if offset else 1  # a header takes the first line
         self._file.seek(offset)
         while block := self._file.read(BLOCK_BYTES):
-            checkpoint()
+            check_deadline()
             block += self._file.readline()
             if not block.endswith(b"\n"):
-                block, self._is_truncated = drop_cut_line(block)
+                block, self._is_truncated = drop_truncated_line(block)
             offset += len(block)
             self._line_number += block.count(b"\n")
             if block.strip():
@@ -241,8 +241,8 @@ class _TransactionReader:
                 yield block
 
     def _decode_block(self, block: bytes) -> None:
-        if _may_hold_a_fraction(block) or not self._other_fields.accept(block):
-            raise NotPlainError
+        if _may_contain_float(block) or not self._other_fields.accept(block):
+            raise UnsupportedFormatError
         try:
             events: Sequence[Any] = _EVENTS.decode_lines(block)
         except (msgspec.DecodeError, RecursionError):  # usually, the block has an event of the nemesis
@@ -258,16 +258,16 @@ class _TransactionReader:
         invocations = compress(events, (kinds == INVOKE).tolist())
         self._validate_invocations(map(_VALUE, invocations))
         acknowledgements = compress(events, (kinds == OK).tolist())
-        self._batches.append(self._decode_steps(map(_VALUE, acknowledgements)))
+        self._batches.append(self._decode_micro_ops(map(_VALUE, acknowledgements)))
 
     def _validate_invocations(self, values: Iterable[msgspec.Raw]) -> None:
-        """Check that invocations hold steps. Most differ only in their digits, so each shape is decoded once."""
+        """Check that invocations hold micro-ops. Most differ only in their digits, so each shape is decoded once."""
         new_shapes = {bytes(value).translate(_DIGITS_TO_ONE) for value in values} - self._valid_shapes
-        _STEPS.decode(b"[%b]" % b",".join(new_shapes))
+        _MICRO_OPS.decode(b"[%b]" % b",".join(new_shapes))
         self._valid_shapes |= new_shapes
 
-    def _read_invocations(self, indices: Ints) -> StepColumns:
-        """Read the steps of these invocations in a second pass. The indices must be ascending."""
+    def _read_invocations(self, indices: Ints) -> MicroOpColumns:
+        """Read the micro-ops of these invocations in a second pass. The indices must be ascending."""
         values: list[msgspec.Raw] = []
         first_event = 0
         for block in self._read_blocks():
@@ -276,11 +276,11 @@ class _TransactionReader:
             for index in indices[start:stop].tolist():
                 values.append(_EVENTS.decode(lines[index - first_event]).value)
             first_event += len(lines)
-        return self._decode_steps(values)
+        return self._decode_micro_ops(values)
 
-    def _decode_steps(self, values: Iterable[msgspec.Raw]) -> StepColumns:
+    def _decode_micro_ops(self, values: Iterable[msgspec.Raw]) -> MicroOpColumns:
         """Decode many values in one call, which is faster than one by one."""
-        return StepColumns.of(_STEPS.decode(b"[%b]" % b",".join(values)), self._key_codes)
+        return MicroOpColumns.of(_MICRO_OPS.decode(b"[%b]" % b",".join(values)), self._key_codes)
 
 
 def _drain(blocks: list[NDArray[Any]]) -> NDArray[Any]:
@@ -290,7 +290,7 @@ def _drain(blocks: list[NDArray[Any]]) -> NDArray[Any]:
     return joined
 
 
-def _may_hold_a_fraction(block: bytes) -> bool:
+def _may_contain_float(block: bytes) -> bool:
     """Whether a number may be written with a point; then 1 and 1.0 would be mixed up."""
     point = block.find(b".")
     while point >= 0:
@@ -315,7 +315,7 @@ def _pair_events(kinds: NDArray[np.uint8], processes: Ints) -> tuple[Transaction
     """Return the transactions in order of invocation, and the event that completes each, or -1."""
     completion_of_event = find_completions(processes, kinds == INVOKE, kinds == FAULT, 1)
     if completion_of_event is None:
-        raise NotPlainError
+        raise UnsupportedFormatError
     invoke = np.flatnonzero(kinds == INVOKE)
     completion = completion_of_event[invoke]
     status = np.where(completion >= 0, kinds[completion], INFO).astype(np.uint8)
@@ -342,36 +342,36 @@ def _renumber(codes: NDArray[Any], count: int) -> tuple[NDArray[np.int32], Ints]
     return new_code_of[codes], old_codes
 
 
-def _merge_by_row(batches: Sequence[StepColumns], rows: Ints) -> StepColumns:
+def _merge_by_row(batches: Sequence[MicroOpColumns], rows: Ints) -> MicroOpColumns:
     """Concatenate batches and sort them by row. `rows` has the row of each transaction in the batches."""
     counts = np.concatenate([batch.counts for batch in batches])
     lengths = np.concatenate([batch.length for batch in batches])
     by_row = np.argsort(rows, kind="stable")
-    steps = concat_ranges(find_offsets(counts)[by_row], counts[by_row].astype(np.int64))
-    return StepColumns(
+    micro_ops = concat_ranges(find_offsets(counts)[by_row], counts[by_row].astype(np.int64))
+    return MicroOpColumns(
         counts=counts[by_row],
-        f=np.concatenate([batch.f for batch in batches])[steps],
-        key=np.concatenate([batch.key for batch in batches])[steps],
-        value=np.concatenate([batch.value for batch in batches])[steps],
-        length=lengths[steps],
+        f=np.concatenate([batch.f for batch in batches])[micro_ops],
+        key=np.concatenate([batch.key for batch in batches])[micro_ops],
+        value=np.concatenate([batch.value for batch in batches])[micro_ops],
+        length=lengths[micro_ops],
         # The elements stay where they are, since they are the bulk of the data.
         elements=np.concatenate([batch.elements for batch in batches]),
-        start=find_offsets(np.maximum(lengths, 0))[steps],
+        start=find_offsets(np.maximum(lengths, 0))[micro_ops],
     )
 
 
-def _require_plain_values(table: TransactionTable) -> None:
+def _require_simple_values(table: TransactionTable) -> None:
     """Reject values that the general reader would encode differently.
 
     Raises:
-        NotPlainError: A number is huge, or a written value is not a number.
+        UnsupportedFormatError: A number is huge, or a written value is not a number.
     """
-    if (table.step_value[table.step_f != READ] == NULL).any():
-        raise NotPlainError
-    values = table.step_value[table.step_value != NULL]
+    if (table.micro_op_value[table.micro_op_f != READ] == NULL).any():
+        raise UnsupportedFormatError
+    values = table.micro_op_value[table.micro_op_value != NULL]
     for numbers in (values, table.elements):
-        if len(numbers) and (int(numbers.max()) >= HUGE or int(numbers.min()) <= -HUGE):
-            raise NotPlainError
+        if len(numbers) and (int(numbers.max()) >= INLINE_LIMIT or int(numbers.min()) <= -INLINE_LIMIT):
+            raise UnsupportedFormatError
 
 
 def _build_operations(

@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Set
 from dataclasses import dataclass
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.checkers.certificates.invariants import verify_comments
 from splitbrain.checkers.core.calls import Call, iterate_calls
 from splitbrain.checkers.core.json_values import to_token
@@ -60,7 +60,7 @@ class Comments:
         unknown_count = 0
         if not why_inconclusive:
             for read in reads:
-                checkpoint()
+                check_deadline()
                 seen_ids = {to_token(element) for element in read.result}
                 unknown_count += sum(token not in writes for token in seen_ids)
                 anomalies += _check_read(read, seen_ids, writes, acknowledged_ids)
@@ -72,7 +72,7 @@ class Comments:
 def _check_read(
     read: Call, seen_ids: Set[Hashable], writes: dict[Hashable, Call], acknowledged_ids: list[Hashable]
 ) -> list[Anomaly]:
-    """Report the first write that a read lacks and has to see. `acknowledged_ids` is in order of completion."""
+    """Report the first required write that a read misses. `acknowledged_ids` is in order of completion."""
     seen_writes = [writes[token] for token in seen_ids if token in writes]
     missing = next((writes[token] for token in acknowledged_ids if token not in seen_ids), None)
     if not seen_writes or missing is None:

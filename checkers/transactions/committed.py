@@ -4,7 +4,7 @@ A read may be arbitrarily stale, so it adds no edge to the writers that it misse
 in which each value is committed before it is read, and in which lists grow as the reads show.
 
 With unique values, that is a topological order of the ww and wr edges. With repeated values, a greedy pass finds it.
-Cost: O(n log n) for n steps. Source: Adya, "Weak Consistency", MIT 1999.
+Cost: O(n log n) for n micro-operations. Source: Adya, "Weak Consistency", MIT 1999.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from collections import defaultdict
 
 import numpy as np
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.checkers.transactions.dependencies import WR, WW, Edges
 from splitbrain.checkers.transactions.dependency_graph import DependencyGraph
 from splitbrain.checkers.transactions.facts import Facts
@@ -71,7 +71,7 @@ def order_commits(problem: RegisterProblem, order: int) -> Ints:
     # Invariant: `awaited` counts the predecessors and the values that a node still waits for. The heap `ready` has the
     # nodes that wait for nothing and have not committed yet.
     while ready:
-        checkpoint()
+        check_deadline()
         node = heapq.heappop(ready)
         if node < len(problem):  # not a barrier
             commits.append(node)

@@ -4,7 +4,7 @@ A condition says that one of some statements is true: "read 7 returned what T3 w
 indeterminate, happened". Statements are numbered from 1. A *literal* is such a number, or its negative for "not". The
 true arcs must form no cycle with the known ones.
 
-An arc that lies on no cycle of all open and known arcs is *free*: it can simply be true. The other arcs fall into
+An arc that lies on no cycle of all undecided and known arcs is *free*: it can simply be true. The other arcs fall into
 strongly connected components. Conditions that share neither a component nor a statement don't affect each other, so
 each part is solved independently. Splitting takes nearly linear time; solving a part is NP-complete
 (`clause_learning`).
@@ -28,7 +28,7 @@ StatementKind = Literal["arc", "from", "happened"]
 Statement = tuple[StatementKind, int, int]
 """One of ("arc", earlier node, later node), ("from", read, its writer) and ("happened", transaction, 0)."""
 
-OWN_SEARCH_STEPS: Final = 10_000_000
+BUILTIN_SOLVER_STEPS_MAX: Final = 10_000_000
 """After this many steps of the built-in solver on one part, clingo takes over if it is installed."""
 STEPS_PER_CONDITION: Final = 50
 """The cost of adding a condition, in steps. Sorting it into a part costs as much again."""
@@ -47,18 +47,18 @@ class UnsolvableError(Exception):
         self.conditions = conditions
 
 
-class OpenConditionsError(Exception):
+class SearchLimitError(Exception):
     """Some conditions remain unsolved; the message says how many."""
 
 
 @dataclass
 class _Components:
-    """The strongly connected components of all open and known arcs.
+    """The strongly connected components of all undecided and known arcs.
 
     Attributes:
         of_node: The component of each node that lies on a cycle.
         known_arcs: The known arcs within each component.
-        free_arcs: The numbers of the open arcs that are within no component.
+        free_arcs: The numbers of the undecided arcs that are within no component.
     """
 
     of_node: dict[int, int] = field(default_factory=dict)
@@ -116,7 +116,7 @@ class Conditions:
         """Whether the time limit or the step limit is reached."""
         return self._steps_left <= 0 or self._seconds_left() <= 0
 
-    def describe_open(self, indices: Sequence[int]) -> str:
+    def describe_unsolved(self, indices: Sequence[int]) -> str:
         """Describe how many conditions, about how many reads, the search did not solve."""
         reads = {self.read_of[index] for index in indices}
         return f"{len(indices):,} constraints on {len(reads):,} reads are unsolved"
@@ -137,7 +137,7 @@ class Conditions:
 
         Raises:
             UnsolvableError: No solution exists.
-            OpenConditionsError: The time limit or the step limit was reached.
+            SearchLimitError: The time limit or the step limit was reached.
         """
         self._steps_left -= STEPS_PER_CONDITION * len(self._conditions)
         statements = {number: statement for statement, number in self._numbers.items()}
@@ -167,10 +167,10 @@ class Conditions:
         components = _Components()
         if not self._arcs:
             return components
-        open_arcs = np.array(list(self._arcs.values()), np.int64)  # shape (arcs, 2)
-        known_sources, known_targets = _find_known_arcs(self._precedence, np.unique(open_arcs))
-        sources = np.concatenate([open_arcs[:, 0], known_sources])
-        targets = np.concatenate([open_arcs[:, 1], known_targets])
+        undecided_arcs = np.array(list(self._arcs.values()), np.int64)  # shape (arcs, 2)
+        known_sources, known_targets = _find_known_arcs(self._precedence, np.unique(undecided_arcs))
+        sources = np.concatenate([undecided_arcs[:, 0], known_sources])
+        targets = np.concatenate([undecided_arcs[:, 1], known_targets])
         for component, members in enumerate(walk_array_components(sources, targets)):
             if len(members) > 1:
                 components.of_node.update(dict.fromkeys(members, component))
@@ -223,25 +223,25 @@ class Conditions:
             for index in part
         ]
         numbers = {abs(literal) for condition in conditions for literal in condition}
-        open_arcs = {number: self._arcs[number] for number in numbers if number in self._arcs}
+        undecided_arcs = {number: self._arcs[number] for number in numbers if number in self._arcs}
         known_arcs: list[Arc] = []
-        for component in sorted({components.of_node[source] for source, _ in open_arcs.values()}):
+        for component in sorted({components.of_node[source] for source, _ in undecided_arcs.values()}):
             known_arcs += components.known_arcs.get(component, ())
         try:
-            true = self._solve_formula(Formula(conditions, open_arcs, known_arcs), holds)
+            true = self._solve_formula(Formula(conditions, undecided_arcs, known_arcs), holds)
         except (OutOfTimeError, OutOfStepsError):
-            raise OpenConditionsError(self.describe_open(part)) from None
+            raise SearchLimitError(self.describe_unsolved(part)) from None
         if true is None:
             raise UnsolvableError(part)
         return true
 
     def _solve_formula(self, formula: Formula, holds: Callable[[int], bool]) -> set[int] | None:
         """Run the built-in solver, and hand over to clingo if that takes many steps."""
-        if self.is_exhausted():  # an easy part never looks at the clock, but there can be thousands
+        if self.is_exhausted():  # an easy part never checks the time limit, but there can be thousands
             raise OutOfTimeError
         search = ClauseSearch(formula, holds)
         try:
-            return search.solve(self._seconds_left, min(OWN_SEARCH_STEPS, self._steps_left))
+            return search.solve(self._seconds_left, min(BUILTIN_SOLVER_STEPS_MAX, self._steps_left))
         except OutOfStepsError:
             if clingo_search.is_installed() and search.steps < self._steps_left:
                 conflicts_max = (self._steps_left - search.steps) / STEPS_PER_CLINGO_CONFLICT

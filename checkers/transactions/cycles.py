@@ -26,7 +26,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from splitbrain.base.deadline import TimeIsUp, checkpoint, overtime
+from splitbrain.base.deadline import DeadlineExceeded, check_deadline, overtime
 from splitbrain.checkers.core.graphs import find_shortest_path, walk_topologically
 from splitbrain.checkers.transactions.dependencies import RT, RW, SO, THROUGH, WR, WW, WW_UNLESS_LOST, Edges
 from splitbrain.checkers.transactions.graph_arrays import list_real_time_edges, list_session_edges
@@ -64,7 +64,7 @@ _ALL_KINDS: Final = _KINDS_BUT_RW | {RW}
 
 
 class CycleEdge(NamedTuple):
-    """An edge between two transactions. `first` and `then` are the steps that cause it, or -1."""
+    """An edge between two transactions. `first` and `then` are the micro-ops that cause it, or -1."""
 
     source: int
     target: int
@@ -111,7 +111,7 @@ class Cycle:
 
 
 class Hub(NamedTuple):
-    """Stands for an rw edge from each reader to each writer. Both lists hold (node, step)."""
+    """Stands for an rw edge from each reader to each writer. Both lists hold (node, micro-op)."""
 
     readers: list[tuple[int, int]]
     writers: list[tuple[int, int]]
@@ -192,7 +192,7 @@ class _ComponentGraph:
         for edge in direct:
             self.edges_from[edge.source].append(edge)
         for hub in hubs:
-            checkpoint()
+            check_deadline()
             self._expand_hub(hub)
         for edge in order_edges:
             self.edges_from[edge.source].append(edge)
@@ -231,7 +231,7 @@ class _ComponentGraph:
         reachable = [1 << node for node in nodes]  # bit sets
         # Invariant: the sets of all nodes after this one in topological order are complete.
         for node in reversed(list(walk_topologically(successors, ranks=nodes))):
-            checkpoint()
+            check_deadline()
             for successor in successors[node]:
                 reachable[node] |= reachable[successor]
         return [edge for edge in self._list_edges(frozenset({RW})) if (reachable[edge.target] >> edge.source) & 1]
@@ -252,7 +252,7 @@ class _ComponentGraph:
                     arcs.append((2 * node + 1, 2 * edge.target))
         component_of: dict[int, int] = {}
         for number, component in enumerate(_find_components(arcs)):
-            checkpoint()
+            check_deadline()
             component_of.update(dict.fromkeys(component, number))
         rw_edges = self._list_edges(frozenset({RW}))
         return [edge for edge in rw_edges if component_of[2 * edge.source] == component_of[2 * edge.target + 1]]
@@ -312,7 +312,7 @@ class _ComponentGraph:
                     shortest = cycle
                     if len(cycle.links) == 2:  # no cycle is shorter
                         break
-        except TimeIsUp:
+        except DeadlineExceeded:
             if shortest is None:
                 raise
         return shortest
@@ -339,16 +339,16 @@ def find_weakest_cycles(members: Ints, edges: Edges, table: TransactionTable, st
     Args:
         members: The rows of the component, with its hubs and barriers.
         edges: The dependencies among them.
-        strength, order: What the requested level demands. Cycles that it allows are not reported.
+        strength, order: Those of the requested level. Cycles that it allows are not reported.
 
     Raises:
-        TimeIsUp: The time ran out before any cycle was found.
+        DeadlineExceeded: The time ran out before any cycle was found.
     """
     cycles: list[Cycle] = []
     try:
         for cycle in _walk_weakest_cycles(members, edges, table, strength, order):
             cycles.append(cycle)  # one by one, to keep them if the time runs out
-    except TimeIsUp:
+    except DeadlineExceeded:
         cycles = cycles or _find_any_cycle(members, edges, table, strength, order)
         if not cycles:
             raise
@@ -361,8 +361,8 @@ def _walk_weakest_cycles(
 ) -> Iterator[Cycle]:
     # A cycle that needs more order is reported only if it violates a lower strength than the cycles before it.
     strength_max = strength
-    for kept_order in range(order + 1):
-        graph = _ComponentGraph(members, edges, table, kept_order)
+    for required_order in range(order + 1):
+        graph = _ComponentGraph(members, edges, table, required_order)
         for tried_strength in NAMES:
             if tried_strength > strength_max:
                 break

@@ -11,7 +11,8 @@ a register is known if all its writers, except perhaps the first, read it before
 Unread appends come after all other versions, in any order. So each reader of the last version has an rw edge
 to each of them. Where that makes too many edges, they all lead through one extra node, a *hub*.
 
-Cost: O(n log n) for n steps. Source: Adya, "Weak Consistency", MIT 1999; Kingsbury and Alvaro, "Elle", VLDB 2020.
+Cost: O(n log n) for n micro-operations. Source: Adya, "Weak Consistency", MIT 1999; Kingsbury and Alvaro, "Elle", VLDB
+2020.
 """
 
 from __future__ import annotations
@@ -37,14 +38,14 @@ SO: Final = 4
 RT: Final = 5
 """Real time: the first ended before the second began."""
 FORCED: Final = 6
-"""An order of two writers that a weak level demands; see `weak`."""
+"""An order of two writers that a weak level requires; see `weak`."""
 WW_UNLESS_LOST: Final = 7
 """A ww edge that holds only at levels that forbid lost updates."""
 
-EDGES_PER_STEP_MAX: Final = 8
+EDGES_PER_MICRO_OP_MAX: Final = 8
 """A key gets a hub if direct edges would outnumber its last reads and unread appends by more than this factor."""
 
-# What the writer of a register had read there, if not a version that a step wrote.
+# Parent versions for a writer that read the initial value of the register, or did not read it.
 _READ_INITIAL: Final = -1
 _READ_NOTHING: Final = -2
 
@@ -52,11 +53,11 @@ _READ_NOTHING: Final = -2
 class Edges(NamedTuple):
     """Edges, as columns of shape (edges,). `kind` is uint8, and the others are int64.
 
-    If row 0 appends in step 1, and row 3 reads that in step 8, the edge is (0, 3, WR, 1, 8).
+    If row 0 appends in micro-op 1, and row 3 reads that in micro-op 8, the edge is (0, 3, WR, 1, 8).
 
     Attributes:
         source, target: Rows of the table, or hubs, which are numbered after the rows.
-        first, then: The steps of the source and of the target that cause the edge; -1 for a hub.
+        first, then: The micro-ops of the source and of the target that cause the edge; -1 for a hub.
     """
 
     source: Ints
@@ -67,9 +68,9 @@ class Edges(NamedTuple):
 
     @staticmethod
     def between(facts: Facts, kind: int, first: Ints, then: Ints) -> Edges:
-        """Build an edge for each pair of steps, unless both belong to one transaction."""
-        source = facts.table.step_txn[first].astype(np.int64)
-        target = facts.table.step_txn[then].astype(np.int64)
+        """Build an edge for each pair of micro-ops, unless both belong to one transaction."""
+        source = facts.table.micro_op_txn[first].astype(np.int64)
+        target = facts.table.micro_op_txn[then].astype(np.int64)
         edges = Edges(source=source, target=target, kind=np.full(len(first), kind, np.uint8), first=first, then=then)
         return edges.select(source != target)
 
@@ -92,7 +93,7 @@ class VersionOrder:
     """The order of the versions of each key, laid out as in `Facts`, but including registers.
 
     Attributes:
-        order: int64 (versions,), the steps that wrote them, key after key.
+        order: int64 (versions,), the micro-ops that wrote them, key after key.
         starts, lengths: int64 (keys,), each key's slice of `order`.
         is_known: bool (keys,), whether `order` holds all versions of the key except the unseen ones.
         unseen: Unread appends, one for each transaction and key. They follow all of `order`.
@@ -138,10 +139,10 @@ def order_versions(facts: Facts) -> VersionOrder:
 
 def _extend_lists(facts: Facts) -> VersionOrder:
     """If exactly one transaction read the last version of a list and appended to it, its append comes next."""
-    key_of = facts.table.step_key
+    key_of = facts.table.micro_op_key
     reads = facts.reads
-    read_keys = key_of[reads.step]
-    last_reads = reads.step[facts.is_list[read_keys] & (reads.depth == facts.lengths[read_keys])]
+    read_keys = key_of[reads.micro_op]
+    last_reads = reads.micro_op[facts.is_list[read_keys] & (reads.depth == facts.lengths[read_keys])]
     has_read_last = np.zeros(facts.group_count, bool)
     has_read_last[facts.group[last_reads]] = True
     updates = facts.unseen[has_read_last[facts.group[facts.unseen]]]
@@ -167,7 +168,7 @@ def list_register_versions(facts: Facts) -> Ints:
     """Return the last write to each register of each transaction that happened."""
     table = facts.table
     writes = facts.list_last_writes()
-    versions: Ints = writes[~facts.is_list[table.step_key[writes]] & facts.happened[table.step_txn[writes]]]
+    versions: Ints = writes[~facts.is_list[table.micro_op_key[writes]] & facts.happened[table.micro_op_txn[writes]]]
     return versions
 
 
@@ -175,14 +176,14 @@ def _group_register_writes(facts: Facts) -> dict[int, list[tuple[int, int]]]:
     """Return the versions of each written register, each with its *parent*: the version that its writer had read."""
     versions = list_register_versions(facts)
     version_read = np.full(facts.group_count, _READ_NOTHING)
-    version_read[facts.group[facts.reads.step]] = facts.reads.version
+    version_read[facts.group[facts.reads.micro_op]] = facts.reads.version
     parents = version_read[facts.group[versions]]
     is_written = parents >= 0
     # A read of an intermediate value counts as a read of its writer's last one.
     parents[is_written] = facts.last_write[facts.group[parents[is_written]]]
 
     by_key: dict[int, list[tuple[int, int]]] = {}
-    keys = facts.table.step_key[versions].tolist()
+    keys = facts.table.micro_op_key[versions].tolist()
     for key, version, parent in zip(keys, versions.tolist(), parents.tolist(), strict=True):
         by_key.setdefault(key, []).append((version, parent))
     return by_key
@@ -206,7 +207,7 @@ def _chain_versions(updates: list[tuple[int, int]]) -> list[int] | None:
 
 def find_dependencies(facts: Facts, versions: VersionOrder) -> tuple[Edges, int]:
     """Return all edges, and the number of hubs. Hubs are numbered after the transactions."""
-    key_of = facts.table.step_key
+    key_of = facts.table.micro_op_key
 
     # ww: consecutive versions of a list. A wr edge already connects a register's versions.
     earlier = versions.order[:-1]
@@ -216,7 +217,7 @@ def find_dependencies(facts: Facts, versions: VersionOrder) -> tuple[Edges, int]
 
     # wr: these hold even if the order of the key is unknown.
     is_written = facts.reads.version >= 0
-    wr = Edges.between(facts, WR, facts.reads.version[is_written], facts.reads.step[is_written])
+    wr = Edges.between(facts, WR, facts.reads.version[is_written], facts.reads.micro_op[is_written])
 
     # rw: from each read to the first version that it did not see.
     reads, seen_count = _count_versions_seen(facts, versions)
@@ -232,9 +233,11 @@ def find_dependencies(facts: Facts, versions: VersionOrder) -> tuple[Edges, int]
 
 def _count_versions_seen(facts: Facts, versions: VersionOrder) -> tuple[Ints, Ints]:
     """Return the reads whose version has a known place, and how many versions of the key are at or before it."""
-    key_of = facts.table.step_key
-    reads = facts.reads.step
-    position = np.full(len(key_of) + 1, -1)  # by step; the extra entry is for the initial state, whose version is -1
+    key_of = facts.table.micro_op_key
+    reads = facts.reads.micro_op
+    position = np.full(
+        len(key_of) + 1, -1
+    )  # by micro-op; the extra entry is for the initial state, whose version is -1
     position[versions.order] = np.arange(len(versions.order)) - versions.starts[key_of[versions.order]]
 
     version = facts.reads.version.copy()
@@ -247,7 +250,7 @@ def _count_versions_seen(facts: Facts, versions: VersionOrder) -> tuple[Ints, In
 
 def _link_last_writers(facts: Facts, versions: VersionOrder) -> list[Edges]:
     """Return the edges from the writer of the last version of each list to the unread appends."""
-    key_of = facts.table.step_key
+    key_of = facts.table.micro_op_key
     unseen = versions.unseen[versions.lengths[key_of[versions.unseen]] > 0]
     keys = key_of[unseen]
     last = versions.order[versions.starts[keys] + versions.lengths[keys] - 1]
@@ -260,7 +263,7 @@ def _link_last_writers(facts: Facts, versions: VersionOrder) -> list[Edges]:
 
 def _link_last_readers(facts: Facts, unseen: Ints, last_reads: Ints) -> tuple[list[Edges], int]:
     """Return the edges from the readers of each last version to the unread appends, and the hub count."""
-    key_of = facts.table.step_key
+    key_of = facts.table.micro_op_key
     has_unseen = np.zeros(facts.key_count, bool)
     has_unseen[key_of[unseen]] = True
     appends_by_key = _group_by_key(facts, unseen)
@@ -271,7 +274,7 @@ def _link_last_readers(facts: Facts, unseen: Ints, last_reads: Ints) -> tuple[li
     for key in sorted(reads_by_key):
         reads = reads_by_key[key]
         appends = appends_by_key[key]
-        if len(reads) * len(appends) <= EDGES_PER_STEP_MAX * (len(reads) + len(appends)):
+        if len(reads) * len(appends) <= EDGES_PER_MICRO_OP_MAX * (len(reads) + len(appends)):
             for reader, read in reads:
                 rows += [(reader, writer, RW, read, append) for writer, append in appends if writer != reader]
         elif _link_through_hub(rows, reads, appends, hub=len(facts.table) + hub_count):
@@ -282,13 +285,13 @@ def _link_last_readers(facts: Facts, unseen: Ints, last_reads: Ints) -> tuple[li
     return [edges.select(kind == RW), edges.select(kind == THROUGH)], hub_count
 
 
-def _group_by_key(facts: Facts, steps: Ints) -> dict[int, list[tuple[int, int]]]:
-    """Return the steps on each key as (row, step)."""
-    keys = facts.table.step_key[steps].tolist()
-    rows = facts.table.step_txn[steps].tolist()
+def _group_by_key(facts: Facts, micro_ops: Ints) -> dict[int, list[tuple[int, int]]]:
+    """Return the micro-ops on each key as (row, micro-op)."""
+    keys = facts.table.micro_op_key[micro_ops].tolist()
+    rows = facts.table.micro_op_txn[micro_ops].tolist()
     by_key: dict[int, list[tuple[int, int]]] = {}
-    for key, row, step in zip(keys, rows, steps.tolist(), strict=True):
-        by_key.setdefault(key, []).append((row, step))
+    for key, row, micro_op in zip(keys, rows, micro_ops.tolist(), strict=True):
+        by_key.setdefault(key, []).append((row, micro_op))
     return by_key
 
 
@@ -298,7 +301,7 @@ def _link_through_hub(
     """Add a linear number of edges to `rows` that lead from the readers to the writers. Return whether any uses `hub`.
 
     Args:
-        reads, appends: The steps on one key, as (row, step).
+        reads, appends: The micro-ops on one key, as (row, micro-op).
     """
     append_of = dict(appends)
     into_hub = [(reader, hub, RW, read, -1) for reader, read in reads if reader not in append_of]

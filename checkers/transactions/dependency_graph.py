@@ -12,7 +12,7 @@ from typing import Final
 
 import numpy as np
 
-from splitbrain.base.deadline import TimeIsUp, checkpoint
+from splitbrain.base.deadline import DeadlineExceeded, check_deadline
 from splitbrain.checkers.transactions.cycles import Cycle, find_weakest_cycles
 from splitbrain.checkers.transactions.dependencies import Edges
 from splitbrain.checkers.transactions.graph_arrays import (
@@ -93,10 +93,10 @@ class DependencyGraph:
         try:
             for members in components:
                 if cycles:
-                    checkpoint()
+                    check_deadline()
                 edges = self._select_edges(members)
                 cycles += find_weakest_cycles(members, edges, self.table, level.strength, level.order)
-        except TimeIsUp:
+        except DeadlineExceeded:
             if not cycles:
                 raise
         return cycles

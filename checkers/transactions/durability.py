@@ -1,4 +1,4 @@
-"""Durability of transactions: what a committed transaction appended is in a final read of its list.
+"""Durability of transactions: every committed append appears in a final read of its list.
 
 Most isolation levels say nothing about real time. Even a store that discards every write is read committed.
 
@@ -7,7 +7,7 @@ Most isolation levels say nothing about real time. Even a store that discards ev
 
 A follower may be stale. So an append is lost only if every node that serves final reads has responded for its list.
 
-Cost: one pass over the steps and the elements of the final reads.
+Cost: one pass over the micro-ops and the elements of the final reads.
 
 Limitations: registers are not checked. A system that is still catching up on all nodes looks like one that lost
 appends.
@@ -19,7 +19,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from splitbrain.base.deadline import with_checkpoints
+from splitbrain.base.deadline import with_deadline_checks
 from splitbrain.checkers.certificates.durable_appends import verify_durable_appends
 from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.json_values import Token, to_token
@@ -66,7 +66,7 @@ class DurableAppends:
         appends = 0
         undecided = 0
         lost = []
-        for invoke, completion, key, element in _walk_steps(history, "append"):
+        for invoke, completion, key, element in _walk_micro_ops(history, "append"):
             final = final_reads.get(to_token(key))
             if final is None or completion > start:
                 continue
@@ -107,7 +107,7 @@ class _FinalListReads:
 
 def _collect_final_reads(history: History, start: int) -> dict[Token, _FinalListReads]:
     final_reads: dict[Token, _FinalListReads] = {}
-    for invoke, completion, key, elements in _walk_steps(history, "r"):
+    for invoke, completion, key, elements in _walk_micro_ops(history, "r"):
         if invoke > start and isinstance(elements, list | None):
             final = final_reads.setdefault(to_token(key), _FinalListReads(key))
             final.elements.update(map(to_token, elements or ()))
@@ -116,16 +116,16 @@ def _collect_final_reads(history: History, start: int) -> dict[Token, _FinalList
     return final_reads
 
 
-def _walk_steps(history: History, f: str) -> Iterator[tuple[int, int, Any, Any]]:
-    """For each step `f` of a committed transaction: the indices of its two events, its key, and its value."""
+def _walk_micro_ops(history: History, f: str) -> Iterator[tuple[int, int, Any, Any]]:
+    """For each micro-op `f` of a committed transaction: the indices of its two events, its key, and its value."""
     operations = history.operations
     committed = operations.status == OK
     invocations = operations.invoke[committed].tolist()
     completions = operations.completion[committed].tolist()
-    for invoke, completion in with_checkpoints(zip(invocations, completions, strict=True)):
-        for step in history.events[completion].value:
-            if step[0] == f:
-                yield invoke, completion, step[1], step[2]
+    for invoke, completion in with_deadline_checks(zip(invocations, completions, strict=True)):
+        for micro_op in history.events[completion].value:
+            if micro_op[0] == f:
+                yield invoke, completion, micro_op[1], micro_op[2]
 
 
 def _describe_loss(key: Any, element: Any, append: int, read: int) -> Anomaly:

@@ -134,7 +134,7 @@ def sort_components(source: Ints, target: Ints, times: Ints) -> tuple[Ints, list
     # From here on, a node is named by its position in the guess.
     source = position[source]
     target = position[target]
-    piece = _cut_into_pieces(source, target, len(guess))
+    piece = _split_into_pieces(source, target, len(guess))
     is_inside = (piece[source] == piece[target]) & (source != target)
 
     reversed_order: list[int] = []
@@ -151,7 +151,7 @@ def sort_components(source: Ints, target: Ints, times: Ints) -> tuple[Ints, list
     return order, cyclic
 
 
-def _cut_into_pieces(source: Ints, target: Ints, node_count: int) -> Ints:
+def _split_into_pieces(source: Ints, target: Ints, node_count: int) -> Ints:
     """Split the nodes 0, 1, … into pieces wherever no backward edge crosses. No component spans two pieces.
 
     With the backward edges 2 → 0 and 5 → 4:

@@ -24,7 +24,7 @@ from typing import Final, Literal
 
 import numpy as np
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.checkers.transactions.possible_writers import INITIAL, RegisterProblem
 from splitbrain.checkers.transactions.precedence import ContradictionError, Precedence
 from splitbrain.checkers.transactions.table import Ints
@@ -32,8 +32,8 @@ from splitbrain.checkers.transactions.table import Ints
 PASSES_MAX: Final = 60
 """Stopping before the fixpoint is safe. It only leaves more to the search."""
 
-Sight = Literal["nothing", "session", "everything"]
-"""Which of its predecessors a read certainly sees."""
+VisibilityScope = Literal["nothing", "session", "everything"]
+"""The predecessors that are certainly visible to a read."""
 
 
 class ImpossibleError(Exception):
@@ -93,7 +93,7 @@ class Inference:
     """Applies the rules. It adds arcs to `precedence`, and removes possible writers from `problem`.
 
     Args:
-        visibility: What each transaction sees, for causal consistency and parallel snapshot isolation. Without it, a
+        visibility: The visibility relation, for causal consistency and parallel snapshot isolation. Without it, a
             read that sees "everything" sees all that precedes it.
 
     Attributes:
@@ -102,12 +102,12 @@ class Inference:
     """
 
     def __init__(
-        self, problem: RegisterProblem, precedence: Precedence, visibility: Precedence | None, sight: Sight
+        self, problem: RegisterProblem, precedence: Precedence, visibility: Precedence | None, scope: VisibilityScope
     ) -> None:
         self.problem = problem
         self.precedence = precedence
         self._visibility = visibility
-        self._sight = sight
+        self._scope = scope
         self._writers = WritersByChain(problem, precedence)
         self._new_arc_count = 0
         read_count = len(problem.read_txn)
@@ -127,20 +127,21 @@ class Inference:
             ImpossibleError: The history violates the level.
         """
         try:
-            # Invariant: every valid order has all arcs so far, and takes each read's writer from its remaining options.
+            # Invariant: every valid order has all arcs so far, and takes each read's writer from its remaining
+            # candidates.
             for _ in range(PASSES_MAX):
-                checkpoint()
+                check_deadline()
                 self._new_arc_count = 0
                 newly_settled = self._settle_reads()
                 self.precedence.propagate()
                 if self._visibility is not None:
                     self._visibility.propagate()
                 self._order_earlier_writers(newly_settled)
-                if self._visibility is None and self._sight == "everything":
+                if self._visibility is None and self._scope == "everything":
                     self._order_later_writers()
                 if self.precedence.is_split:
                     self._separate_writers()
-                has_dropped = self._drop_options()
+                has_dropped = self._prune_candidates()
                 if not has_dropped and not self._new_arc_count:
                     return
             self.precedence.propagate()
@@ -162,13 +163,13 @@ class Inference:
     def _settle_reads(self) -> Ints:
         """Apply rule 1. Return the reads that now have only one possible writer."""
         problem = self.problem
-        option_count = np.bincount(problem.option_read, minlength=len(problem.read_txn))
-        if (option_count == 0).any():
-            raise ImpossibleError(np.unique(problem.read_txn[option_count == 0]))
-        newly_settled = np.flatnonzero((option_count == 1) & ~self.is_settled)
+        candidate_count = np.bincount(problem.candidate_read, minlength=len(problem.read_txn))
+        if (candidate_count == 0).any():
+            raise ImpossibleError(np.unique(problem.read_txn[candidate_count == 0]))
+        newly_settled = np.flatnonzero((candidate_count == 1) & ~self.is_settled)
         self.is_settled[newly_settled] = True
-        only_options = np.flatnonzero(option_count[problem.option_read] == 1)
-        self.writer[problem.option_read[only_options]] = problem.option_writer[only_options]
+        only_candidates = np.flatnonzero(candidate_count[problem.candidate_read] == 1)
+        self.writer[problem.candidate_read[only_candidates]] = problem.candidate_writer[only_candidates]
 
         reads = newly_settled[self.writer[newly_settled] != INITIAL]
         sources = self.precedence.commits(self.writer[reads])
@@ -182,10 +183,10 @@ class Inference:
         """Find the last visible writer for each read and chain. Return the reads and chains where it changed."""
         problem = self.problem
         chains = self.precedence.chains
-        if self._sight == "nothing":
+        if self._scope == "nothing":
             nothing = np.zeros(0, np.int64)
             return nothing, nothing
-        if self._sight == "session":
+        if self._scope == "session":
             seen_count = np.zeros_like(self._seen_count)
         else:
             clocks = self._visibility or self.precedence
@@ -241,15 +242,15 @@ class Inference:
             applies = (other >= 0) & (other != problem.read_txn[reads])
             self._add_arcs(problem.read_txn[reads[applies]], precedence.commits(other[applies]))
 
-    def _drop_options(self) -> bool:
+    def _prune_candidates(self) -> bool:
         """Apply rule 4. Return whether it ruled out a writer."""
         problem = self.problem
         precedence = self.precedence
-        options = np.flatnonzero(~self.is_settled[problem.option_read])
-        if not len(options):
+        candidates = np.flatnonzero(~self.is_settled[problem.candidate_read])
+        if not len(candidates):
             return False
-        reads = problem.option_read[options]
-        writer = problem.option_writer[options]
+        reads = problem.candidate_read[candidates]
+        writer = problem.candidate_writer[candidates]
         is_initial = writer == INITIAL
         commit = precedence.commits(np.maximum(writer, 0))  # meaningless for the initial state, and masked below
         is_ruled_out = ~is_initial & precedence.precedes(problem.read_txn[reads], commit)
@@ -263,10 +264,10 @@ class Inference:
         if not is_ruled_out.any():
             return False
 
-        is_kept = np.ones(len(problem.option_read), bool)
-        is_kept[options[is_ruled_out]] = False
-        problem.option_read = problem.option_read[is_kept]
-        problem.option_writer = problem.option_writer[is_kept]
+        is_kept = np.ones(len(problem.candidate_read), bool)
+        is_kept[candidates[is_ruled_out]] = False
+        problem.candidate_read = problem.candidate_read[is_kept]
+        problem.candidate_writer = problem.candidate_writer[is_kept]
         return True
 
     def _separate_writers(self) -> None:

@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from itertools import product
 from typing import Any, Final
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.checkers.certificates.invariants import verify_long_fork
 from splitbrain.checkers.core.calls import Call, iterate_calls
 from splitbrain.checkers.core.json_values import to_token
@@ -32,7 +32,7 @@ from splitbrain.checkers.core.wording import format_value
 from splitbrain.history import History
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
-Step = Sequence[Any]
+MicroOp = Sequence[Any]
 
 KINDS: Final = (
     AnomalyKind(
@@ -60,19 +60,19 @@ class LongFork:
     verify = staticmethod(verify_long_fork)
 
     def check(self, history: History, budget: Budget) -> Verdict:
-        reads: list[tuple[Call, list[Step]]] = []  # acknowledged transactions, each with its reading steps
+        reads: list[tuple[Call, list[MicroOp]]] = []  # acknowledged transactions, each with its reading micro-ops
         write_counts = Counter[Hashable]()
         values_shown: dict[Hashable, set[Hashable]] = {}
         for call in iterate_calls(history):
-            steps = _list_steps(call)
-            for f, key, value in steps:
+            micro_ops = _list_micro_ops(call)
+            for f, key, value in micro_ops:
                 if f in ("w", "append"):
                     write_counts[to_token(key)] += 1
                 elif value is not None:
                     values_shown.setdefault(to_token(key), set()).add(to_token(value))
-            read_steps = [step for step in steps if step[0] == "r"]
-            if call.ok and read_steps:
-                reads.append((call, read_steps))
+            read_micro_ops = [micro_op for micro_op in micro_ops if micro_op[0] == "r"]
+            if call.ok and read_micro_ops:
+                reads.append((call, read_micro_ops))
         counts = {"reads": len(reads)}
 
         rewritten = [key for key, count in write_counts.items() if count > 1]
@@ -86,24 +86,24 @@ class LongFork:
         return build_verdict(self.info.name, list(_find_forks(reads)), counts, summary, why_inconclusive)
 
 
-def _list_steps(call: Call) -> list[Step]:
-    """Return the steps [function, key, value] of a transaction that did not fail. Skip malformed ones."""
+def _list_micro_ops(call: Call) -> list[MicroOp]:
+    """Return the micro-ops [function, key, value] of a transaction that did not fail. Skip malformed ones."""
     if not call.ok and not call.indeterminate:
         return []
-    steps = call.result if call.ok else call.argument
-    if not isinstance(steps, list | tuple):
+    micro_ops = call.result if call.ok else call.argument
+    if not isinstance(micro_ops, list | tuple):
         return []
-    return [step for step in steps if isinstance(step, list | tuple) and len(step) == 3]
+    return [micro_op for micro_op in micro_ops if isinstance(micro_op, list | tuple) and len(micro_op) == 3]
 
 
-def _find_forks(reads: Sequence[tuple[Call, list[Step]]]) -> Iterator[Anomaly]:
+def _find_forks(reads: Sequence[tuple[Call, list[MicroOp]]]) -> Iterator[Anomaly]:
     """Yield at most one anomaly for each pair of keys."""
     first_reads: dict[tuple[Hashable, Hashable], Call] = {}  # by (key seen written, key seen not yet written)
     reported: set[tuple[Hashable, Hashable]] = set()
-    for read, steps in reads:
-        checkpoint()
-        written_keys = [key for _, key, value in steps if value is not None]
-        unwritten_keys = [key for _, key, value in steps if value is None]
+    for read, micro_ops in reads:
+        check_deadline()
+        written_keys = [key for _, key, value in micro_ops if value is not None]
+        unwritten_keys = [key for _, key, value in micro_ops if value is None]
         for written, unwritten in product(written_keys, unwritten_keys):
             pair = (to_token(written), to_token(unwritten))
             opposite_pair = pair[::-1]

@@ -18,7 +18,7 @@ from bisect import bisect_right
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.symptoms import ROWS_MAX, read_call
 from splitbrain.history import History, Operations
@@ -60,7 +60,7 @@ class _ListAppend(NamedTuple):
 
 @dataclass
 class _ListHistory:
-    """What successful transactions did with one list.
+    """The acknowledged reads and appends of one list.
 
     Attributes:
         reads: The transactions that read it, in the order of their invocations.
@@ -81,40 +81,40 @@ def find_missing_appends(history: History, _verdict: Verdict) -> list[Symptom]:
     lists = _collect_lists(operations)
     if lists is None:
         return []
-    gone = []
+    lost = []
     missed = []
     for list_history in lists:
         for append in list_history.appends:
             reads = _find_reads_without(list_history, append)
             if len(reads) >= READS_MIN:
-                gone.append(_make_case(list_history.key, append, reads))
+                lost.append(_make_case(list_history.key, append, reads))
             elif reads:
                 missed.append(_make_case(list_history.key, append, reads))
 
     total = sum(len(list_history.appends) for list_history in lists)
     symptoms = []
-    if gone:
-        symptoms.append(_make_symptom(LOST_APPEND, gone, total, state="gone"))
+    if lost:
+        symptoms.append(_make_symptom(LOST_APPEND, lost, total, state="gone"))
     if missed:
         # A client that missed its own append ranks above another client's miss, but below a loss.
-        yields_to = "" if gone else "missed-own-write"
+        yields_to = "" if lost else "missed-own-write"
         symptoms.append(_make_symptom(MISSED_APPEND, missed, total, state="missing", yields_to=yields_to))
     return symptoms
 
 
 def _collect_lists(operations: Operations) -> list[_ListHistory] | None:
-    """Sort the steps of all transactions by list; None if a step is not about a list, or the reads are too long."""
+    """Sort the micro-ops of all transactions by list; None if one is not on a list, or the reads are too long."""
     lists: dict[Any, _ListHistory] = {}
     element_count = 0
     for row in range(len(operations)):
-        checkpoint()
+        check_deadline()
         call = read_call(operations, row)
         if call.f != "txn" or not call.ok or not isinstance(call.result, list):
             continue
-        for step in call.result:
-            if not isinstance(step, list) or len(step) != 3 or step[0] not in ("r", "append"):
+        for micro_op in call.result:
+            if not isinstance(micro_op, list) or len(micro_op) != 3 or micro_op[0] not in ("r", "append"):
                 return None
-            f, key, value = step
+            f, key, value = micro_op
             list_history = lists.setdefault(Interner.token(key), _ListHistory(key))
             if f == "append":
                 list_history.appends.append(_ListAppend(Interner.token(value), value, call))

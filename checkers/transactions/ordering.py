@@ -2,7 +2,7 @@
 
 It searches for an order of all transactions in which every read sees the value that it returned:
 
-1. Sort the nodes topologically by what `inference` knows.
+1. Sort the nodes topologically by the arcs from `inference`.
 2. Replay the history in that order. If every read sees its value, the order is the proof.
 3. Add clauses for each read that sees another value, solve them (`conditions`), adjust the order, and go to 2.
 
@@ -19,14 +19,14 @@ from typing import Final
 import numpy as np
 
 from splitbrain.checkers.transactions.clause_learning import Arc
-from splitbrain.checkers.transactions.conditions import Conditions, OpenConditionsError, Statement
+from splitbrain.checkers.transactions.conditions import Conditions, SearchLimitError, Statement
 from splitbrain.checkers.transactions.inference import Inference
 from splitbrain.checkers.transactions.possible_writers import INITIAL
 from splitbrain.checkers.transactions.precedence import Precedence
 from splitbrain.checkers.transactions.table import Ints
 
-WRITTEN_OUT_MAX: Final = 2_000
-"""A read with at most this many clauses gets them all at once; others get only those that an order violates."""
+EAGER_CLAUSES_MAX: Final = 2_000
+"""A read with at most this many clauses gets them all eagerly; others get only those that an order violates."""
 BETWEEN_MAX: Final = 6
 """Of the writes that lie between such a read and its writer, only this many get a clause in one round."""
 ROUNDS_MAX: Final = 500
@@ -103,8 +103,8 @@ class LazyClauseSearch:
         self.conditions = Conditions(self._precedence, seconds_left, steps_max)
         self.order = AdjustableOrder(self._precedence, np.tile(problem.invoke, self._precedence.nodes_per_txn))
 
-        # The options of read r are those from `_first_option[r]` up to `_first_option[r + 1]`.
-        self._first_option = np.searchsorted(problem.option_read, np.arange(len(problem.read_txn) + 1))
+        # The candidates of read r are those from `_first_candidate[r]` up to `_first_candidate[r + 1]`.
+        self._first_candidate = np.searchsorted(problem.candidate_read, np.arange(len(problem.read_txn) + 1))
         self._writes_by_key = np.argsort(problem.write_key, kind="stable")
         self._sorted_keys = problem.write_key[self._writes_by_key]
         self._declared_reads: list[int] = []  # those whose choice of a writer is among the conditions
@@ -121,7 +121,7 @@ class LazyClauseSearch:
 
         Raises:
             UnsolvableError: No such order exists.
-            OpenConditionsError: The search ran out of time, steps or rounds.
+            SearchLimitError: The search ran out of time, steps or rounds.
         """
         # Invariant: every valid order satisfies all conditions so far. So if they have no solution, there is none.
         for _ in range(ROUNDS_MAX):
@@ -137,18 +137,18 @@ class LazyClauseSearch:
             self.order.respect(self.conditions.list_true_arcs())
             self._chosen = set()
             for read in self._declared_reads:
-                for writer in self._list_options(read):
+                for writer in self._list_candidates(read):
                     if self.conditions.is_true(("from", read, writer)):
                         self._chosen.add((read, writer))
-        raise self._make_open_error()
+        raise self._make_limit_error()
 
-    def _make_open_error(self) -> OpenConditionsError:
-        return OpenConditionsError(self.conditions.describe_open(range(len(self.conditions))))
+    def _make_limit_error(self) -> SearchLimitError:
+        return SearchLimitError(self.conditions.describe_unsolved(range(len(self.conditions))))
 
     # ── the replay ───────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _replay(self) -> None:
-        """Replay the history in the current order, and add clauses for everything that goes wrong."""
+        """Replay the history in the current order, and add clauses for each violation."""
         problem = self.problem
         place = self.order.place
         # Sort the writes by key, and then by the place of their commit.
@@ -167,7 +167,7 @@ class LazyClauseSearch:
         for read in np.flatnonzero(seen_value != problem.read_value).tolist():
             self._constrain_read(read)
             if self.conditions.is_exhausted():  # without real time, each read can add thousands of clauses
-                raise self._make_open_error()
+                raise self._make_limit_error()
 
         if self._precedence.is_split:
             # Under snapshot isolation, each writer of a key must start after the one before it has committed.
@@ -178,43 +178,43 @@ class LazyClauseSearch:
             for first, second in zip(earlier[overlaps].tolist(), later[overlaps].tolist(), strict=True):
                 self._forbid_overlap(first, second)
 
-    def _list_options(self, read: int) -> list[int]:
+    def _list_candidates(self, read: int) -> list[int]:
         """Return the possible writers of a read."""
-        start = self._first_option[read]
-        stop = self._first_option[read + 1]
-        writers: list[int] = self.problem.option_writer[start:stop].tolist()
+        start = self._first_candidate[read]
+        stop = self._first_candidate[read + 1]
+        writers: list[int] = self.problem.candidate_writer[start:stop].tolist()
         return writers
 
-    def _list_rivals(self, read: int) -> Ints:
+    def _list_other_writers(self, read: int) -> Ints:
         """Return the other transactions that left another value at the key of a read."""
         problem = self.problem
         key = problem.read_key[read]
         start, stop = np.searchsorted(self._sorted_keys, [key, key + 1])
         writes = self._writes_by_key[start:stop]
         writers = problem.write_txn[writes[problem.write_value[writes] != problem.read_value[read]]]
-        rivals: Ints = writers[writers != problem.read_txn[read]]
-        return rivals
+        other_writers: Ints = writers[writers != problem.read_txn[read]]
+        return other_writers
 
     # ── clauses ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _constrain_read(self, read: int) -> None:
         """Add the clauses of a read: it has a writer, and no write of another value lies between them."""
-        options = self._list_options(read)
-        rivals = self._list_rivals(read)
+        candidates = self._list_candidates(read)
+        other_writers = self._list_other_writers(read)
         is_new = not self._is_declared[read]
         self._declare_read(read)
-        if is_new and len(options) * len(rivals) <= WRITTEN_OUT_MAX:
-            for writer in options:
-                self._forbid_between(read, writer, rivals)
+        if is_new and len(candidates) * len(other_writers) <= EAGER_CLAUSES_MAX:
+            for writer in candidates:
+                self._forbid_between(read, writer, other_writers)
             return
 
         place = self.order.place
-        rival_places = place[self._precedence.commits(rivals)]
-        precedes_read = (rival_places < place[self.problem.read_txn[read]]) & self.happened[rivals]
-        for writer in options:
+        other_places = place[self._precedence.commits(other_writers)]
+        precedes_read = (other_places < place[self.problem.read_txn[read]]) & self.happened[other_writers]
+        for writer in candidates:
             if self._chosen and (read, writer) not in self._chosen:
                 continue
-            between = rivals[precedes_read & (rival_places > self._get_commit_place(writer))]
+            between = other_writers[precedes_read & (other_places > self._get_commit_place(writer))]
             if len(between) > BETWEEN_MAX:
                 half = BETWEEN_MAX // 2
                 between = np.concatenate([between[:half], between[-half:]])
@@ -226,31 +226,31 @@ class LazyClauseSearch:
             return
         self._is_declared[read] = True
         self._declared_reads.append(read)
-        options = self._list_options(read)
+        candidates = self._list_candidates(read)
         reader = int(self.problem.read_txn[read])
-        self.conditions.add([self._reads_from(read, writer) for writer in options], read)
-        for writer in options:
+        self.conditions.add([self._reads_from(read, writer) for writer in candidates], read)
+        for writer in candidates:
             if writer == INITIAL:
                 continue
             self._require(read, writer, [self._precedes(self._precedence.commit_of(writer), reader)])
             if not self._certainly_happened[writer]:
                 self._require(read, writer, [self._has_happened(writer)])
 
-    def _forbid_between(self, read: int, writer: int, rivals: Ints) -> None:
-        """Require that none of `rivals` lies between `writer` and the read, if the read chooses that writer."""
+    def _forbid_between(self, read: int, writer: int, other_writers: Ints) -> None:
+        """Require that none of `other_writers` lies between `writer` and the read, if the read chooses that writer."""
         precedence = self._precedence
         reader = int(self.problem.read_txn[read])
         writer_commit = precedence.commit_of(writer)  # unused for the initial state
-        rival_commits = precedence.commits(rivals)
-        is_outside = precedence.precedes(np.full(len(rivals), reader), rival_commits)
+        other_commits = precedence.commits(other_writers)
+        is_outside = precedence.precedes(np.full(len(other_writers), reader), other_commits)
         if writer != INITIAL:
-            is_outside |= precedence.precedes(rival_commits, np.full(len(rivals), writer_commit))
-        for rival in rivals[~is_outside].tolist():
-            rival_commit = precedence.commit_of(rival)
-            literals = [self._precedes(reader, rival_commit)]
+            is_outside |= precedence.precedes(other_commits, np.full(len(other_writers), writer_commit))
+        for other_writer in other_writers[~is_outside].tolist():
+            other_commit = precedence.commit_of(other_writer)
+            literals = [self._precedes(reader, other_commit)]
             if writer != INITIAL:
-                literals.append(self._precedes(rival_commit, writer_commit))
-            literals += self._list_not_happened(rival)
+                literals.append(self._precedes(other_commit, writer_commit))
+            literals += self._list_not_happened(other_writer)
             self._require(read, writer, literals)
 
     def _forbid_overlap(self, first: int, second: int) -> None:
@@ -283,7 +283,7 @@ class LazyClauseSearch:
             return None
         return self.conditions.number(("arc", source, target))
 
-    # ── what is true in the current order ────────────────────────────────────────────────────────────────────────────
+    # ── truth values in the current order ────────────────────────────────────────────────────────────────────────────
 
     def _holds(self, statement: Statement) -> bool:
         kind, first, second = statement
@@ -303,7 +303,7 @@ class LazyClauseSearch:
         reader_place = int(self.order.place[self.problem.read_txn[read]])
         nearest = NO_WRITER
         nearest_place = -2  # even before the initial state
-        for writer in self._list_options(read):
+        for writer in self._list_candidates(read):
             place = self._get_commit_place(writer)
             if nearest_place < place < reader_place and (writer == INITIAL or self.happened[writer]):
                 nearest = writer

@@ -20,20 +20,20 @@ from splitbrain.history.operations import FAIL
 def allow_phantoms(facts: Facts) -> TransactionTable:
     """Return the table without the absences that some committed state explains. The table must have scans."""
     table = facts.table
-    txns = table.step_txn.tolist()
-    keys = table.step_key.tolist()
-    values = table.step_value.tolist()
+    txns = table.micro_op_txn.tolist()
+    keys = table.micro_op_key.tolist()
+    values = table.micro_op_value.tolist()
     writers = defaultdict[tuple[int, int], list[int]](list)  # by key and value
-    for step in facts.list_last_writes().tolist():
-        if facts.step_status[step] != FAIL:
-            writers[keys[step], values[step]].append(txns[step])
+    for micro_op in facts.list_last_writes().tolist():
+        if facts.micro_op_status[micro_op] != FAIL:
+            writers[keys[micro_op], values[micro_op]].append(txns[micro_op])
 
     is_kept = np.ones(len(txns), bool)
-    external_reads = np.flatnonzero((table.step_f == READ) & (facts.own_writes_before == 0))
-    for step in filter(table.is_absence, external_reads.tolist()):
-        is_initial = values[step] == facts.initial_code[keys[step]]
-        is_left_by_another = any(txn != txns[step] for txn in writers[keys[step], values[step]])
+    external_reads = np.flatnonzero((table.micro_op_f == READ) & (facts.own_writes_before == 0))
+    for micro_op in filter(table.is_absence, external_reads.tolist()):
+        is_initial = values[micro_op] == facts.initial_code[keys[micro_op]]
+        is_left_by_another = any(txn != txns[micro_op] for txn in writers[keys[micro_op], values[micro_op]])
         if is_initial or is_left_by_another:
-            is_kept[step] = False
-    step_columns = {name: column[is_kept] for name, column in vars(table).items() if name.startswith("step_")}
-    return replace(table, **step_columns)
+            is_kept[micro_op] = False
+    micro_op_columns = {name: column[is_kept] for name, column in vars(table).items() if name.startswith("micro_op_")}
+    return replace(table, **micro_op_columns)

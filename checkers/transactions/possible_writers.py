@@ -4,7 +4,7 @@ A read of a register returns the value of the last write before it. If several t
 each of them is a possible writer. So is the initial state, if it has that value.
 
 Real time rules out most of them: those that began after the read ended, and those that were certainly overwritten
-before it began. Cost: O(n log n) for n steps, plus sorting the pairs of a read and a possible writer.
+before it began. Cost: O(n log n) for n micro-operations, plus sorting the pairs of a read and a possible writer.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ from splitbrain.verdicts.guarantees import COMMITTED, MONOTONIC, REAL_TIME, Leve
 
 INITIAL: Final = -1
 """Stands for the initial state in a column of writers."""
-OPTIONS_MAX: Final = 30_000_000
-"""An *option* is a pair of a read and one of its possible writers."""
+CANDIDATES_MAX: Final = 30_000_000
+"""A *candidate* is a pair of a read and one of its possible writers."""
 
 
 class TooManyWritersError(Exception):
@@ -36,19 +36,19 @@ class RegisterProblem:
 
     If transactions 0 and 1 both write x = 5, and transaction 2 reads that:
 
-        write_txn    [0, 1]      read_txn    [2]      option_read    [0, 0]
-        write_key    [0, 0]      read_key    [0]      option_writer  [0, 1]
+        write_txn    [0, 1]      read_txn    [2]      candidate_read    [0, 0]
+        write_key    [0, 0]      read_key    [0]      candidate_writer  [0, 1]
         write_value  [5, 5]      read_value  [5]
 
     Attributes:
         rows: (transactions,), rows of the table, ascending. The other columns name a transaction by its index here.
         invoke, response: (transactions,), event indices. The response of an indeterminate transaction is NEVER.
         session, ok: (transactions,), the session's code, and whether the transaction was acknowledged.
-        read_txn, read_key, read_value, read_step: (reads,), those before any own write of the key, sorted by key.
-        read_place: (reads,), the position of the step in its transaction. All reads of one scan share it.
+        read_txn, read_key, read_value, read_micro_op: (reads,), those before any own write of the key, sorted by key.
+        read_place: (reads,), the position of the micro-op in its transaction. All reads of one scan share it.
         write_txn, write_key, write_value: (writes,), the last write of each transaction to each key.
         initial: (keys,), the code of each key's initial value.
-        option_read, option_writer: (options,), each read with each of its possible writers, sorted by read.
+        candidate_read, candidate_writer: (options,), each read with each of its possible writers, sorted by read.
     """
 
     rows: Ints
@@ -59,14 +59,14 @@ class RegisterProblem:
     read_txn: Ints
     read_key: Ints
     read_value: Ints
-    read_step: Ints
+    read_micro_op: Ints
     read_place: Ints
     write_txn: Ints
     write_key: Ints
     write_value: Ints
     initial: Ints
-    option_read: Ints = field(default_factory=lambda: np.zeros(0, np.int64))
-    option_writer: Ints = field(default_factory=lambda: np.zeros(0, np.int64))
+    candidate_read: Ints = field(default_factory=lambda: np.zeros(0, np.int64))
+    candidate_writer: Ints = field(default_factory=lambda: np.zeros(0, np.int64))
 
     def __len__(self) -> int:
         return len(self.rows)
@@ -101,25 +101,25 @@ class RegisterProblem:
             read_txn=renumbered[self.read_txn[reads]],
             read_key=self.read_key[reads],
             read_value=self.read_value[reads],
-            read_step=self.read_step[reads],
+            read_micro_op=self.read_micro_op[reads],
             read_place=self.read_place[reads],
             write_txn=renumbered[self.write_txn[writes]],
             write_key=self.write_key[writes],
             write_value=self.write_value[writes],
             initial=self.initial,
         )
-        part.find_options(level)
+        part.find_candidates(level)
         return part
 
-    def find_options(self, level: Level) -> None:
+    def find_candidates(self, level: Level) -> None:
         """Fill in the possible writers.
 
         Raises:
-            TooManyWritersError: The reads have more than OPTIONS_MAX possible writers in total.
+            TooManyWritersError: The reads have more than CANDIDATES_MAX possible writers in total.
         """
         if level.strength == COMMITTED:
             return  # any writer suffices there, so `committed` needs no list of them
-        keeps_real_time = level.order == REAL_TIME
+        respects_real_time = level.order == REAL_TIME
         # One number for each key and value, so that a binary search finds the writes that match a read.
         values, ranks = np.unique(np.concatenate([self.write_value, self.read_value]), return_inverse=True)
         write_code = self.write_key * len(values) + ranks[: len(self.write_value)]
@@ -132,8 +132,8 @@ class RegisterProblem:
         for is_acknowledged in (True, False):
             writes = np.flatnonzero(self.ok[self.write_txn] == is_acknowledged)
             writes = writes[np.lexsort((self.response[self.write_txn[writes]], write_code[writes]))]
-            # The options of read r are writes[low[r] : high[r]].
-            if is_acknowledged and keeps_real_time:
+            # The candidates of read r are writes[low[r] : high[r]].
+            if is_acknowledged and respects_real_time:
                 overwritten_at = self._find_latest_overwrites()
                 may_be_initial &= overwritten_at < 0
                 low, high = self._bound_by_time(writes, write_code[writes], read_code, overwritten_at)
@@ -142,7 +142,7 @@ class RegisterProblem:
                 high = np.searchsorted(write_code[writes], read_code, side="right")
             counts = np.maximum(high - low, 0)
             total = int(counts.sum())
-            if total > OPTIONS_MAX:
+            if total > CANDIDATES_MAX:
                 raise TooManyWritersError(f"{len(self.read_txn):,} reads have {total:,} possible writers")
             read_parts.append(np.repeat(np.arange(len(counts)), counts))
             writer_parts.append(self.write_txn[writes[concat_ranges(low, counts)]])
@@ -151,13 +151,13 @@ class RegisterProblem:
         writers = np.concatenate([*writer_parts, np.full(len(initial_reads), INITIAL)])
 
         is_possible = writers != self.read_txn[reads]
-        if keeps_real_time:
+        if respects_real_time:
             is_possible &= (writers == INITIAL) | (self.invoke[writers] < self.response[self.read_txn[reads]])
         reads = reads[is_possible]
         writers = writers[is_possible]
         by_read = np.lexsort((writers, reads))
-        self.option_read = reads[by_read]
-        self.option_writer = writers[by_read]
+        self.candidate_read = reads[by_read]
+        self.candidate_writer = writers[by_read]
 
     def _find_latest_overwrites(self) -> Ints:
         """For each read, return the latest start among the writers of its key that ended before it began, or -1.
@@ -203,7 +203,7 @@ def build_problem(facts: Facts, level: Level) -> RegisterProblem:
     """Collect all reads and writes of registers, and find the possible writers at a level.
 
     Raises:
-        TooManyWritersError: The reads have more than OPTIONS_MAX possible writers in total.
+        TooManyWritersError: The reads have more than CANDIDATES_MAX possible writers in total.
     """
     table = facts.table
     rows = np.flatnonzero(table.status != FAIL)
@@ -214,27 +214,29 @@ def build_problem(facts: Facts, level: Level) -> RegisterProblem:
     reads = facts.list_register_reads()
     # Equal reads of a key are merged, except at monotonic atomic view: there the second one may have to see more.
     if level.strength != MONOTONIC:
-        reads = reads[np.lexsort((reads, table.step_value[reads], facts.group[reads]))]
-        reads = reads[mark_run_starts(facts.group[reads]) | mark_run_starts(table.step_value[reads])]
-    reads = reads[np.lexsort((reads, table.step_key[reads]))]  # binary searches are faster if they come sorted by key
+        reads = reads[np.lexsort((reads, table.micro_op_value[reads], facts.group[reads]))]
+        reads = reads[mark_run_starts(facts.group[reads]) | mark_run_starts(table.micro_op_value[reads])]
+    reads = reads[
+        np.lexsort((reads, table.micro_op_key[reads]))
+    ]  # binary searches are faster if they come sorted by key
 
     writes = facts.list_last_writes()
-    writes = np.sort(writes[~facts.is_list[table.step_key[writes]] & (facts.step_status[writes] != FAIL)])
+    writes = np.sort(writes[~facts.is_list[table.micro_op_key[writes]] & (facts.micro_op_status[writes] != FAIL)])
     problem = RegisterProblem(
         rows=rows,
         invoke=table.invoke[rows],
         response=np.where(is_ok, table.response[rows], NEVER),
         session=table.session[rows].astype(np.int64),
         ok=is_ok,
-        read_txn=renumbered[table.step_txn[reads]],
-        read_key=table.step_key[reads].astype(np.int64),
-        read_value=table.step_value[reads],
-        read_step=reads,
+        read_txn=renumbered[table.micro_op_txn[reads]],
+        read_key=table.micro_op_key[reads].astype(np.int64),
+        read_value=table.micro_op_value[reads],
+        read_micro_op=reads,
         read_place=table.places(reads),
-        write_txn=renumbered[table.step_txn[writes]],
-        write_key=table.step_key[writes].astype(np.int64),
-        write_value=table.step_value[writes],
+        write_txn=renumbered[table.micro_op_txn[writes]],
+        write_key=table.micro_op_key[writes].astype(np.int64),
+        write_value=table.micro_op_value[writes],
         initial=facts.initial_code,
     )
-    problem.find_options(level)
+    problem.find_candidates(level)
     return problem

@@ -9,7 +9,7 @@ of a chain that are at or before a node, so "a precedes b" is one comparison:
 `future[node, chain]` likewise counts the nodes at or after it. For snapshot isolation a transaction is two nodes, its
 start and its commit. An indeterminate transaction has clocks but no chain, as it may take effect at any later time.
 
-All clocks are computed at once. Real time and session order are running maxima, and single arcs raise some clocks
+All clocks are computed together. Real time and session order are running maxima, and single arcs raise some clocks
 further. Both steps repeat until nothing changes, which takes few rounds because real time spreads each fact quickly.
 
 Cost: the clocks are nodes times chains numbers, and a round takes O((nodes + arcs) * chains).
@@ -25,7 +25,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.checkers.transactions.table import Ints, Mask, mark_run_starts
 from splitbrain.history.operations import NEVER
 
@@ -161,7 +161,7 @@ class _DirectedClocks:
         # Invariant: a clock counts only true predecessors. An arc can raise its target only if its source has risen
         # since the arcs were last applied.
         while rose_last_round.any():
-            checkpoint()
+            check_deadline()
             rose = np.zeros(len(self.rows), bool)
             if len(self._followers):
                 running_max = np.maximum.accumulate(self.rows[self._by_end], axis=0)
@@ -291,17 +291,17 @@ class Precedence:
         """Whether each source is known to precede its target."""
         chain = self.node_chain[sources]
         is_chained = chain >= 0
-        answer: Mask = is_chained & (self._past.rows[targets, chain] > self.node_place[sources])
+        result: Mask = is_chained & (self._past.rows[targets, chain] > self.node_place[sources])
         if not is_chained.all():
             # An indeterminate node is in no chain. It precedes another node if some chain has a node between them,
             # that is, if its future and the other's past overlap there.
             rest = np.flatnonzero(~is_chained)
             covered = self._future.rows[sources[rest]] + self._past.rows[targets[rest]]
-            answer[rest] = (covered > self._chain_sizes).any(axis=1)
+            result[rest] = (covered > self._chain_sizes).any(axis=1)
         if self.is_split:  # even an indeterminate transaction starts before it commits
-            answer |= targets == sources + self.txn_count
-        answer &= sources != targets
-        return answer
+            result |= targets == sources + self.txn_count
+        result &= sources != targets
+        return result
 
     def compute_heights(self) -> Ints:
         """Return each node's predecessors minus its successors. Sorting by that gives a topological order."""

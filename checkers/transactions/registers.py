@@ -5,7 +5,7 @@
     ordering, visibility    search for an order and for the writer of each remaining read
 
 Read committed needs no search; see `committed`. For the other levels, stronger ones are tried first. A serial order
-that respects real time proves every level at once, and is the easiest to find.
+that respects real time proves every level, and is the easiest to find.
 
 Cost: the problem is NP-complete (Papadimitriou, JACM 1979), so a search may end without a result.
 """
@@ -21,10 +21,10 @@ import numpy as np
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions.committed import order_commits
-from splitbrain.checkers.transactions.conditions import OpenConditionsError, UnsolvableError
+from splitbrain.checkers.transactions.conditions import SearchLimitError, UnsolvableError
 from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.graph_arrays import list_session_edges
-from splitbrain.checkers.transactions.inference import ImpossibleError, Inference, Sight
+from splitbrain.checkers.transactions.inference import ImpossibleError, Inference, VisibilityScope
 from splitbrain.checkers.transactions.ordering import LazyClauseSearch
 from splitbrain.checkers.transactions.possible_writers import (
     INITIAL,
@@ -52,13 +52,13 @@ from splitbrain.verdicts.guarantees import (
     STRICT,
     STRONG_SESSION,
     Level,
-    list_broken_levels,
+    list_violated_levels,
 )
 
 ATTEMPT_STEPS_PER_S: Final = 1_500_000
 """For each second of the budget, the work that a stronger level gets before the requested one is searched."""
-_SIGHTS: Final[dict[int, Sight]] = {MONOTONIC: "nothing", ATOMIC: "session"}
-"""What a read certainly sees at a level. At all stronger ones, it is "everything"."""
+_VISIBILITY_SCOPES: Final[dict[int, VisibilityScope]] = {MONOTONIC: "nothing", ATOMIC: "session"}
+"""The visibility scope of each level. At all stronger ones, it is "everything"."""
 
 
 @dataclass
@@ -67,7 +67,7 @@ class RegisterResult:
 
     certificate: dict[str, Any] = field(default_factory=dict)
     suspects: Ints | None = None
-    why_not: str = ""
+    why_inconclusive: str = ""
 
 
 def find_order(
@@ -83,7 +83,7 @@ def find_order(
 
     Raises:
         ImpossibleError: No such order exists.
-        OpenConditionsError: The search reached a limit of time, work or size.
+        SearchLimitError: The search reached a limit of time, work or size.
     """
     inference = _set_up_inference(problem, level)
     inference.run()
@@ -118,8 +118,8 @@ def _set_up_inference(problem: RegisterProblem, level: Level) -> Inference:
             visibility = Precedence(chains, is_split=False, times=None, arcs=arcs)
     except MemoryError:
         reason = f"{len(problem):,} transactions are too many to track their precedence"
-        raise OpenConditionsError(reason) from None
-    return Inference(problem, precedence, visibility, _SIGHTS.get(level.strength, "everything"))
+        raise SearchLimitError(reason) from None
+    return Inference(problem, precedence, visibility, _VISIBILITY_SCOPES.get(level.strength, "everything"))
 
 
 def _link_indeterminate(problem: RegisterProblem) -> tuple[Ints, Ints]:
@@ -159,7 +159,7 @@ class RegisterCheck:
         """Return the levels that imply this one and are worth trying first."""
         candidates = [STRICT, STRONG_SESSION] if self._has_real_time else [STRONG_SESSION]
         if level.order == NO_ORDER and level.strength < SNAPSHOT:
-            candidates.append(list_broken_levels(level.strength, SESSION)[0])  # the same level with sessions
+            candidates.append(list_violated_levels(level.strength, SESSION)[0])  # the same level with sessions
         return [other for other in candidates if other.implies(level) and not level.implies(other)]
 
     def _check_committed(self, level: Level) -> RegisterResult:
@@ -194,14 +194,14 @@ class RegisterCheck:
     def _search(self, level: Level, steps_max: float) -> RegisterResult:
         try:
             problem = self.build_problem(level)
-            option_counts = np.bincount(problem.option_read, minlength=1)
-            ambiguous_count = np.count_nonzero(option_counts > 1)
-            self._ambiguity = f"{ambiguous_count:,} reads have up to {option_counts.max():,} possible writers"
+            candidate_counts = np.bincount(problem.candidate_read, minlength=1)
+            ambiguous_count = np.count_nonzero(candidate_counts > 1)
+            self._ambiguity = f"{ambiguous_count:,} reads have up to {candidate_counts.max():,} possible writers"
             search = find_order(problem, level, self.budget.left_s, steps_max)
         except ImpossibleError as error:
             return RegisterResult(suspects=error.txns)
-        except (OpenConditionsError, TooManyWritersError) as error:
-            return RegisterResult(why_not=self.add_advice(str(error)))
+        except (SearchLimitError, TooManyWritersError) as error:
+            return RegisterResult(why_inconclusive=self.add_advice(str(error)))
         return RegisterResult(certificate=self._certify(search, level))
 
     def _certify(self, search: LazyClauseSearch, level: Level) -> dict[str, Any]:
@@ -218,7 +218,7 @@ class RegisterCheck:
         invocations = problem.invoke.tolist()
         writers = []
         reads = np.column_stack([problem.read_txn, problem.read_place, problem.read_key, search.writer])
-        for reader, step, key, writer in reads.tolist():
+        for reader, micro_op, key, writer in reads.tolist():
             writer_invocation = None if writer == INITIAL else invocations[writer]
-            writers.append([invocations[reader], step, self._facts.table.keys[key], writer_invocation])
+            writers.append([invocations[reader], micro_op, self._facts.table.keys[key], writer_invocation])
         return {"commits": order.tolist(), "writers": writers}

@@ -1,4 +1,4 @@
-"""Searches for an order of the versions that the history leaves open, such that no forbidden cycle remains.
+"""Searches for an order of the versions that the history leaves unordered, such that no forbidden cycle remains.
 
 Of two writers a and b of a key, one comes first. "a before b" adds an edge to b from a and from each reader of a's
 version. If one choice would close a forbidden cycle, the other holds. The solver applies this up to a fixpoint, and
@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from splitbrain.base.deadline import checkpoint, overtime
+from splitbrain.base.deadline import check_deadline, overtime
 from splitbrain.checkers.core.graphs import find_shortest_path, walk_topologically
 from splitbrain.checkers.transactions.cycles import Cycle, CycleEdge
 from splitbrain.checkers.transactions.dependencies import RW, WW
@@ -27,7 +27,7 @@ from splitbrain.verdicts.guarantees import PARALLEL, SNAPSHOT
 
 TRIES_MAX: Final = 3_000
 """How many pairs the search tries both ways."""
-DIVES_MAX: Final = 300
+GREEDY_BATCHES_MAX: Final = 300
 """How many batches of pairs the greedy attempt tries."""
 DEPTH_MAX: Final = 200
 """How deeply case splits may be nested."""
@@ -38,7 +38,7 @@ NO_LINK: Final = -1
 
 
 class WriterPair(NamedTuple):
-    """Two writers of a key, in this order: row `one` wrote in step `first`, and row `other` in step `then`."""
+    """Two writers of a key, in this order: row `one` wrote in micro-op `first`, and row `other` in micro-op `then`."""
 
     one: int
     other: int
@@ -70,25 +70,25 @@ class NoOrderProof:
         decisions: Each pair, with the cycle that its opposite would close. The closing link comes first.
         cycle: The forbidden cycle that the decisions lead to; None if there is a case split.
         split: The pair of the case split.
-        both: A proof for each of its two orders.
+        cases: A proof for each of its two orders.
     """
 
     decisions: tuple[tuple[WriterPair, Cycle], ...]
     cycle: Cycle | None = None
     split: WriterPair | None = None
-    both: tuple[NoOrderProof, ...] = ()
+    cases: tuple[NoOrderProof, ...] = ()
 
     def cycles(self) -> Iterator[Cycle]:
         """Yield all cycles in the proof."""
         yield from (cycle for _, cycle in self.decisions)
         if self.cycle is not None:
             yield self.cycle
-        for part in self.both:
+        for part in self.cases:
             yield from part.cycles()
 
     def last_cycle(self) -> Cycle:
         """Return the cycle to show to the user: the final one of the first case."""
-        return self.cycle if self.cycle is not None else self.both[0].last_cycle()
+        return self.cycle if self.cycle is not None else self.cases[0].last_cycle()
 
 
 @dataclass
@@ -100,10 +100,10 @@ class Polygraph:
         strength: The isolation level, which says what cycles are forbidden.
         links: The known edges.
         pairs: The pairs to order.
-        readers: For each writing step, the row and step of its readers.
-        extra: The number of barrier nodes, which encode real time.
+        readers: For each writing micro-op, the row and micro-op of its readers.
+        barrier_count: The number of barrier nodes, which encode real time.
         ranks: A guess at each row's position. It affects only the speed.
-        spent: Returns whether time has run out.
+        is_out_of_time: Returns whether time has run out.
     """
 
     rows: int
@@ -111,13 +111,13 @@ class Polygraph:
     links: list[CycleEdge]
     pairs: list[WriterPair]
     readers: dict[int, list[tuple[int, int]]]
-    extra: int = 0
+    barrier_count: int = 0
     ranks: Sequence[int] = ()
-    spent: Callable[[], bool] = bool
+    is_out_of_time: Callable[[], bool] = bool
 
     def solve(self) -> list[WriterPair] | NoOrderProof | str:
         """Return the ordered pairs, a proof that no order exists, or the reason for giving up."""
-        return _PolygraphSearch(self).run(_SearchNode(open=list(self.pairs)))
+        return _PolygraphSearch(self).run(_SearchNode(unordered=list(self.pairs)))
 
     def schedule(self, pairs: list[WriterPair]) -> list[tuple[int, bool]]:
         """Return (row, is_commit) in topological order. Only snapshot isolation has separate starts."""
@@ -134,9 +134,9 @@ class Polygraph:
 
 @dataclass
 class _SearchNode:
-    """A node of the search tree: the pairs that are still open, and all decisions on the way here."""
+    """A node of the search tree: the pairs that are still unordered, and all decisions on the way here."""
 
-    open: list[WriterPair]
+    unordered: list[WriterPair]
     decisions: list[OrderedPair] = field(default_factory=list)
     depth: int = 0
 
@@ -156,15 +156,15 @@ class _PolygraphSearch:
         self.tries = 0
 
         nodes_per_row = 2 if self.has_starts else 1
-        self.node_count = problem.rows * nodes_per_row + problem.extra
+        self.node_count = problem.rows * nodes_per_row + problem.barrier_count
         row_ranks = problem.ranks or [0] * problem.rows
         self.ranks = [rank for rank in row_ranks for _ in range(nodes_per_row)]
-        self.ranks += [0] * problem.extra
+        self.ranks += [0] * problem.barrier_count
 
         # By the number of a link: the link, the round and the decision that added it, and whether it has an arc.
         self.links: list[CycleEdge] = []
         self.rounds: list[int] = []
-        self.made_by: list[OrderedPair | None] = []
+        self.added_by: list[OrderedPair | None] = []
         self.has_arc: list[bool] = []
 
         # By node: its arcs as (target, number of the link), the newest last. Most loops need only the targets.
@@ -174,7 +174,7 @@ class _PolygraphSearch:
         # Sets of nodes are integers: reach[0] = 0b101 says that node 0 reaches itself and node 2. `reach` may lack
         # what the newest arcs add, but never overestimates, since removing arcs empties it.
         self.reach: list[int] = []
-        self.readers_of_step: dict[int, int] = {}
+        self.readers_of_micro_op: dict[int, int] = {}
 
         if self.has_starts:
             for row in range(problem.rows):
@@ -209,7 +209,7 @@ class _PolygraphSearch:
         number = len(self.links)
         self.links.append(link)
         self.rounds.append(self.round)
-        self.made_by.append(decision)
+        self.added_by.append(decision)
         source, target = self._ends(link)
         if self.is_parallel and link.kind == RW:
             has_arc = False  # a cycle with two rw is allowed, so `_closes_cycle` tests these links one at a time
@@ -226,7 +226,7 @@ class _PolygraphSearch:
         while len(self.links) > count:
             link = self.links.pop()
             self.rounds.pop()
-            self.made_by.pop()
+            self.added_by.pop()
             if self.has_arc.pop():
                 source, _ = self._ends(link)
                 self.successors[source].pop()
@@ -262,14 +262,14 @@ class _PolygraphSearch:
         # Along an arc, ancestors are gained and descendants are lost. So the result is a topological order, too.
         return sorted(order, key=lambda node: ancestors[node].bit_count() - self.reach[node].bit_count())
 
-    def _get_readers(self, step: int) -> int:
+    def _get_readers(self, micro_op: int) -> int:
         """Return the readers of a version as a bit set of nodes."""
-        mask = self.readers_of_step.get(step)
+        mask = self.readers_of_micro_op.get(micro_op)
         if mask is None:
             mask = 0
-            for row, _ in self.problem.readers.get(step, ()):
+            for row, _ in self.problem.readers.get(micro_op, ()):
                 mask |= 1 << self._start(row)
-            self.readers_of_step[step] = mask
+            self.readers_of_micro_op[micro_op] = mask
         return mask
 
     def _is_impossible(self, pair: WriterPair) -> bool:
@@ -287,11 +287,11 @@ class _PolygraphSearch:
 
     def new_links(self, pair: WriterPair) -> Iterator[CycleEdge]:
         """Yield the links that a pair in this order implies."""
-        # Without keywords, which are slow for a named tuple: this runs for every open pair in every attempt.
+        # Without keywords, which are slow for a named tuple: this runs for every unordered pair in every attempt.
         yield CycleEdge(pair.one, pair.other, WW, pair.first, pair.then)
-        for row, step in self.problem.readers.get(pair.first, ()):
+        for row, micro_op in self.problem.readers.get(pair.first, ()):
             if row not in (pair.other, pair.one):
-                yield CycleEdge(row, pair.other, RW, step, pair.then)
+                yield CycleEdge(row, pair.other, RW, micro_op, pair.then)
 
     def _decide(self, state: _SearchNode, pair: WriterPair, assumed: bool = False) -> None:
         decision = OrderedPair(pair=pair, round=self.round, assumed=assumed)
@@ -302,7 +302,7 @@ class _PolygraphSearch:
     # ── the search ───────────────────────────────────────────────────────────────────────────────────────────────────
 
     def run(self, state: _SearchNode) -> list[WriterPair] | NoOrderProof | str:
-        """Search the subtree below a state. Returns what `Polygraph.solve` returns."""
+        """Search the subtree below a state. The result is as in `Polygraph.solve`."""
         first_decision = len(state.decisions)
         order = self._saturate(state)
         if order is None:
@@ -310,42 +310,42 @@ class _PolygraphSearch:
         if self._fits(state, order):
             return self._solution(state, order)
         if state.depth == 0:
-            solution = self._dive(state)
+            solution = self._orient_greedily(state)
             if solution is not None:
                 return solution
         self.tries += 1
-        if self.tries > TRIES_MAX or state.depth > DEPTH_MAX or self.problem.spent():
-            return f"{len(state.open):,} pairs of versions remain unordered"
+        if self.tries > TRIES_MAX or state.depth > DEPTH_MAX or self.problem.is_out_of_time():
+            return f"{len(state.unordered):,} pairs of versions remain unordered"
         return self._branch(state, first_decision, order)
 
     def _solution(self, state: _SearchNode, order: list[int]) -> list[WriterPair]:
         decided = [decision.pair for decision in state.decisions]
-        return decided + self._orient(state.open, _positions(order))
+        return decided + self._orient(state.unordered, _positions(order))
 
-    def _dive(self, root: _SearchNode) -> list[WriterPair] | None:
+    def _orient_greedily(self, root: _SearchNode) -> list[WriterPair] | None:
         """Orient the pairs greedily in batches, with smaller batches after a failure.
 
         Returns None at a dead end, which proves nothing. Either way, the graph is left as it was.
         """
         links_at_root = len(self.links)
-        state = _SearchNode(open=root.open.copy(), decisions=root.decisions.copy())
-        batch_size = max(1, len(state.open) // 2)
+        state = _SearchNode(unordered=root.unordered.copy(), decisions=root.decisions.copy())
+        batch_size = max(1, len(state.unordered) // 2)
         tries = 0
         order = self._saturate(state)
         # Invariant: the graph has the links of the decisions of `state`, and `order` is a topological order of it.
-        while order is not None and tries < DIVES_MAX and not self.problem.spent():
+        while order is not None and tries < GREEDY_BATCHES_MAX and not self.problem.is_out_of_time():
             order = self._center(order)
             if self._fits(state, order):
                 self._truncate(links_at_root)
                 return self._solution(state, order)
             tries += 1
             position = _positions(order)
-            guesses = self._orient(state.open, position)
+            guesses = self._orient(state.unordered, position)
             guesses.sort(key=lambda pair: position[self._commit(pair.other)])
             links_before = len(self.links)
             reach_before = self.reach
             self.round += 1
-            child = self._assume(state, guesses[:batch_size], still_open=guesses[batch_size:])
+            child = self._assume(state, guesses[:batch_size], undecided=guesses[batch_size:])
             child_order = self._saturate(child)
             if child_order is None:
                 self._truncate(links_before)
@@ -354,7 +354,7 @@ class _PolygraphSearch:
                     batch_size = max(1, batch_size // 4)
                     continue
                 # A single guess has failed, so only its opposite is left.
-                child = self._assume(state, [guesses[0].swapped()], still_open=guesses[1:])
+                child = self._assume(state, [guesses[0].swapped()], undecided=guesses[1:])
                 child_order = self._saturate(child)
             batch_size *= 2
             state = child
@@ -362,9 +362,9 @@ class _PolygraphSearch:
         self._truncate(links_at_root)
         return None
 
-    def _assume(self, state: _SearchNode, pairs: list[WriterPair], still_open: list[WriterPair]) -> _SearchNode:
+    def _assume(self, state: _SearchNode, pairs: list[WriterPair], undecided: list[WriterPair]) -> _SearchNode:
         """Add the links of some pairs to the graph, and return the child of `state` in which they hold."""
-        child = _SearchNode(open=still_open, decisions=state.decisions.copy(), depth=state.depth + 1)
+        child = _SearchNode(unordered=undecided, decisions=state.decisions.copy(), depth=state.depth + 1)
         for pair in pairs:
             self._decide(child, pair, assumed=True)
         return child
@@ -372,16 +372,16 @@ class _PolygraphSearch:
     def _branch(
         self, state: _SearchNode, first_decision: int, order: list[int]
     ) -> list[WriterPair] | NoOrderProof | str:
-        """Try the middle one of the open pairs both ways, first along `order`."""
-        middle = state.open[len(state.open) // 2]
+        """Try the middle one of the unordered pairs both ways, first along `order`."""
+        middle = state.unordered[len(state.unordered) // 2]
         [pair] = self._orient([middle], _positions(order))
         choices = (pair, pair.swapped())
         cases: list[NoOrderProof] = []
         for choice in choices:
             links_before = len(self.links)
             self.round += 1
-            rest = [other for other in state.open if other not in choices]
-            result = self.run(self._assume(state, [choice], still_open=rest))
+            rest = [other for other in state.unordered if other not in choices]
+            result = self.run(self._assume(state, [choice], undecided=rest))
             if not isinstance(result, NoOrderProof):
                 return result
             cases.append(result)
@@ -391,7 +391,7 @@ class _PolygraphSearch:
             for cycle in case.cycles():
                 causes += self._find_causes(cycle)
         decisions = self._justify_premises(causes, own=state.decisions[first_decision:])
-        return NoOrderProof(decisions=decisions, split=pair, both=tuple(cases))
+        return NoOrderProof(decisions=decisions, split=pair, cases=tuple(cases))
 
     def _orient(self, pairs: list[WriterPair], position: dict[int, int]) -> list[WriterPair]:
         """Turn each pair so that the writer whose commit has the lower position comes first."""
@@ -405,7 +405,7 @@ class _PolygraphSearch:
         """Make all forced decisions. Return a topological order, or None if there is a forbidden cycle."""
         # Invariant: every solution below `state` agrees with the decisions made here.
         while True:
-            checkpoint()
+            check_deadline()
             order = self.order()
             if order is None:
                 return None
@@ -414,25 +414,25 @@ class _PolygraphSearch:
                 return None
             self.round += 1
             remaining: list[WriterPair] = []
-            for pair in state.open:
+            for pair in state.unordered:
                 if self._is_impossible(pair.swapped()):
                     self._decide(state, pair)
                 elif self._is_impossible(pair):
                     self._decide(state, pair.swapped())
                 else:
                     remaining.append(pair)
-            if len(remaining) == len(state.open):
+            if len(remaining) == len(state.unordered):
                 return order
-            state.open = remaining
+            state.unordered = remaining
 
     def _closes_cycle(self, link: CycleEdge) -> bool:
         return link.kind == RW and bool(self.reach[link.target] >> link.source & 1)
 
     def _fits(self, state: _SearchNode, order: list[int]) -> bool:
-        """Whether all open pairs can be oriented along an order."""
+        """Whether all unordered pairs can be oriented along an order."""
         links_before = len(self.links)
         reach_before = self.reach
-        for pair in self._orient(state.open, _positions(order)):
+        for pair in self._orient(state.unordered, _positions(order)):
             for link in self.new_links(pair):
                 self.add(link, None)
         new_order = self.order()
@@ -465,7 +465,7 @@ class _PolygraphSearch:
         wanted = set(cycle.links)
         return [
             decision
-            for link, decision in zip(self.links, self.made_by, strict=True)
+            for link, decision in zip(self.links, self.added_by, strict=True)
             if decision is not None and link in wanted
         ]
 
@@ -474,7 +474,7 @@ class _PolygraphSearch:
         needed: dict[int, OrderedPair] = {}
         waiting = list(decisions)
         while waiting:
-            checkpoint()
+            check_deadline()
             decision = waiting.pop()
             if id(decision) not in needed:
                 needed[id(decision)] = decision

@@ -3,9 +3,9 @@
 If the order of all versions is known, their dependency graph decides, in nearly linear time. An acyclic graph gives a
 serial order, which proves all of these levels, and a forbidden cycle is a violation (Adya, "Weak Consistency", 1999).
 
-Blind writes to registers leave the order open. The problem is NP-complete then (Papadimitriou, JACM 1979), and `solver`
-searches for an order. Under snapshot isolation it also orders unread appends, because their transactions must not
-overlap. The solver's nodes are the transactions that happened, numbered from 0.
+Blind writes to registers leave the order undetermined. The problem is NP-complete then (Papadimitriou, JACM 1979), and
+`solver` searches for an order. Under snapshot isolation it also orders unread appends, because their transactions must
+not overlap. The solver's nodes are the transactions that happened, numbered from 0.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from typing import Final
 
 import numpy as np
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.checkers.transactions.cycles import Cycle, CycleEdge, list_order_edges, remove_barriers, separate_hubs
 from splitbrain.checkers.transactions.dependencies import (
     RW,
@@ -56,7 +56,7 @@ class StrongResult:
     pairs: list[WriterPair] | None = None
     cycles: list[Cycle] = field(default_factory=list)
     proof: NoOrderProof | None = None
-    why_not: str = ""
+    why_inconclusive: str = ""
 
 
 class StrongCheck:
@@ -99,24 +99,24 @@ class StrongCheck:
 
     def list_writers_in_order(self, pairs: list[WriterPair]) -> dict[int, list[int]]:
         """Return the rows that wrote each key: first those in known order, then those that `pairs` orders."""
-        txn_of = self._table.step_txn.tolist()
-        key_of = self._table.step_key.tolist()
+        txn_of = self._table.micro_op_txn.tolist()
+        key_of = self._table.micro_op_key.tolist()
         writers: dict[int, list[int]] = {}
-        for step in self._versions.order.tolist():
-            rows = writers.setdefault(key_of[step], [])
-            if not rows or rows[-1] != txn_of[step]:
-                rows.append(txn_of[step])
+        for micro_op in self._versions.order.tolist():
+            rows = writers.setdefault(key_of[micro_op], [])
+            if not rows or rows[-1] != txn_of[micro_op]:
+                rows.append(txn_of[micro_op])
 
         # Any two of the other writers of a key are a pair. So the number of writers before each one is its place.
         earlier_counts: dict[int, dict[int, int]] = {}  # by key and row
-        for step in self._versions.unseen.tolist():
-            earlier_counts.setdefault(key_of[step], {}).setdefault(txn_of[step], 0)
+        for micro_op in self._versions.unseen.tolist():
+            earlier_counts.setdefault(key_of[micro_op], {}).setdefault(txn_of[micro_op], 0)
         for pair in pairs:
             counts = earlier_counts.setdefault(key_of[pair.first], {})
             counts[pair.other] = counts.get(pair.other, 0) + 1
             counts.setdefault(pair.one, 0)
-        for step in self._list_unordered_register_writes().tolist():
-            earlier_counts.setdefault(key_of[step], {}).setdefault(txn_of[step], 0)
+        for micro_op in self._list_unordered_register_writes().tolist():
+            earlier_counts.setdefault(key_of[micro_op], {}).setdefault(txn_of[micro_op], 0)
         for key, counts in earlier_counts.items():
             writers.setdefault(key, []).extend(sorted(counts, key=counts.__getitem__))
         return writers
@@ -125,19 +125,21 @@ class StrongCheck:
 
     def _search(self, level: Level) -> StrongResult:
         """Search under the strictest known order first, because it leaves the fewest choices."""
-        writer_counts = np.bincount(self._table.step_key[self._list_unordered_writes(level)])
+        writer_counts = np.bincount(self._table.micro_op_key[self._list_unordered_writes(level)])
         pair_count = int((writer_counts * (writer_counts - 1) // 2).sum())
         txn_count = len(self.graph.rows)
         has_timed_registers = level.order == REAL_TIME and not self._facts.is_list.any()
         pairs_max = TIMED_PAIRS_MAX if has_timed_registers else PAIRS_MAX
         if txn_count > NODES_MAX or pair_count > pairs_max:
-            why_not = f"{txn_count:,} transactions with {pair_count:,} pairs of versions in unknown order are too many"
-            return StrongResult(why_not=why_not)
+            why_inconclusive = (
+                f"{txn_count:,} transactions with {pair_count:,} pairs of versions in unknown order are too many"
+            )
+            return StrongResult(why_inconclusive=why_inconclusive)
 
         strictest = REAL_TIME if self._has_real_time else SESSION
         if level.order < strictest:
             result = self._solve(Level(level.name, level.strength, strictest))
-            if result.proof is None and not result.why_not:
+            if result.proof is None and not result.why_inconclusive:
                 return result
         return self._solve(level)
 
@@ -145,7 +147,7 @@ class StrongCheck:
         polygraph = self._build_polygraph(level)
         solution = polygraph.solve()
         if isinstance(solution, str):
-            return StrongResult(why_not=solution)
+            return StrongResult(why_inconclusive=solution)
         rows = self.graph.rows.tolist()
         if isinstance(solution, NoOrderProof):
             return StrongResult(proof=_translate_proof(solution, rows))
@@ -161,37 +163,37 @@ class StrongCheck:
         rows = self.graph.rows
         node_of_row = np.full(len(table), -1)
         node_of_row[rows] = np.arange(len(rows))
-        node_of_step: list[int] = node_of_row[table.step_txn].tolist()
+        node_of_micro_op: list[int] = node_of_row[table.micro_op_txn].tolist()
 
         links, hubs = separate_hubs(self.graph.edges, len(table), node_of_row.tolist())
         for hub in hubs:
-            checkpoint()
+            check_deadline()
             for reader, read in hub.readers:
                 links += [CycleEdge(reader, writer, RW, read, write) for writer, write in hub.writers]
         order_edges, barrier_count = list_order_edges(table, rows, level.order)
         links += order_edges
 
-        unordered: dict[int, list[int]] = {}  # the writing steps, by key
+        unordered: dict[int, list[int]] = {}  # the writing micro-ops, by key
         for write in self._list_unordered_writes(level).tolist():
-            unordered.setdefault(int(table.step_key[write]), []).append(write)
+            unordered.setdefault(int(table.micro_op_key[write]), []).append(write)
         pairs = []
         for writes in unordered.values():
             for first, then in combinations(writes, 2):
-                pairs.append(WriterPair(node_of_step[first], node_of_step[then], first, then))
+                pairs.append(WriterPair(node_of_micro_op[first], node_of_micro_op[then], first, then))
 
         # A read of the initial state precedes all writers of its key. The edges of other reads depend on the solution.
         readers: dict[int, list[tuple[int, int]]] = {}
         reads = self._facts.reads
-        is_open = ~self._versions.is_known[table.step_key[reads.step]]
-        for read, version in zip(reads.step[is_open].tolist(), reads.version[is_open].tolist(), strict=True):
-            reader = node_of_step[read]
+        is_open = ~self._versions.is_known[table.micro_op_key[reads.micro_op]]
+        for read, version in zip(reads.micro_op[is_open].tolist(), reads.version[is_open].tolist(), strict=True):
+            reader = node_of_micro_op[read]
             if version >= 0:
                 last_write = int(self._facts.last_write[self._facts.group[version]])
                 readers.setdefault(last_write, []).append((reader, read))
                 continue
-            for write in unordered.get(int(table.step_key[read]), ()):
-                if node_of_step[write] != reader:
-                    links.append(CycleEdge(reader, node_of_step[write], RW, read, write))
+            for write in unordered.get(int(table.micro_op_key[read]), ()):
+                if node_of_micro_op[write] != reader:
+                    links.append(CycleEdge(reader, node_of_micro_op[write], RW, read, write))
 
         return Polygraph(
             rows=len(rows),
@@ -199,14 +201,14 @@ class StrongCheck:
             links=links,
             pairs=pairs,
             readers=readers,
-            extra=barrier_count,
+            barrier_count=barrier_count,
             ranks=self._guess_ranks(),
-            spent=self._is_out_of_time,
+            is_out_of_time=self._is_out_of_time,
         )
 
     def _list_unordered_register_writes(self) -> Ints:
         writes = list_register_versions(self._facts)
-        unordered: Ints = writes[~self._versions.is_known[self._table.step_key[writes]]]
+        unordered: Ints = writes[~self._versions.is_known[self._table.micro_op_key[writes]]]
         return unordered
 
     def _list_unordered_writes(self, level: Level) -> Ints:
@@ -240,5 +242,5 @@ def _translate_proof(proof: NoOrderProof, rows: list[int]) -> NoOrderProof:
     if proof.cycle is not None:
         return NoOrderProof(decisions=decisions, cycle=remove_barriers(proof.cycle.links, rows))
     assert proof.split is not None
-    cases = tuple(_translate_proof(case, rows) for case in proof.both)
-    return NoOrderProof(decisions=decisions, split=_translate_pair(proof.split, rows), both=cases)
+    cases = tuple(_translate_proof(case, rows) for case in proof.cases)
+    return NoOrderProof(decisions=decisions, split=_translate_pair(proof.split, rows), cases=cases)

@@ -1,9 +1,9 @@
 """Stores the transactions of a history as flat NumPy columns, so that millions of them fit in memory.
 
-    table.step_key[table.step_f == APPEND]        the key of every append
+    table.micro_op_key[table.micro_op_f == APPEND]        the key of every append
 
-A single read, append or write counts as a transaction of one step. Range and predicate reads become single reads (see
-`scans`). A failed or indeterminate transaction has the writes of its invocation, and no reads.
+A single read, append or write counts as a transaction of one micro-op. Range and predicate reads become single reads
+(see `scans`). A failed or indeterminate transaction has the writes of its invocation, and no reads.
 
 Keys are numbered in order of first appearance. So are values, unless all of them are integers, which are then their own
 codes. 1, 1.0 and true are three different values.
@@ -30,17 +30,17 @@ READ = 0
 APPEND = 1
 WRITE = 2
 FUNCTIONS: Final = {"r": READ, "append": APPEND, "w": WRITE}
-SINGLE_STEPS: Final = {"read": "r", "append": "append", "write": "w"}
-"""The operations that count as a transaction of one step, each with the function of that step."""
-HUGE: Final = 1 << 62
+SINGLE_MICRO_OPS: Final = {"read": "r", "append": "append", "write": "w"}
+"""The operations that count as a transaction of one micro-op, each with the function of that micro-op."""
+INLINE_LIMIT: Final = 1 << 62
 """An integer of this size cannot be its own code: the difference of two codes must fit in int64."""
 NULL: Final = np.iinfo(np.int64).min
 """The code of null, of a list, and of nothing."""
 UNUSED: Final = NULL + 1
-"""The code of a value that is in no step."""
+"""The code of a value that is in no micro-op."""
 NO_LIST: Final = -1
 """The length of a value that is neither a list nor null."""
-# What a step's value is.
+# The types of a micro-op's value.
 _NOTHING = 0
 _NUMBER = 1
 _LIST = 2
@@ -79,32 +79,35 @@ class Numbering(dict[Any, int]):
 
 @dataclass(frozen=True, eq=False)
 class TransactionTable:
-    """The transactions in order of invocation, and their steps in the same order.
+    """The transactions in order of invocation, and their micro-ops in the same order.
 
-    A transaction is named by its *row*, and a step by its index in the step columns. Two transactions as an example:
+    A transaction is named by its *row*, and a micro-op by its index in the micro-op columns. Two transactions as an
+    example:
 
-                    row 0                   row 1
-                    append x 5   w y 1      r x → [4, 5]   r y → 1
-        step_txn    0            0          1              1
-        step_f      APPEND       WRITE      READ           READ
-        step_key    0            1          0              1             keys = ["x", "y"]
-        step_value  5            1          NULL           1
-        step_from   0            0          0              2             elements = [4, 5]
-        step_len    NO_LIST      NO_LIST    2              NO_LIST
+                        row 0                   row 1
+                        append x 5   w y 1      r x → [4, 5]   r y → 1
+        micro_op_txn    0            0          1              1
+        micro_op_f      APPEND       WRITE      READ           READ
+        micro_op_key    0            1          0              1             keys = ["x", "y"]
+        micro_op_value  5            1          NULL           1
+        micro_op_from   0            0          0              2             elements = [4, 5]
+        micro_op_len    NO_LIST      NO_LIST    2              NO_LIST
 
     Attributes:
         invoke, response: int64 (transactions,), event indices, as in `Operations`.
         status: uint8 (transactions,), OK, FAIL or INFO.
         process, session: int32 (transactions,), codes. `names` has the name of each process.
-        step_txn: int32 (steps,), the row of the step's transaction.
-        step_f: uint8 (steps,), READ, APPEND or WRITE.
-        step_key: int32 (steps,), a code into `keys`.
-        step_value: int64 (steps,), the code of the value that was written or read; NULL if a list was read.
-        step_from, step_len: int64 and int32 (steps,), the slice of `elements` that a step read. Null has length 0.
+        micro_op_txn: int32 (micro_ops,), the row of the micro-op's transaction.
+        micro_op_f: uint8 (micro_ops,), READ, APPEND or WRITE.
+        micro_op_key: int32 (micro_ops,), a code into `keys`.
+        micro_op_value: int64 (micro_ops,), the code of the value that was written or read; NULL if a list was read.
+        micro_op_from, micro_op_len: int64 and int32 (micro_ops,), the slice of `elements` that a micro-op read. Null
+            has length 0.
         elements: int64, the codes of the elements of all lists that were read.
         values: The values by code; None if every value is its own code.
-        why_not: Why the history cannot be checked, or "".
-        step_place: int32 (steps,), the position in the transaction before scans were expanded; None without scans.
+        why_inconclusive: Why the history cannot be checked, or "".
+        micro_op_place: int32 (micro_ops,), the position in the transaction before scans were expanded; None without
+            scans.
         scans: The range and predicate reads, by row and position.
     """
 
@@ -114,47 +117,47 @@ class TransactionTable:
     process: NDArray[np.int32]
     session: NDArray[np.int32]
     names: Sequence[Any]
-    step_txn: NDArray[np.int32]
-    step_f: NDArray[np.uint8]
-    step_key: NDArray[np.int32]
-    step_value: Ints
-    step_from: Ints
-    step_len: NDArray[np.int32]
+    micro_op_txn: NDArray[np.int32]
+    micro_op_f: NDArray[np.uint8]
+    micro_op_key: NDArray[np.int32]
+    micro_op_value: Ints
+    micro_op_from: Ints
+    micro_op_len: NDArray[np.int32]
     elements: Ints
     keys: Sequence[Any]
     values: Sequence[Any] | None
-    why_not: str = ""
-    step_place: NDArray[np.int32] | None = None
+    why_inconclusive: str = ""
+    micro_op_place: NDArray[np.int32] | None = None
     scans: Mapping[tuple[int, int], Sequence[Any]] = field(default_factory=dict)
 
     def __len__(self) -> int:
         return len(self.invoke)
 
-    def places(self, steps: Ints) -> Ints:
-        """Return the original positions of steps within their acknowledged transactions."""
-        if self.step_place is not None:
-            return self.step_place[steps].astype(np.int64)
-        return steps - np.searchsorted(self.step_txn, self.step_txn[steps])
+    def places(self, micro_ops: Ints) -> Ints:
+        """Return the original positions of micro-ops within their acknowledged transactions."""
+        if self.micro_op_place is not None:
+            return self.micro_op_place[micro_ops].astype(np.int64)
+        return micro_ops - np.searchsorted(self.micro_op_txn, self.micro_op_txn[micro_ops])
 
-    def scan_of(self, step: int) -> Sequence[Any] | None:
+    def scan_of(self, micro_op: int) -> Sequence[Any] | None:
         """Return the scan that a read was expanded from, or None."""
-        if self.step_place is None:
+        if self.micro_op_place is None:
             return None
-        return self.scans.get((int(self.step_txn[step]), int(self.step_place[step])))
+        return self.scans.get((int(self.micro_op_txn[micro_op]), int(self.micro_op_place[micro_op])))
 
     def subject_of(self, key: Any) -> tuple[Any, Sequence[Any] | None]:
-        """Return the key and the predicate of a companion (see `scans`). For any other key, return it and None."""
+        """Return the key and the predicate of a virtual key (see `scans`). For any other key, return it and None."""
         if self.scans and isinstance(key, dict):  # with scans, the history's own keys are strings or numbers
             return key["key"], key["is"]
         return key, None
 
-    def is_absence(self, step: int) -> bool:
+    def is_absence(self, micro_op: int) -> bool:
         """Whether a read says that a key was not in a range, or did not pass a predicate."""
-        if self.scan_of(step) is None:
+        if self.scan_of(micro_op) is None:
             return False
-        if self.step_value[step] == NULL:
+        if self.micro_op_value[micro_op] == NULL:
             return True
-        _, predicate = self.subject_of(self.keys[self.step_key[step]])
+        _, predicate = self.subject_of(self.keys[self.micro_op_key[micro_op]])
         return predicate is not None
 
     def decode(self, code: int) -> Any:
@@ -166,12 +169,12 @@ class TransactionTable:
         return self.values[code]
 
     def encode(self, value: Any, *, in_list: bool = False) -> int:
-        """Return the code of a value. One that no step has may get UNUSED. Null is an ordinary value only in a list."""
+        """Return the code of a value. An unknown one may get UNUSED. Null is an ordinary value only in a list."""
         if value is None and not in_list:
             return NULL
         if self.values is not None:
             return self._codes.get(to_token(value), UNUSED)
-        if type(value) is int and abs(value) < HUGE:
+        if type(value) is int and abs(value) < INLINE_LIMIT:
             return value
         return UNUSED
 
@@ -179,25 +182,25 @@ class TransactionTable:
     def _codes(self) -> dict[Any, int]:
         return {to_token(value): code for code, value in enumerate(self.values or ())}
 
-    def list_at(self, step: int) -> list[Any]:
-        """Return the list that a step read."""
-        start = int(self.step_from[step])
-        length = max(0, int(self.step_len[step]))
+    def list_at(self, micro_op: int) -> list[Any]:
+        """Return the list that a micro-op read."""
+        start = int(self.micro_op_from[micro_op])
+        length = max(0, int(self.micro_op_len[micro_op]))
         return [self.decode(code) for code in self.elements[start : start + length].tolist()]
 
     def list_elements(self, reads: Ints) -> tuple[Ints, Ints]:
-        """Concatenate the lists that some steps read. Return the step that read each element, and its code."""
-        lengths = self.step_len[reads].astype(np.int64)
-        return np.repeat(reads, lengths), self.elements[concat_ranges(self.step_from[reads], lengths)]
+        """Concatenate the lists that some micro-ops read. Return the micro-op that read each element, and its code."""
+        lengths = self.micro_op_len[reads].astype(np.int64)
+        return np.repeat(reads, lengths), self.elements[concat_ranges(self.micro_op_from[reads], lengths)]
 
 
 @dataclass
-class StepColumns:
-    """The steps of a batch of transactions. Most columns are like the step columns of `TransactionTable`.
+class MicroOpColumns:
+    """The micro-ops of a batch of transactions. Most columns are like the micro-op columns of `TransactionTable`.
 
     Attributes:
-        counts: int32 (transactions,), the number of steps in each.
-        start: int64 (steps,), the offset of each list in `elements`; None if the lists are consecutive.
+        counts: int32 (transactions,), the number of micro-ops in each.
+        start: int64 (micro_ops,), the offset of each list in `elements`; None if the lists are consecutive.
         list_keys: The keys from which a list was read. The other columns don't distinguish an empty list from null.
     """
 
@@ -211,21 +214,21 @@ class StepColumns:
     list_keys: frozenset[int] = frozenset()
 
     @classmethod
-    def of(cls, transactions: Sequence[Sequence[Sequence[Any]]], key_codes: Mapping[Any, int]) -> StepColumns:
-        """Flatten steps whose keys are strings or integers, and whose values are null, integers or lists.
+    def of(cls, transactions: Sequence[Sequence[Sequence[Any]]], key_codes: Mapping[Any, int]) -> MicroOpColumns:
+        """Flatten micro-ops whose keys are strings or integers, and whose values are null, integers or lists.
 
         Raises:
-            KeyError, ValueError: A step has another form.
+            KeyError, ValueError: A micro-op has another form.
         """
-        # `map`, `compress` and `fromiter` keep the loops over millions of steps out of the interpreter.
-        steps = list(chain.from_iterable(transactions))
-        functions, keys, values = zip(*steps, strict=True) if steps else ((), (), ())
-        f = np.fromiter(map(FUNCTIONS.__getitem__, functions), np.uint8, len(steps))
-        key = np.fromiter(map(key_codes.__getitem__, keys), np.int32, len(steps))
-        kinds = np.fromiter(map(_KINDS.__getitem__, map(type, values)), np.uint8, len(steps))
+        # `map`, `compress` and `fromiter` keep the loops over millions of micro-ops out of the interpreter.
+        micro_ops = list(chain.from_iterable(transactions))
+        functions, keys, values = zip(*micro_ops, strict=True) if micro_ops else ((), (), ())
+        f = np.fromiter(map(FUNCTIONS.__getitem__, functions), np.uint8, len(micro_ops))
+        key = np.fromiter(map(key_codes.__getitem__, keys), np.int32, len(micro_ops))
+        kinds = np.fromiter(map(_KINDS.__getitem__, map(type, values)), np.uint8, len(micro_ops))
 
         is_number = kinds == _NUMBER
-        value = np.full(len(steps), NULL)
+        value = np.full(len(micro_ops), NULL)
         value[is_number] = np.fromiter(compress(values, is_number.tolist()), np.int64, np.count_nonzero(is_number))
 
         is_list = kinds == _LIST
@@ -258,28 +261,28 @@ class TransactionColumns:
 
 def build_table(
     transactions: TransactionColumns,
-    steps: StepColumns,
+    micro_ops: MicroOpColumns,
     keys: Sequence[Any],
     values: Sequence[Any] | None = None,
-    why_not: str = "",
+    why_inconclusive: str = "",
     places: Sequence[int] | None = None,
     scans: Mapping[tuple[int, int], Sequence[Any]] | None = None,
 ) -> TransactionTable:
     """Build the table, dropping the reads of transactions that were not acknowledged.
 
     Args:
-        transactions, steps: Both in order of invocation.
-        keys, values, why_not, scans: As in `TransactionTable`.
-        places: `step_place` for each of `steps`.
+        transactions, micro_ops: Both in order of invocation.
+        keys, values, why_inconclusive, scans: As in `TransactionTable`.
+        places: `micro_op_place` for each of `micro_ops`.
     """
-    step_txn = np.repeat(np.arange(len(steps.counts), dtype=np.int32), steps.counts)
-    is_kept = (steps.f != READ) | (transactions.status[step_txn] == OK)
-    step_from = steps.start
-    if step_from is None:
-        step_from = find_offsets(np.maximum(steps.length, 0))
-    step_place = None
+    micro_op_txn = np.repeat(np.arange(len(micro_ops.counts), dtype=np.int32), micro_ops.counts)
+    is_kept = (micro_ops.f != READ) | (transactions.status[micro_op_txn] == OK)
+    micro_op_from = micro_ops.start
+    if micro_op_from is None:
+        micro_op_from = find_offsets(np.maximum(micro_ops.length, 0))
+    micro_op_place = None
     if places is not None:
-        step_place = np.array(places, np.int32)[is_kept]
+        micro_op_place = np.array(places, np.int32)[is_kept]
     return TransactionTable(
         invoke=transactions.invoke,
         response=transactions.response,
@@ -287,17 +290,17 @@ def build_table(
         process=transactions.process,
         session=transactions.session,
         names=transactions.names,
-        step_txn=step_txn[is_kept],
-        step_f=steps.f[is_kept],
-        step_key=steps.key[is_kept],
-        step_value=steps.value[is_kept],
-        step_from=step_from[is_kept],
-        step_len=steps.length[is_kept],
-        elements=steps.elements,
+        micro_op_txn=micro_op_txn[is_kept],
+        micro_op_f=micro_ops.f[is_kept],
+        micro_op_key=micro_ops.key[is_kept],
+        micro_op_value=micro_ops.value[is_kept],
+        micro_op_from=micro_op_from[is_kept],
+        micro_op_len=micro_ops.length[is_kept],
+        elements=micro_ops.elements,
         keys=keys,
         values=values,
-        why_not=why_not,
-        step_place=step_place,
+        why_inconclusive=why_inconclusive,
+        micro_op_place=micro_op_place,
         scans=scans or {},
     )
 
@@ -305,7 +308,7 @@ def build_table(
 def tabulate_history(history: History) -> TransactionTable:
     """Build the table of all transactions, and of all single reads, appends and writes."""
     operations = history.operations
-    wanted_fs = [code for code, name in enumerate(operations.fs) if name == "txn" or name in SINGLE_STEPS]
+    wanted_fs = [code for code, name in enumerate(operations.fs) if name == "txn" or name in SINGLE_MICRO_OPS]
     rows = np.flatnonzero(np.isin(operations.f, wanted_fs))
     transactions = TransactionColumns(
         invoke=operations.invoke[rows],
@@ -316,78 +319,80 @@ def tabulate_history(history: History) -> TransactionTable:
         names=operations.names,
     )
 
-    # The steps of an acknowledged transaction are in its result. For the others, only the invocation is known.
+    # The micro-ops of an acknowledged transaction are in its result. For the others, only the invocation is known.
     value_codes = np.where(transactions.status == OK, operations.result[rows], operations.argument[rows])
     all_values = list(operations.values)
-    steps_by_txn: list[Any] = [all_values[code] for code in value_codes.tolist()]
+    micro_ops_by_txn: list[Any] = [all_values[code] for code in value_codes.tolist()]
     if any(operations.fs[code] != "txn" for code in wanted_fs):
         for txn, (f, key) in enumerate(zip(operations.f[rows].tolist(), operations.key[rows].tolist(), strict=True)):
-            step_f = SINGLE_STEPS.get(operations.fs[f])
-            if step_f is not None:
-                steps_by_txn[txn] = [[step_f, operations.keys[key], steps_by_txn[txn]]]
+            micro_op_f = SINGLE_MICRO_OPS.get(operations.fs[f])
+            if micro_op_f is not None:
+                micro_ops_by_txn[txn] = [[micro_op_f, operations.keys[key], micro_ops_by_txn[txn]]]
 
-    why_not = ""
-    for txn, steps in enumerate(steps_by_txn):
-        if not _is_well_formed(steps):
-            why_not = why_not or f"event {transactions.invoke[txn]} is not a list of steps"
-            steps_by_txn[txn] = []
+    why_inconclusive = ""
+    for txn, micro_ops in enumerate(micro_ops_by_txn):
+        if not _is_well_formed(micro_ops):
+            why_inconclusive = why_inconclusive or f"event {transactions.invoke[txn]} is not a list of steps"
+            micro_ops_by_txn[txn] = []
 
-    expansion = expand_scans(steps_by_txn, history.header.initial)
-    keys, values, columns = _encode_steps(expansion.steps)
+    expansion = expand_scans(micro_ops_by_txn, history.header.initial)
+    keys, values, columns = _encode_micro_ops(expansion.micro_ops)
     return build_table(
         transactions,
         columns,
         keys=keys,
         values=values,
-        why_not=why_not or expansion.why_not,
+        why_inconclusive=why_inconclusive or expansion.why_inconclusive,
         places=expansion.places,
         scans=expansion.scans,
     )
 
 
-def _is_well_formed(steps: Any) -> bool:
-    """Whether each step is [function, key], [function, key, value] or [scan, query, rows]."""
-    if not isinstance(steps, list | tuple):
+def _is_well_formed(micro_ops: Any) -> bool:
+    """Whether each micro-op is [function, key], [function, key, value] or [scan, query, rows]."""
+    if not isinstance(micro_ops, list | tuple):
         return False
-    for step in steps:
-        if not isinstance(step, list | tuple) or len(step) not in (2, 3) or type(step[0]) is not str:
+    for micro_op in micro_ops:
+        if not isinstance(micro_op, list | tuple) or len(micro_op) not in (2, 3) or type(micro_op[0]) is not str:
             return False
-        if step[0] not in FUNCTIONS and not (step[0] in SCANS and len(step) == 3):
+        if micro_op[0] not in FUNCTIONS and not (micro_op[0] in SCANS and len(micro_op) == 3):
             return False
     return True
 
 
-def _encode_steps(steps_by_txn: Sequence[Sequence[Sequence[Any]]]) -> tuple[list[Any], list[Any] | None, StepColumns]:
+def _encode_micro_ops(
+    micro_ops_by_txn: Sequence[Sequence[Sequence[Any]]],
+) -> tuple[list[Any], list[Any] | None, MicroOpColumns]:
     """Return the keys by code, the values by code (None if each is its own code), and the columns."""
     key_codes = Numbering()
     keys: list[Any] = []
     registers: set[int] = set()
-    encoded: list[list[list[Any]]] = []  # each step as [function, key code, value]
-    for steps in steps_by_txn:
-        encoded_steps = []
-        for step in steps:
-            key = key_codes[to_token(step[1])]
+    encoded: list[list[list[Any]]] = []  # each micro-op as [function, key code, value]
+    for micro_ops in micro_ops_by_txn:
+        encoded_micro_ops = []
+        for micro_op in micro_ops:
+            key = key_codes[to_token(micro_op[1])]
             if key == len(keys):
-                keys.append(step[1])
-            if step[0] == "w":
+                keys.append(micro_op[1])
+            if micro_op[0] == "w":
                 registers.add(key)
-            value = step[2] if len(step) > 2 else None
-            encoded_steps.append([step[0], key, value])
-        encoded.append(encoded_steps)
+            value = micro_op[2] if len(micro_op) > 2 else None
+            encoded_micro_ops.append([micro_op[0], key, value])
+        encoded.append(encoded_micro_ops)
     values = _encode_values(list(chain.from_iterable(encoded)), registers)
     already_encoded = {key: key for key in range(len(keys))}
-    return keys, values, StepColumns.of(encoded, already_encoded)
+    return keys, values, MicroOpColumns.of(encoded, already_encoded)
 
 
-def _encode_values(steps: list[list[Any]], registers: set[int]) -> list[Any] | None:
-    """Replace the values of steps by codes, in place. Return the values by code, or None if each is its own code."""
+def _encode_values(micro_ops: list[list[Any]], registers: set[int]) -> list[Any] | None:
+    """Encode the values of micro-ops in place. Return the values by code, or None if each is its own code."""
     # Only a read of an appended list has elements. Any other list is one value, and is wrapped in a tuple to say so.
-    for step in steps:
-        f, key, value = step
+    for micro_op in micro_ops:
+        f, key, value = micro_op
         if isinstance(value, list | tuple):
             has_elements = f == "r" and key not in registers
-            step[2] = list(value) if has_elements else (value,)
-    if _are_own_codes([value for _, _, value in steps]):
+            micro_op[2] = list(value) if has_elements else (value,)
+    if _are_own_codes([value for _, _, value in micro_ops]):
         return None
 
     codes = Numbering()
@@ -399,19 +404,19 @@ def _encode_values(steps: list[list[Any]], registers: set[int]) -> list[Any] | N
             values.append(value)
         return code
 
-    for step in steps:
-        value = step[2]
+    for micro_op in micro_ops:
+        value = micro_op[2]
         if type(value) is list:
-            step[2] = [encode(element) for element in value]
+            micro_op[2] = [encode(element) for element in value]
         elif type(value) is tuple:
-            step[2] = encode(list(value[0]))
+            micro_op[2] = encode(list(value[0]))
         elif value is not None:
-            step[2] = encode(value)
+            micro_op[2] = encode(value)
     return values
 
 
 def _are_own_codes(values: list[Any]) -> bool:
-    """Whether each value is null, an integer that is not HUGE, or a list of such integers."""
+    """Whether each value is null, an integer that is not INLINE_LIMIT, or a list of such integers."""
     lists = [value for value in values if type(value) is list]
     scalars = [value for value in values if type(value) is not list and value is not None]
 
@@ -420,4 +425,4 @@ def _are_own_codes(values: list[Any]) -> bool:
 
     if not set(map(type, iterate_numbers())) <= {int}:
         return False
-    return max(map(abs, iterate_numbers()), default=0) < HUGE
+    return max(map(abs, iterate_numbers()), default=0) < INLINE_LIMIT

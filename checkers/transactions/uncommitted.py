@@ -9,7 +9,7 @@ acknowledged transactions count, and the elements of all others are removed from
 A register shows less: a transaction that reads a value and then writes the key comes after the writer of that value.
 That is used only where one transaction alone wrote the value.
 
-Cost: O(n log n) for n steps and list elements. Source: Adya, "Weak Consistency", MIT 1999.
+Cost: O(n log n) for n micro-operations and list elements. Source: Adya, "Weak Consistency", MIT 1999.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ import numpy as np
 
 from splitbrain.checkers.transactions.dependencies import WW, Edges, find_dependencies, order_observed_versions
 from splitbrain.checkers.transactions.dependency_graph import DependencyGraph
-from splitbrain.checkers.transactions.facts import Facts, StepAnomaly
+from splitbrain.checkers.transactions.facts import Facts, MicroOpAnomaly
 from splitbrain.checkers.transactions.table import NO_LIST, find_offsets
 from splitbrain.history.operations import OK
 
@@ -38,7 +38,7 @@ class UncommittedOrder:
 
     def __init__(self, facts: Facts) -> None:
         clean = _remove_dirty_elements(facts)
-        self.findings: list[StepAnomaly] = [finding for finding in clean.findings if finding.rule in ORDER_RULES]
+        self.findings: list[MicroOpAnomaly] = [finding for finding in clean.findings if finding.rule in ORDER_RULES]
         dependencies, _ = find_dependencies(clean, order_observed_versions(clean))
         edges = Edges.concatenate([dependencies.select(dependencies.kind == WW), _link_overwrites(facts)])
         is_ok = facts.table.status == OK
@@ -47,28 +47,30 @@ class UncommittedOrder:
 
 
 def _remove_dirty_elements(facts: Facts) -> Facts:
-    """Analyze the lists again, with only the elements that acknowledged transactions appended. No step is removed."""
+    """Analyze the lists again, with only the elements of acknowledged transactions. No micro-op is removed."""
     table = facts.table
-    is_dirty = facts.was_read & (facts.step_status != OK) & facts.is_list[table.step_key]
+    is_dirty = facts.was_read & (facts.micro_op_status != OK) & facts.is_list[table.micro_op_key]
     if not is_dirty.any() and "garbage-read" not in facts.counts:
         return facts
-    reads = facts.whole_list_reads
+    reads = facts.intact_list_reads
     element_reads, elements = table.list_elements(reads)
-    writes = facts.write_index.find_writes(table.step_key[element_reads], elements)
-    is_kept = (writes >= 0) & (facts.step_status[writes] == OK)
+    writes = facts.write_index.find_writes(table.micro_op_key[element_reads], elements)
+    is_kept = (writes >= 0) & (facts.micro_op_status[writes] == OK)
 
-    kept_lengths = np.bincount(element_reads[is_kept], minlength=len(table.step_f))
-    step_len = np.full_like(table.step_len, NO_LIST)
-    step_len[reads] = kept_lengths[reads]
-    return Facts(replace(table, elements=elements[is_kept], step_from=find_offsets(kept_lengths), step_len=step_len))
+    kept_lengths = np.bincount(element_reads[is_kept], minlength=len(table.micro_op_f))
+    micro_op_len = np.full_like(table.micro_op_len, NO_LIST)
+    micro_op_len[reads] = kept_lengths[reads]
+    return Facts(
+        replace(table, elements=elements[is_kept], micro_op_from=find_offsets(kept_lengths), micro_op_len=micro_op_len)
+    )
 
 
 def _link_overwrites(facts: Facts) -> Edges:
     """Return an edge from the only writer of a register's value to each transaction that read it and then wrote."""
     table = facts.table
     reads = facts.list_register_reads()
-    is_initial = table.step_value[reads] == facts.initial_code[table.step_key[reads]]
+    is_initial = table.micro_op_value[reads] == facts.initial_code[table.micro_op_key[reads]]
     reads = reads[~is_initial & facts.has_write[facts.group[reads]]]
-    writes = facts.write_index.find_only_writes(table.step_key[reads], table.step_value[reads])
+    writes = facts.write_index.find_only_writes(table.micro_op_key[reads], table.micro_op_value[reads])
     overwrites = facts.last_write[facts.group[reads]]
     return Edges.between(facts, WW, writes[writes >= 0], overwrites[writes >= 0])

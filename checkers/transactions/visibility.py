@@ -22,7 +22,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.checkers.core.graphs import find_shortest_path
 from splitbrain.checkers.transactions.graph_arrays import list_session_edges
 from splitbrain.checkers.transactions.inference import Inference
@@ -56,8 +56,8 @@ class VisibilitySearch(LazyClauseSearch):
         self.writer = inference.writer
         self._edges_into: dict[int, list[_VisibilityEdge]] = {}  # for the transactions that happened, in commit order
 
-        self._reads_of: list[list[int]] = [[] for _ in range(len(problem))]  # in the order of their steps
-        for read in np.lexsort((problem.read_step, problem.read_txn)).tolist():
+        self._reads_of: list[list[int]] = [[] for _ in range(len(problem))]  # in the order of their micro-ops
+        for read in np.lexsort((problem.read_micro_op, problem.read_txn)).tolist():
             self._reads_of[problem.read_txn[read]].append(read)
         # Session order follows invocations: an indeterminate transaction may commit after later ones of its session.
         self._previous_in_session: dict[int, int] = {}
@@ -66,7 +66,7 @@ class VisibilitySearch(LazyClauseSearch):
             self._previous_in_session = dict(zip(later.tolist(), earlier.tolist(), strict=True))
 
     def _replay(self) -> None:
-        """Give each read a writer, and add clauses for everything that goes wrong."""
+        """Give each read a writer, and add clauses for each violation."""
         self.writer = np.where(self._inference.is_settled, self._inference.writer, NO_WRITER)
         for read, writer in self._chosen:
             self.writer[read] = writer
@@ -79,7 +79,7 @@ class VisibilitySearch(LazyClauseSearch):
             self._check_reads()
 
     def _find_edges(self) -> None:
-        """Find what each transaction sees directly."""
+        """Find the direct visibility edges of each transaction."""
         keys_written: dict[int, list[int]] = {}
         if self._strength == PARALLEL:
             for txn, key, _ in self.problem.walk_writes():
@@ -88,7 +88,7 @@ class VisibilitySearch(LazyClauseSearch):
         last_writer: dict[int, int] = {}  # by key
         self._edges_into = {}
         for txn in self.order.nodes[self.happened[self.order.nodes]].tolist():
-            checkpoint()
+            check_deadline()
             edges = []
             for read in self._reads_of[txn]:
                 if writer_of[read] != INITIAL:
@@ -115,19 +115,20 @@ class VisibilitySearch(LazyClauseSearch):
         for read, visible in self._walk_visible_sets(bit):
             key = int(problem.read_key[read])
             same_value = value_writers.get((key, int(problem.read_value[read])), 0)
-            rivals = key_writers.get(key, 0) & ~same_value & ~bit[problem.read_txn[read]]
-            last_rival_place = (visible & rivals).bit_length() - 1
+            other_writers = key_writers.get(key, 0) & ~same_value & ~bit[problem.read_txn[read]]
+            last_other_place = (visible & other_writers).bit_length() - 1
             writer = int(self.writer[read])
-            if last_rival_place > self._get_commit_place(writer):
-                self._forbid_rival(read, writer, rival=int(self.order.nodes[last_rival_place]))
+            if last_other_place > self._get_commit_place(writer):
+                self._forbid_visible_overwrite(read, writer, other_writer=int(self.order.nodes[last_other_place]))
 
     def _walk_visible_sets(self, bit: list[int]) -> Iterator[tuple[int, int]]:
         """Yield each read with the set of transactions that are visible to it."""
-        # What a transaction passes on to those that see it: its causal past, or for read atomic its session's past.
+        # The set that a transaction makes visible to its readers: its causal past, or for read atomic its session's
+        # past.
         past: dict[int, int] = {}
         # Invariant: every edge points forward in the commit order, so the past of its source is complete.
         for txn, edges in self._edges_into.items():
-            checkpoint()
+            check_deadline()
             if self._strength == MONOTONIC:
                 yield from self._walk_monotonic_sets(txn, bit)
                 continue
@@ -143,25 +144,25 @@ class VisibilitySearch(LazyClauseSearch):
                 yield read, visible
 
     def _walk_monotonic_sets(self, txn: int, bit: list[int]) -> Iterator[tuple[int, int]]:
-        """Yield each read of a transaction with the writers of its earlier steps. The reads of a scan are one step."""
+        """Yield each read of a transaction with the writers of its earlier micro-ops. A scan counts as one."""
         writers_so_far = 0
         visible = 0
-        current_step = -1
+        current_micro_op = -1
         for read in self._reads_of[txn]:
-            if self.problem.read_place[read] != current_step:
-                current_step = self.problem.read_place[read]
+            if self.problem.read_place[read] != current_micro_op:
+                current_micro_op = self.problem.read_place[read]
                 visible = writers_so_far
             yield read, visible
             if self.writer[read] != INITIAL:
                 writers_so_far |= bit[self.writer[read]]
 
-    def _forbid_rival(self, read: int, writer: int, rival: int) -> None:
-        """Require that `rival`, which wrote another value, precedes the writer, or that its path to the read breaks."""
+    def _forbid_visible_overwrite(self, read: int, writer: int, other_writer: int) -> None:
+        """Require that `other_writer`, which wrote another value, precedes the writer, or has no path to the read."""
         self._declare_read(read)
         literals: list[int | None] = []
         if writer != INITIAL:
-            literals.append(self._precedes(rival, writer))
-        for target, (source, reason) in self._find_path(rival, read):
+            literals.append(self._precedes(other_writer, writer))
+        for target, (source, reason) in self._find_path(other_writer, read):
             if reason >= 0:
                 self._declare_read(reason)
                 literals.append(-self._reads_from(reason, source))
@@ -170,20 +171,20 @@ class VisibilitySearch(LazyClauseSearch):
                 literals += self._list_not_happened(target, source)
         self._require(read, writer, list(dict.fromkeys(literals)))
 
-    def _find_path(self, rival: int, read: int) -> list[tuple[int, _VisibilityEdge]]:
-        """Return a shortest path that makes `rival` visible to a read, as (transaction, edge into it)."""
+    def _find_path(self, other_writer: int, read: int) -> list[tuple[int, _VisibilityEdge]]:
+        """Return a shortest path that makes `other_writer` visible to a read, as (transaction, edge into it)."""
         reader = int(self.problem.read_txn[read])
-        step_of = self.problem.read_place
+        micro_op_of = self.problem.read_place
 
         def walk_edges_backwards(target: int) -> Iterator[tuple[int, tuple[int, _VisibilityEdge]]]:
             for edge in self._edges_into[target]:
-                if self._strength == MONOTONIC and step_of[edge.reason] >= step_of[read]:
+                if self._strength == MONOTONIC and micro_op_of[edge.reason] >= micro_op_of[read]:
                     continue
                 # Below causal, a read makes only its own writer visible, and only to its own transaction.
-                if self._strength < CAUSAL and edge.reason >= 0 and (target, edge.source) != (reader, rival):
+                if self._strength < CAUSAL and edge.reason >= 0 and (target, edge.source) != (reader, other_writer):
                     continue
                 yield edge.source, (target, edge)
 
-        path = find_shortest_path(reader, walk_edges_backwards, rival.__eq__)
-        assert path, f"transaction {reader} does not see {rival}"
+        path = find_shortest_path(reader, walk_edges_backwards, other_writer.__eq__)
+        assert path, f"transaction {reader} does not see {other_writer}"
         return path[::-1]

@@ -7,15 +7,15 @@ t2 of x is visible to t3, then t2 precedes t1. Visible to t3 are:
     read atomic             the writers of all its reads, and its predecessors in the session
     causal                  all transactions that reach it through reads and sessions
 
-At a level that respects no order, each transaction is a session of its own. A read of a list counts as a read from the
+At a level that respects no order, each transaction is a separate session. A read of a list counts as a read from the
 writer of its last element.
 
-Each case forces an edge t2 → t1, whose steps are the write by t2 and the read by t3. An order exists exactly if these
-edges, together with sessions, reads and known versions, form no cycle, and none leads to the initial state. For causal,
-only the last visible writer of x in each session matters; vector clocks and binary search find it.
+Each case forces an edge t2 → t1, whose micro-ops are the write by t2 and the read by t3. An order exists exactly if
+these edges, together with sessions, reads and known versions, form no cycle, and none leads to the initial state. For
+causal, only the last visible writer of x in each session matters; vector clocks and binary search find it.
 
-Cost: the first two levels are at most quadratic in the steps of each transaction. Causal takes a binary search for each
-read and session, and its clocks have transactions times sessions numbers, at most CLOCKS_MAX.
+Cost: the first two levels are at most quadratic in the micro-ops of each transaction. Causal takes a binary search for
+each read and session, and its clocks have transactions times sessions numbers, at most CLOCKS_MAX.
 Source: Biswas and Enea, "On the Complexity of Checking Transactional Consistency", OOPSLA 2019; AWDIT, PLDI 2025.
 """
 
@@ -30,7 +30,7 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.base.deadline import TimeIsUp, checkpoint, overtime
+from splitbrain.base.deadline import DeadlineExceeded, check_deadline, overtime
 from splitbrain.checkers.core.graphs import find_shortest_path
 from splitbrain.checkers.transactions.cycles import STARTS_MAX, Cycle, CycleEdge
 from splitbrain.checkers.transactions.dependencies import FORCED, RW, SO, WR, WW, Edges
@@ -51,7 +51,7 @@ _Successors = dict[int, list[tuple[int, CycleEdge]]]
 class ReadFrom(NamedTuple):
     """A read, and the row of its writer; -1 stands for the initial state."""
 
-    step: int
+    micro_op: int
     key: int
     writer: int
 
@@ -67,7 +67,7 @@ class WeakResult:
     order: Ints | None = None
     cycles: list[Cycle] = field(default_factory=list)
     visibility_paths: dict[CycleEdge, tuple[CycleEdge, ...]] = field(default_factory=dict)
-    why_not: str = ""
+    why_inconclusive: str = ""
 
 
 class WeakCheck:
@@ -104,7 +104,7 @@ class WeakCheck:
     def _link_sessions(self) -> dict[int, list[int]]:
         """Add the edges of session order, and return the rows of each session.
 
-        Nothing has to follow an indeterminate transaction. So it gets a session of its own, with a negative code.
+        Nothing has to follow an indeterminate transaction. So it gets a separate session, with a negative code.
         """
         sessions: dict[int, list[int]] = {}
         for row in np.flatnonzero(self._facts.happened).tolist():
@@ -118,29 +118,29 @@ class WeakCheck:
         return sessions
 
     def _index_reads(self) -> dict[int, list[ReadFrom]]:
-        """Return the reads of each row, in the order of its steps."""
+        """Return the reads of each row, in the order of its micro-ops."""
         table = self._table
-        by_step = np.argsort(self._facts.reads.step)
-        steps = self._facts.reads.step[by_step]
-        versions = self._facts.reads.version[by_step]
-        readers = table.step_txn[steps].tolist()
-        keys = table.step_key[steps].tolist()
-        writers = np.where(versions >= 0, table.step_txn[versions], -1).tolist()
+        by_micro_op = np.argsort(self._facts.reads.micro_op)
+        micro_ops = self._facts.reads.micro_op[by_micro_op]
+        versions = self._facts.reads.version[by_micro_op]
+        readers = table.micro_op_txn[micro_ops].tolist()
+        keys = table.micro_op_key[micro_ops].tolist()
+        writers = np.where(versions >= 0, table.micro_op_txn[versions], -1).tolist()
         reads: dict[int, list[ReadFrom]] = {}
-        for reader, step, key, writer in zip(readers, steps.tolist(), keys, writers, strict=True):
-            reads.setdefault(reader, []).append(ReadFrom(step, key, writer))
+        for reader, micro_op, key, writer in zip(readers, micro_ops.tolist(), keys, writers, strict=True):
+            reads.setdefault(reader, []).append(ReadFrom(micro_op, key, writer))
         return reads
 
     def _index_writes(self) -> dict[int, dict[int, int]]:
-        """Return, for each row that happened, its last writing step on each key."""
+        """Return, for each row that happened, its last writing micro-op on each key."""
         table = self._table
-        steps = self._facts.list_last_writes()
-        steps = steps[self._facts.happened[table.step_txn[steps]]]
-        writers = table.step_txn[steps].tolist()
-        keys = table.step_key[steps].tolist()
+        micro_ops = self._facts.list_last_writes()
+        micro_ops = micro_ops[self._facts.happened[table.micro_op_txn[micro_ops]]]
+        writers = table.micro_op_txn[micro_ops].tolist()
+        keys = table.micro_op_key[micro_ops].tolist()
         writes: dict[int, dict[int, int]] = {}
-        for writer, key, step in zip(writers, keys, steps.tolist(), strict=True):
-            writes.setdefault(writer, {})[key] = step
+        for writer, key, micro_op in zip(writers, keys, micro_ops.tolist(), strict=True):
+            writes.setdefault(writer, {})[key] = micro_op
         return writes
 
     @cached_property
@@ -166,7 +166,7 @@ class WeakCheck:
             for reader in self._reads:
                 self._force_atomic_edges(reader)
         result = self._result
-        if not result.cycles and not result.why_not:
+        if not result.cycles and not result.why_inconclusive:
             order = self._sort_along(list(self._edges.values()))
             if order is not None:
                 result.order = order[self._facts.happened[order]]
@@ -176,7 +176,7 @@ class WeakCheck:
         """If a visible transaction wrote the key of a read, make it precede the read's writer.
 
         Args:
-            path: What makes it visible to the reader. If empty, a path is searched for when a report needs it.
+            path: The edges that make it visible to the reader. If empty, a path is searched for when a report needs it.
         """
         write = self._writes.get(visible, {}).get(read.key)
         if write is None or visible in (read.writer, reader):
@@ -185,17 +185,17 @@ class WeakCheck:
             # Nothing can precede the initial state. The reader missed a write that it had to see.
             if len(self._result.cycles) < CYCLES_MAX:
                 path = path or self._find_visibility_path(visible, reader)
-                missed = CycleEdge(reader, visible, RW, read.step, write)
+                missed = CycleEdge(reader, visible, RW, read.micro_op, write)
                 self._result.cycles.append(Cycle((*path, missed)))
         elif (visible, read.writer) not in self._edges:
-            edge = CycleEdge(visible, read.writer, FORCED, write, read.step)
+            edge = CycleEdge(visible, read.writer, FORCED, write, read.micro_op)
             self._add_edge(edge)
             if path:
                 self._result.visibility_paths[edge] = path
 
     def _make_wr_edge(self, read: ReadFrom, reader: int) -> CycleEdge:
         write = self._writes[read.writer].get(read.key, -1)
-        return CycleEdge(read.writer, reader, WR, write, read.step)
+        return CycleEdge(read.writer, reader, WR, write, read.micro_op)
 
     def _force_monotonic_edges(self, reader: int) -> None:
         visible: dict[int, CycleEdge] = {}  # the writers of the reads so far
@@ -237,7 +237,7 @@ class WeakCheck:
         session_count = len(self._sessions)
         if txn_count * session_count > CLOCKS_MAX:
             too_many = f"{txn_count:,} transactions of {session_count:,} sessions are too many"
-            self._result.why_not = f"{too_many} for causal order"
+            self._result.why_inconclusive = f"{too_many} for causal order"
             return
 
         column_of = {session: column for column, session in enumerate(self._sessions)}
@@ -250,7 +250,7 @@ class WeakCheck:
             writers_by_key.setdefault(key, []).append((column_of[session], places, rows))
 
         for reader, reads in self._reads.items():
-            checkpoint()
+            check_deadline()
             clock = clocks[reader].tolist()
             for read in reads:
                 for column, places, rows in writers_by_key.get(read.key, ()):
@@ -273,7 +273,7 @@ class WeakCheck:
             predecessors.setdefault(target, []).append(source)
         # Invariant: the order is topological, so the clocks of a row's predecessors are complete.
         for row in order.tolist():
-            checkpoint()
+            check_deadline()
             clock = clocks[row]
             for source in predecessors.get(row, ()):
                 np.maximum(clock, clocks[source], out=clock)
@@ -296,7 +296,7 @@ class WeakCheck:
             with overtime():
                 for members in components:
                     self._record_cycle(set(members.tolist()), successors)
-        except TimeIsUp:
+        except DeadlineExceeded:
             if not self._result.cycles:
                 raise
         return None
@@ -309,7 +309,7 @@ class WeakCheck:
         paths = self._result.visibility_paths
         for edge in cycle:
             if edge.kind == FORCED and edge not in paths:
-                reader = int(self._table.step_txn[edge.then])
+                reader = int(self._table.micro_op_txn[edge.then])
                 paths[edge] = self._find_visibility_path(edge.source, reader)
         self._result.cycles.append(Cycle(cycle, component=(starts[0], len(members))))
 

@@ -1,8 +1,8 @@
 """Shrinks a violation to a few transactions that violate the level regardless of all other transactions.
 
-Removing reads and foreign writes only makes it easier to find an order. So a subset without an order is a proof, if it
-is *closed*: it contains every possible writer of its reads. A writer may be missing only if it follows the read,
-or if a writer in the subset certainly lies between the two.
+Removing reads and other transactions' writes only makes it easier to find an order. So a subset without an order is a
+proof, if it is *closed*: it contains every possible writer of its reads. A writer may be missing only if it follows the
+read, or if a writer in the subset certainly lies between the two.
 
 Shrinking first removes transactions until each remaining one is needed, by delta debugging (Zeller and Hildebrandt,
 IEEE TSE 2002). Then it looks for another proof with fewer transactions. Each subset that it tries costs one search.
@@ -20,9 +20,9 @@ from typing import Final
 
 import numpy as np
 
-from splitbrain.base.deadline import TimeIsUp
+from splitbrain.base.deadline import DeadlineExceeded
 from splitbrain.checkers.transactions.committed import order_commits
-from splitbrain.checkers.transactions.conditions import OpenConditionsError
+from splitbrain.checkers.transactions.conditions import SearchLimitError
 from splitbrain.checkers.transactions.inference import ImpossibleError
 from splitbrain.checkers.transactions.possible_writers import RegisterProblem, TooManyWritersError
 from splitbrain.checkers.transactions.registers import find_order
@@ -86,7 +86,7 @@ class WitnessShrinker:
             txns = np.union1d(txns, self._find_writers_to_name(int(reads[0])))
         return Witness(problem=self._problem, level=self._level, reads=reads, txns=txns)
 
-    def breaks(self, witness: Witness, level: Level) -> bool:
+    def violates(self, witness: Witness, level: Level) -> bool:
         """Whether a witness violates another level as well."""
         if level.strength == UNCOMMITTED:
             return False
@@ -185,7 +185,7 @@ class WitnessShrinker:
                 find_order(part, self._level, self.seconds_left)
         except ImpossibleError:
             return True
-        except (OpenConditionsError, TooManyWritersError, TimeIsUp):  # the larger witness stays
+        except (SearchLimitError, TooManyWritersError, DeadlineExceeded):  # the larger witness stays
             return False
         return False
 

@@ -16,10 +16,10 @@ from splitbrain.checkers.transactions.cycles import NAMES, SUFFIXES
 from splitbrain.checkers.transactions.table import WRITE
 from splitbrain.checkers.transactions.witness import Witness
 from splitbrain.checkers.transactions.wording import (
-    MISSED_OWN,
+    MISSED_OWN_WRITE,
+    NON_MONOTONIC_READ,
     PHANTOM,
     WEAK_NAMES,
-    WENT_BACK,
     AnomalyWriter,
     format_json,
     format_key,
@@ -79,7 +79,7 @@ class WitnessWriter:
         )
 
     def _encode_read(self, read: int) -> list[Any]:
-        """Return [invocation, position of the step, key, value]."""
+        """Return [invocation, position of the micro-op, key, value]."""
         problem = self._problem
         invocation = int(problem.invoke[problem.read_txn[read]])
         value = self._table.decode(int(problem.read_value[read]))
@@ -89,14 +89,14 @@ class WitnessWriter:
         return self._table.keys[int(self._problem.read_key[read])]
 
     def _get_subject(self, key: int) -> int:
-        """Return the key that a companion belongs to. Any other key is its own subject."""
+        """Return the key that a virtual key belongs to. Any other key is its own subject."""
         name, predicate = self._table.subject_of(self._table.keys[key])
         if predicate is None:
             return key
         return self._key_codes.get(name, key)  # a key that is only in the initial state has no code
 
     def _is_absence(self, read: int) -> bool:
-        return self._table.is_absence(int(self._problem.read_step[read]))
+        return self._table.is_absence(int(self._problem.read_micro_op[read]))
 
     # ── the name ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -110,9 +110,9 @@ class WitnessWriter:
         if level.strength == COMMITTED:
             return NAMES[COMMITTED] + SUFFIXES[level.order]
         if level.strength == ATOMIC and level.order == SESSION and len(reads) == 1:
-            return MISSED_OWN
+            return MISSED_OWN_WRITE
         if level.strength == CAUSAL and level.order == SESSION and self._is_nonmonotonic_read():
-            return WENT_BACK
+            return NON_MONOTONIC_READ
         if level.strength <= CAUSAL:
             return WEAK_NAMES[level.strength]
         if level.strength < SERIAL and self._is_lost_update():
@@ -126,8 +126,8 @@ class WitnessWriter:
         """Whether another transaction wrote the value of a read, but none left it."""
         problem = self._problem
         table = self._table
-        is_same = (table.step_key == problem.read_key[read]) & (table.step_value == problem.read_value[read])
-        writer_rows = table.step_txn[is_same & (table.step_f == WRITE)]
+        is_same = (table.micro_op_key == problem.read_key[read]) & (table.micro_op_value == problem.read_value[read])
+        writer_rows = table.micro_op_txn[is_same & (table.micro_op_f == WRITE)]
         reader_row = problem.rows[problem.read_txn[read]]
         return bool((writer_rows != reader_row).any()) and not len(problem.find_writers(read))
 
@@ -154,7 +154,7 @@ class WitnessWriter:
         return format_json(self._table.decode(int(code)))
 
     def _describe_read(self, read: int) -> str:
-        return self._writer.describe_step(int(self._problem.read_step[read]))
+        return self._writer.describe_micro_op(int(self._problem.read_micro_op[read]))
 
     def _describe(self, level: Level) -> str:
         reads = self._witness.reads.tolist()
@@ -187,26 +187,28 @@ class WitnessWriter:
 
         # Look for a write of another value after all writers in the witness, and before the read.
         writers = []
-        rivals = []
+        other_writers = []
         for txn, written_key, written_value in problem.walk_writes():
             if written_key != key or txn not in self._names or txn == reader:
                 continue
             if written_value == value:
                 writers.append(txn)
             else:
-                rivals.append(txn)
-        for rival in rivals:
-            follows_writers = all(problem.response[writer] < problem.invoke[rival] for writer in writers)
-            if follows_writers and problem.response[rival] < problem.invoke[reader]:
-                return f"{self._describe_overwrite(read, rival, writers)} before {self._names[reader]} began."
+                other_writers.append(txn)
+        for other_writer in other_writers:
+            follows_writers = all(problem.response[writer] < problem.invoke[other_writer] for writer in writers)
+            if follows_writers and problem.response[other_writer] < problem.invoke[reader]:
+                return f"{self._describe_overwrite(read, other_writer, writers)} before {self._names[reader]} began."
         return ""
 
-    def _describe_overwrite(self, read: int, rival: int, writers: list[int]) -> str:
-        """Describe how `rival` overwrote the value that `writers` had left."""
+    def _describe_overwrite(self, read: int, other_writer: int, writers: list[int]) -> str:
+        """Describe how `other_writer` overwrote the value that `writers` had left."""
         problem = self._problem
         subject = self._get_subject(int(problem.read_key[read]))
-        name = self._names[rival]
-        new = self._format_value(problem.write_value[(problem.write_txn == rival) & (problem.write_key == subject)][0])
+        name = self._names[other_writer]
+        new = self._format_value(
+            problem.write_value[(problem.write_txn == other_writer) & (problem.write_key == subject)][0]
+        )
         writer_names = [self._names[txn] for txn in writers]
         if self._is_absence(read):
             assignment = f"{format_key(self._table.keys[subject])} = {new}"
@@ -233,7 +235,7 @@ class WitnessWriter:
         subjects = set(map(self._get_subject, relevant_keys))
 
         actions: dict[int, list[str]] = {txn: [] for txn in self._names}
-        for read in reads[np.argsort(problem.read_step[reads])].tolist():
+        for read in reads[np.argsort(problem.read_micro_op[reads])].tolist():
             actions[int(problem.read_txn[read])].append(self._describe_read(read))
         for txn, key, value in problem.walk_writes():
             if txn in actions and key in subjects:

@@ -17,7 +17,7 @@ import msgspec
 from splitbrain.checkers.core.wording import add_retry_note
 from splitbrain.checkers.transactions.cycles import Cycle, CycleEdge
 from splitbrain.checkers.transactions.dependencies import FORCED, RT, RW, SO, WR, WW, WW_UNLESS_LOST
-from splitbrain.checkers.transactions.facts import Facts, StepAnomaly
+from splitbrain.checkers.transactions.facts import Facts, MicroOpAnomaly
 from splitbrain.checkers.transactions.scans import get_initial
 from splitbrain.checkers.transactions.solver import NoOrderProof, WriterPair
 from splitbrain.checkers.transactions.table import APPEND, READ
@@ -31,13 +31,13 @@ PHANTOM: Final = "phantom"
 """A read of a range or by a predicate misses a key that it should have found."""
 VANISHED: Final = "vanished-row"
 """A read finds nothing, although the key had an initial value and was never deleted."""
-MISSED_OWN: Final = "missed-own-write"
-"""A read misses what an earlier transaction of its session wrote."""
-WENT_BACK: Final = "went-back"
+MISSED_OWN_WRITE: Final = "missed-own-write"
+"""A read misses a write of an earlier transaction in its session."""
+NON_MONOTONIC_READ: Final = "went-back"
 """A read misses a transaction that an earlier transaction of its session has seen."""
 WEAK_NAMES: Final = {MONOTONIC: "non-monotonic-read", ATOMIC: "fractured-read", CAUSAL: "causality-violation"}
 EDGE_NAMES: Final = {WW: "ww", WW_UNLESS_LOST: "ww", WR: "wr", RW: "rw", SO: "so", RT: "rt", FORCED: "cm"}
-"""What certificates call each type of edge."""
+"""The name of each edge type in certificates."""
 
 VisibilityPaths = Mapping[CycleEdge, tuple[CycleEdge, ...]]
 """For each forced edge, the path that makes its source visible to the reader."""
@@ -65,7 +65,7 @@ class AnomalyWriter:
     """Turns the findings, cycles and proofs of one history into anomalies.
 
     Args:
-        has_real_time: Whether the order of events says what happened first in different sessions.
+        has_real_time: Whether the events are in real-time order.
     """
 
     def __init__(self, facts: Facts, *, has_real_time: bool = False) -> None:
@@ -76,49 +76,49 @@ class AnomalyWriter:
     def _get_invocation(self, row: int) -> int:
         return int(self.table.invoke[row])
 
-    def _get_row(self, step: int) -> int:
-        return int(self.table.step_txn[step])
+    def _get_row(self, micro_op: int) -> int:
+        return int(self.table.micro_op_txn[micro_op])
 
-    def _get_key(self, step: int) -> Any:
-        return self.table.keys[int(self.table.step_key[step])]
+    def _get_key(self, micro_op: int) -> Any:
+        return self.table.keys[int(self.table.micro_op_key[micro_op])]
 
-    def _get_value(self, step: int) -> Any:
-        """Return the value that a step read or wrote."""
-        if self.table.step_f[step] == READ and self.facts.is_list[self.table.step_key[step]]:
-            return self.facts.as_read.list_at(step)
-        return self.table.decode(int(self.table.step_value[step]))
+    def _get_value(self, micro_op: int) -> Any:
+        """Return the value that a micro-op read or wrote."""
+        if self.table.micro_op_f[micro_op] == READ and self.facts.is_list[self.table.micro_op_key[micro_op]]:
+            return self.facts.original_table.list_at(micro_op)
+        return self.table.decode(int(self.table.micro_op_value[micro_op]))
 
-    def _is_about_companion(self, step: int) -> bool:
-        _, predicate = self.table.subject_of(self._get_key(step))
+    def _is_on_virtual_key(self, micro_op: int) -> bool:
+        _, predicate = self.table.subject_of(self._get_key(micro_op))
         return predicate is not None
 
     def _format_process(self, row: int) -> str:
         return f"process {self.table.names[int(self.table.process[row])]}"
 
     def format_legend(self, names: Mapping[int, str]) -> str:
-        """Describe which transactions some names stand for: "T1: event 4 of process 0, T2: …". `names` is by row."""
+        """Format the legend of transaction names: "T1: event 4 of process 0, T2: …". `names` is by row."""
         return ", ".join(
             f"{name}: event {self._get_invocation(row)} of {self._format_process(row)}" for row, name in names.items()
         )
 
-    def describe_step(self, step: int) -> str:
-        """Describe a step: "read x = 1", "found no b from a to d", "wrote 2 to x"."""
-        subject, _ = self.table.subject_of(self._get_key(step))
+    def describe_micro_op(self, micro_op: int) -> str:
+        """Describe a micro-op: "read x = 1", "found no b from a to d", "wrote 2 to x"."""
+        subject, _ = self.table.subject_of(self._get_key(micro_op))
         key = format_key(subject)
-        f = self.table.step_f[step]
-        if f == READ and self.table.is_absence(step):
-            return f"found no {key} {self._describe_query(step)}"
-        while self._is_about_companion(step):  # companions are written right after their key
-            step -= 1
-        value = format_json(self._get_value(step))
+        f = self.table.micro_op_f[micro_op]
+        if f == READ and self.table.is_absence(micro_op):
+            return f"found no {key} {self._describe_query(micro_op)}"
+        while self._is_on_virtual_key(micro_op):  # virtual keys are written right after their key
+            micro_op -= 1
+        value = format_json(self._get_value(micro_op))
         if f == READ:
             return f"read {key} = {value}"
-        verb = "appended" if self.table.step_f[step] == APPEND else "wrote"
+        verb = "appended" if self.table.micro_op_f[micro_op] == APPEND else "wrote"
         return f"{verb} {value} to {key}"
 
-    def _describe_query(self, step: int) -> str:
-        """Describe what the scan of a read queried: "from a to d", "with a value > 100"."""
-        scan = self.table.scan_of(step)
+    def _describe_query(self, micro_op: int) -> str:
+        """Describe the query of a scan: "from a to d", "with a value > 100"."""
+        scan = self.table.scan_of(micro_op)
         assert scan is not None
         f, query, _ = scan
         if f == "rr":
@@ -129,18 +129,18 @@ class AnomalyWriter:
 
     # ── single reads ─────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def report_finding(self, finding: StepAnomaly, guarantee: str) -> Anomaly:
+    def report_finding(self, finding: MicroOpAnomaly, guarantee: str) -> Anomaly:
         """Build the anomaly for a finding of `Facts`."""
-        last_step = finding.steps[-1]
-        rows = [self._get_row(step) for step in finding.steps]
+        last_micro_op = finding.micro_ops[-1]
+        rows = [self._get_row(micro_op) for micro_op in finding.micro_ops]
         names = name_transactions(rows)
-        opening = f"{names[rows[-1]]} {self.describe_step(last_step)}"
+        opening = f"{names[rows[-1]]} {self.describe_micro_op(last_micro_op)}"
         explanation = self._explain_finding(finding, earlier=names[rows[0]])
 
         invocations = [self._get_invocation(row) for row in rows]
-        key = self._get_key(last_step)
+        key = self._get_key(last_micro_op)
         subject, _ = self.table.subject_of(key)
-        element = self._get_value(finding.steps[0]) if finding.rule == "G1a" else finding.value
+        element = self._get_value(finding.micro_ops[0]) if finding.rule == "G1a" else finding.value
         anomaly = Anomaly(
             name=self._name_finding(finding),
             guarantee=guarantee,
@@ -155,26 +155,26 @@ class AnomalyWriter:
             # The failed transaction began after the read had ended, so it is not what was read.
             names = name_transactions(rows[-1:])
             sentence = (
-                f"{names[rows[-1]]} {self.describe_step(last_step)}, but {format_json(element)} there was never"
+                f"{names[rows[-1]]} {self.describe_micro_op(last_micro_op)}, but {format_json(element)} there was never"
                 f" written. ({self.format_legend(names)})"
             )
             return msgspec.structs.replace(anomaly, name="garbage-read", sentence=sentence, ops=(invocations[-1],))
         return add_retry_note(anomaly) if finding.rule == "duplicate-elements" else anomaly
 
-    def _name_finding(self, finding: StepAnomaly) -> str:
-        if finding.rule == "non-repeatable-read" and any(map(self.table.is_absence, finding.steps)):
+    def _name_finding(self, finding: MicroOpAnomaly) -> str:
+        if finding.rule == "non-repeatable-read" and any(map(self.table.is_absence, finding.micro_ops)):
             return PHANTOM
         return VANISHED if self._has_vanished(finding) else finding.rule
 
-    def _has_vanished(self, finding: StepAnomaly) -> bool:
-        """Whether the value that no operation wrote is "nothing"."""
-        step = finding.steps[0]
-        is_nothing = self.table.is_absence(step) or self._get_value(step) is None
+    def _has_vanished(self, finding: MicroOpAnomaly) -> bool:
+        """Whether a garbage read returned no value at all."""
+        micro_op = finding.micro_ops[0]
+        is_nothing = self.table.is_absence(micro_op) or self._get_value(micro_op) is None
         return finding.rule == "garbage-read" and is_nothing
 
-    def _explain_finding(self, finding: StepAnomaly, earlier: str) -> str:
-        """Finish the sentence about the last step of a finding. `earlier` names the transaction of its first step."""
-        first = finding.steps[0]
+    def _explain_finding(self, finding: MicroOpAnomaly, earlier: str) -> str:
+        """Finish the sentence about the last micro-op of a finding. `earlier` names its first transaction."""
+        first = finding.micro_ops[0]
         match finding.rule:
             case "garbage-read":
                 return self._explain_garbage(finding)
@@ -190,30 +190,29 @@ class AnomalyWriter:
             case "future-read":
                 return ", which includes its own later write."
             case "G1a":
-                return f", though {earlier}, which {self.describe_step(first)}, had failed."
+                return f", though {earlier}, which {self.describe_micro_op(first)}, had failed."
             case "G1b":
-                return (
-                    f", an intermediate value: {earlier} {self.describe_step(first)} and then changed that key again."
-                )
+                write = self.describe_micro_op(first)
+                return f", an intermediate value: {earlier} {write} and then changed that key again."
             case "dirty-update":
                 aborted = format_json(self._get_value(first))
-                committed = format_json(self._get_value(finding.steps[1]))
+                committed = format_json(self._get_value(finding.micro_ops[1]))
                 return (
                     f": {committed} was appended after {aborted}, "
-                    f"though {earlier}, which {self.describe_step(first)}, had failed."
+                    f"though {earlier}, which {self.describe_micro_op(first)}, had failed."
                 )
             case "incompatible-order":
-                return f", but {earlier} {self.describe_step(first)}. Neither is a prefix of the other."
+                return f", but {earlier} {self.describe_micro_op(first)}. Neither is a prefix of the other."
             case "write-order":
-                append = self.describe_step(first)
+                append = self.describe_micro_op(first)
                 return f" after it {append}, yet the first does not come before the second in that list."
             case "non-repeatable-read":
-                return f", and before that it {self.describe_step(first)}."
+                return f", and before that it {self.describe_micro_op(first)}."
             case _:  # lost-update
                 return f" and changed it, and so did {earlier}, which read the same value: one update is lost."
 
-    def _explain_garbage(self, finding: StepAnomaly) -> str:
-        if self._is_about_companion(finding.steps[0]):
+    def _explain_garbage(self, finding: MicroOpAnomaly) -> str:
+        if self._is_on_virtual_key(finding.micro_ops[0]):
             return ", but it always had one."
         if self._has_vanished(finding):
             return ", but it was there from the start, and was never deleted."
@@ -294,7 +293,7 @@ class AnomalyWriter:
         if link.kind == SO:
             return f"{source} came before {target} in one session"
 
-        then = self.describe_step(link.then)
+        then = self.describe_micro_op(link.then)
         key = format_key(self._get_key(link.then))
         if link.kind == FORCED:
             row = self._get_row(link.then)
@@ -306,9 +305,9 @@ class AnomalyWriter:
                 f"though {source} changed {key} too and {reader} could see that ({path})"
             )
         if link.kind == WR:
-            write = self.describe_step(link.first) if link.first >= 0 else f"changed {key}"
+            write = self.describe_micro_op(link.first) if link.first >= 0 else f"changed {key}"
             return f"{source} {write}, and {target} {then}"
-        first = self.describe_step(link.first)
+        first = self.describe_micro_op(link.first)
         if link.kind == RW:
             return f"{source} {first}, and {target} {then}, which {source} did not see"
         return f"{source} {first}, and {target} {then} after it"
@@ -318,8 +317,8 @@ class AnomalyWriter:
     def _encode_edges(self, links: Iterable[CycleEdge], paths: VisibilityPaths) -> list[list[Any]]:
         edges = []
         for link in links:
-            step = link.then if link.kind == WR else link.first
-            key = self._get_key(step) if step >= 0 else None
+            micro_op = link.then if link.kind == WR else link.first
+            key = self._get_key(micro_op) if micro_op >= 0 else None
             edge = [self._get_invocation(link.source), self._get_invocation(link.target), EDGE_NAMES[link.kind], key]
             if link.kind == FORCED:
                 reader = self._get_invocation(self._get_row(link.then))
@@ -344,12 +343,12 @@ class AnomalyWriter:
         return {
             "decisions": decisions,
             "split": self._encode_pair(proof.split),
-            "cases": [self._encode_proof(case) for case in proof.both],
+            "cases": [self._encode_proof(case) for case in proof.cases],
         }
 
 
 def _name_weak_cycle(cycle: Cycle, paths: VisibilityPaths, level: Level) -> str:
-    """Name a cycle by the path along which its reader had to see what it missed."""
+    """Name a cycle by the path that makes the missed write visible to its reader."""
     missed = [link for link in cycle.links if link.kind in (FORCED, RW)]
     if not missed:
         return cycle.name
@@ -359,9 +358,9 @@ def _name_weak_cycle(cycle: Cycle, paths: VisibilityPaths, level: Level) -> str:
     path = paths[missed[0]] if missed[0].kind == FORCED else cycle.links[:-1]
     kinds = [link.kind for link in path]
     if set(kinds) == {SO}:
-        return MISSED_OWN
+        return MISSED_OWN_WRITE
     if kinds[0] == WR and set(kinds[1:]) == {SO}:
-        return WENT_BACK
+        return NON_MONOTONIC_READ
     if kinds == [WR] and level.strength > ATOMIC:
         return WEAK_NAMES[ATOMIC]
     return WEAK_NAMES[level.strength]

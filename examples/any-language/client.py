@@ -68,7 +68,7 @@ def main():
         else:
             answer = {"type": "fail", "error": "unsupported"}
         answer["id"] = op["id"]
-        print(json.dumps(answer), flush=True)  # without the flush, splitbrain would wait in vain
+        print(json.dumps(answer), flush=True)  # without the flush, splitbrain would wait forever
 
 
 if __name__ == "__main__":

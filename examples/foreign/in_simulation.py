@@ -15,7 +15,7 @@ from splitbrain import LinkShape, SimEnvironment, System
 
 
 class Resp(System):
-    """What the simulation needs to know of a system: its port, and what to run on a node."""
+    """The system definition for the simulation: its port, and what to run on a node."""
 
     name = "resp"
     ports = {"client": 6379}

@@ -1,7 +1,7 @@
 """A small server of the Redis protocol (RESP2) in plain asyncio. It knows nothing of splitbrain.
 
-PING, ECHO, GET, SET key value [PX milliseconds], DEL, INCR, SUBSCRIBE, PUBLISH, SAVE; pipelined requests are answered
-in order. It is here to be run in the simulation as it stands (in_simulation.py), and on a real socket:
+PING, ECHO, GET, SET key value [PX milliseconds], DEL, INCR, SUBSCRIBE, PUBLISH, SAVE; pipelined requests are handled
+in order. It is here to be run in the simulation unmodified (in_simulation.py), and on a real socket:
 
     python examples/foreign/resp_server.py 6380
 """

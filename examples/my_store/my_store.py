@@ -1,7 +1,7 @@
 """A tiny replicated store in plain asyncio, with a bug: three nodes, of which the first is always the leader.
 
 The leader sends every write to both followers and acknowledges it when one of them has it: two of three nodes. Reads go
-to any node that is asked, and it answers from what it has. So a read from the other follower may be stale, however
+to any node, which responds from its local state. So a read from the other follower may be stale, however
 quickly the leader's connection to it comes back. The honest variant (`honest=True`) reads from the leader only.
 
 One request per line, as JSON: {"f": "read", "key": "x"}, {"f": "write", "key": "x", "value": 1}.
@@ -108,7 +108,7 @@ class Client:
 
 
 class MyStore(System):
-    """What splitbrain needs to know of the store: how to start a node, how to talk to it, when it is ready."""
+    """The system definition: how to start a node, how to talk to it, when it is ready."""
 
     name = "my-store"
     ports = {"client": 7000}

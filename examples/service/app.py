@@ -4,7 +4,7 @@
     GET /carts/7                    answers {"items": [3]}
 
 MISTAKE=retry      A statement is repeated after a lost connection, without the request's idempotency key. If only the
-                   database's answer was lost, the item is in the cart twice.
+                   database's response was lost, the item is in the cart twice.
 MISTAKE=standby    Carts are read from the standby, also right after a write. It may not have that write yet.
 """
 

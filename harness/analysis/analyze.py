@@ -19,16 +19,16 @@ from splitbrain.checkers.core.unknown_writes import drop_explained_anomalies
 from splitbrain.harness.analysis import outcome, results
 from splitbrain.harness.analysis.exemptions import CheckedRun
 from splitbrain.harness.analysis.findings import (
-    breaks_guarantee,
     describe_unguaranteed,
     explain_symptoms,
     list_findings,
+    violates_guarantee,
 )
 from splitbrain.harness.analysis.prefix_check import find_early_violations
 from splitbrain.harness.analysis.verification import verify_verdicts
 from splitbrain.harness.analysis.without_reads import UndecidedError, find_hidden_violations
 from splitbrain.harness.health.availability import Availability
-from splitbrain.harness.health.coverage import Coverage, find_commonest
+from splitbrain.harness.health.coverage import Coverage, find_most_common
 from splitbrain.harness.health.evidence import check_requirements
 from splitbrain.harness.health.exits import check_servers
 from splitbrain.harness.health.missing_data import check_data_exists
@@ -119,7 +119,7 @@ def _build_run_result(
         caveats=list(dict.fromkeys(verdict.caveat for verdict in verdicts if verdict.caveat)),
     )
     requirements = check_requirements(recorded, run.requirements)
-    errors = find_commonest(recorded.errors)
+    errors = find_most_common(recorded.errors)
     checked = CheckedRun(
         plan=plan,
         history=history,
@@ -171,11 +171,11 @@ def _find_masked_violations(
     """Add the bugs that exempted anomalies hide: those behind stale reads, and those from before an exemption."""
     verdicts = list(run.verdicts)
     try:
-        if run.anomalies and run.guarantees is not None and not breaks_guarantee(run):
+        if run.anomalies and run.guarantees is not None and not violates_guarantee(run):
             hidden = find_hidden_violations(run.history, checkers, budget, compares_by_reading=compares_by_reading)
             verdicts.extend(hidden)
             extended = replace(run, verdicts=tuple(verdicts))
-            if breaks_guarantee(extended):  # otherwise they only repeat what is expected, and are dropped
+            if violates_guarantee(extended):  # otherwise they only repeat what is expected, and are dropped
                 run = extended
             verdicts = list(run.verdicts)
         verdicts.extend(find_early_violations(run, checkers, budget, compares_by_reading=compares_by_reading))

@@ -24,12 +24,12 @@ from typing import Any, ClassVar, Final, NamedTuple, Protocol, TypeVar, runtime_
 
 import msgspec
 
-from splitbrain.base.deadline import TimeIsUp, checkpoint
+from splitbrain.base.deadline import DeadlineExceeded, check_deadline
 from splitbrain.checkers.core.compose import check_in_process, is_cooperative
 from splitbrain.checkers.core.examples import group_by_name, list_unlisted, with_anomalies
 from splitbrain.checkers.core.protocol import Budget, Checker, CheckerInfo
 from splitbrain.checkers.core.separate_process import ProcessError, call_isolated
-from splitbrain.checkers.core.verdict_facts import build_failure_verdict, build_unknown_verdict, with_facts
+from splitbrain.checkers.core.verdict_facts import build_failure_verdict, build_unknown_verdict, with_checker_info
 from splitbrain.checkers.core.wording import format_key
 from splitbrain.harness.analysis.verification import verify_verdicts
 from splitbrain.history import Header, History
@@ -42,7 +42,7 @@ from splitbrain.verdicts.verdict import (
     Anomaly,
     Answer,
     Verdict,
-    pick_worst_answer,
+    pick_worst_result,
 )
 
 PART_EVENTS: Final = 40_000
@@ -99,7 +99,7 @@ class _InlineExecutor(Executor):
         return future
 
 
-ONE_BY_ONE: Final = Pool(_InlineExecutor(), size=1)
+SEQUENTIAL_POOL: Final = Pool(_InlineExecutor(), size=1)
 
 
 class PartResult(NamedTuple):
@@ -139,7 +139,7 @@ class Divided:
         with Parts(history.header, count) as parts:
             events = iter(history.events)
             while batch := list(islice(events, PART_EVENTS)):
-                checkpoint()
+                check_deadline()
                 parts.add(batch)
             results = check_parts(parts, self.checker, budget, self.pool, self.extent, keeps_certificates=True)
         return merge_verdicts(self.checker, [result.verdict for result in results.values()])
@@ -240,7 +240,7 @@ def _get_result(future: Future[PartResult], info: CheckerInfo) -> PartResult:
 
 @dataclass(frozen=True)
 class _PartTask:
-    """What a worker does with a part. The attributes are the arguments of `check_parts`."""
+    """The task of checking one part in a worker. The attributes are the arguments of `check_parts`."""
 
     checker: Keyed
     verify: str
@@ -255,7 +255,7 @@ class _PartTask:
             return check_part(budget)
         try:
             return call_isolated(check_part, budget, PROCESS_ENDS)
-        except TimeIsUp:
+        except DeadlineExceeded:
             reason = "a group of keys was not checked within its share of the time limit."
             return PartResult(build_unknown_verdict(self.checker.info, reason), ran_out_of_time=True)
         except ProcessError as error:
@@ -266,8 +266,8 @@ class _PartTask:
         verdict = check_in_process(history, self.checker, budget)
         [verdict] = verify_verdicts(history, [verdict], [self.checker], budget, self.verify)
         has_undecided_keys = bool(verdict.reason) and budget.spent()
-        lacks_recheck = bool(verdict.not_rechecked) and self.verify == "all"
-        ran_out_of_time = has_undecided_keys or lacks_recheck
+        is_unverified = bool(verdict.not_rechecked) and self.verify == "all"
+        ran_out_of_time = has_undecided_keys or is_unverified
         if not self.keeps_certificate:
             verdict = msgspec.structs.replace(verdict, certificate={})
         return PartResult(verdict=verdict, faults=assess_faults(history), ran_out_of_time=ran_out_of_time)
@@ -278,7 +278,7 @@ class _PartTask:
 
 def merge_verdicts(checker: Keyed, verdicts: Sequence[Verdict]) -> Verdict:
     """Merge the verdicts on the parts: the worst result, the sum of each count, the maximum of each measure."""
-    answer = pick_worst_answer(verdict.answer for verdict in verdicts)
+    answer = pick_worst_result(verdict.answer for verdict in verdicts)
     deciding = [verdict for verdict in verdicts if verdict.answer == answer]
     anomalies = [anomaly for verdict in deciding for anomaly in verdict.anomalies]
     undecided_keys = [key for verdict in verdicts for key in verdict.undecided_keys]
@@ -305,12 +305,12 @@ def merge_verdicts(checker: Keyed, verdicts: Sequence[Verdict]) -> Verdict:
         measures=measures,
         reason=_merge_reasons(verdicts, undecided_keys),
         certificate=certificate,
-        not_rechecked=_merge_rechecks(deciding),
+        not_rechecked=_merge_verifications(deciding),
         is_refuted=any(verdict.is_refuted for verdict in verdicts),
         kinds=tuple(kind for verdict in deciding for kind in verdict.kinds),
         undecided_keys=tuple(undecided_keys[:UNDECIDED_KEYS_MAX]),
     )
-    return with_facts(with_anomalies(verdict, anomalies, checker.select_anomalies(anomalies)), checker.info)
+    return with_checker_info(with_anomalies(verdict, anomalies, checker.select_anomalies(anomalies)), checker.info)
 
 
 def was_checked(verdict: Verdict) -> bool:
@@ -318,7 +318,7 @@ def was_checked(verdict: Verdict) -> bool:
     return bool(verdict.counts) and CHECKER_FAILURES not in verdict.counts
 
 
-def _merge_rechecks(verdicts: Sequence[Verdict]) -> str:
+def _merge_verifications(verdicts: Sequence[Verdict]) -> str:
     """Describe how much of these verdicts was verified; "" if everything was."""
     gaps = [verdict.not_rechecked for verdict in verdicts if verdict.not_rechecked]
     if not gaps:

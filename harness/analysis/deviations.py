@@ -100,7 +100,9 @@ def find_deviations(history: History, key: Any, verdicts: Sequence[Verdict] = ()
         checker = suites.suite_of(header, {call.request.f for call in calls})[0]
     except PlanError:  # the model is not installed here
         return []
-    culprit, witnesses = _recall_anomaly(history, checker, calls, verdicts) or _find_anomaly(history, checker, calls)
+    culprit, witnesses = _find_anomaly_in_verdict(history, checker, calls, verdicts) or _find_anomaly(
+        history, checker, calls
+    )
     if culprit is None:
         return []
     source, missed = _find_missed(calls, culprit, header.initial)
@@ -195,7 +197,7 @@ def _read_rows(history: History, rows: list[int]) -> list[_Call]:
 
 
 def _check(history: History, checker: Checker, calls: Sequence[_Call]) -> tuple[Verdict, list[int]]:
-    """Check some operations, each as a process of its own and without versions.
+    """Check some operations, each as a separate process and without versions.
 
     Returns:
         The verdict, and for each event that it numbers, the index in `history`.
@@ -210,7 +212,7 @@ def _check(history: History, checker: Checker, calls: Sequence[_Call]) -> tuple[
     return verdict, [op.index for op in events]
 
 
-def _recall_anomaly(
+def _find_anomaly_in_verdict(
     history: History, checker: Checker, calls: Sequence[_Call], verdicts: Sequence[Verdict]
 ) -> tuple[_Call, list[_Call]] | None:
     """Like `_find_anomaly`, from the checker's verdict; None unless a check of the nearby operations confirms it."""
@@ -314,8 +316,8 @@ def _has_survivor(history: History, missed: Sequence[_Call], culprit: _Call) -> 
     if not written:
         return False
     later = np.flatnonzero(is_ok & (operations.invoke > culprit.index))[-OPERATIONS_MAX:]
-    answered_there = [call for call in _read_rows(history, later.tolist()) if call.node == culprit.node]
-    return not written.isdisjoint(_list_values_read(answered_there))
+    responded_there = [call for call in _read_rows(history, later.tolist()) if call.node == culprit.node]
+    return not written.isdisjoint(_list_values_read(responded_there))
 
 
 def _list_values_read(calls: Collection[_Call]) -> Iterator[bytes]:

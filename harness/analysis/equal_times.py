@@ -20,7 +20,7 @@ from splitbrain.history import History
 from splitbrain.history.fault_effects import assess_faults
 from splitbrain.history.ties import Ties
 from splitbrain.verdicts.result import Result
-from splitbrain.verdicts.verdict import Verdict, withdraw_answer
+from splitbrain.verdicts.verdict import Verdict, withdraw_result
 
 ORDERS_MAX: Final = 200
 EVENTS_MAX: Final = 400_000
@@ -81,7 +81,7 @@ def _decide_unproven(history: History, result: Result) -> Result:
 def _withdraw_verdict(verdict: Verdict) -> Verdict:
     if verdict.answer != "invalid":
         return verdict
-    unknown = withdraw_answer(
+    unknown = withdraw_result(
         verdict, f"one order of simultaneous events is wrong, but another may be right. {_ADVICE}"
     )
     if verdict.role == "advisory":  # its doubts are ignored, but this one is a possible violation

@@ -36,7 +36,7 @@ class CheckedRun:
 
     Attributes:
         servers: The harness's observations of the servers; None if that is missing.
-        guarantees: What the system guarantees with the run's settings; None if it declares none.
+        guarantees: The system's guarantees with the run's settings; None if it declares none.
     """
 
     plan: Plan

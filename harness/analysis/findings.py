@@ -19,7 +19,7 @@ from splitbrain.verdicts.anomalies import (
 )
 from splitbrain.verdicts.guarantees import TRANSACTIONS
 from splitbrain.verdicts.result import Finding
-from splitbrain.verdicts.verdict import Anomaly, Verdict, answers_by_guarantee
+from splitbrain.verdicts.verdict import Anomaly, Verdict, results_by_guarantee
 
 EARLY: Final = "it was proven before any fault that allows it"
 
@@ -29,7 +29,7 @@ def list_findings(run: CheckedRun) -> list[Finding]:
     counting = count_findings(run.verdicts, lambda anomaly: not run.list_covering(anomaly))
     names = {finding.kind.name for finding in counting}
     exempted = count_findings(run.verdicts, lambda anomaly: anomaly.name not in names)
-    findings = [_explain_counting(run, finding) for finding in counting]
+    findings = [_explain_unexempted(run, finding) for finding in counting]
     for finding in exempted:
         exemption = _find_exemption(run, [anomaly for anomaly in run.anomalies if anomaly.name == finding.kind.name])
         findings.append(_with_exemption(_with_explanation(finding, run.explain(finding)), exemption))
@@ -48,7 +48,7 @@ def explain_symptoms(run: CheckedRun, findings: Sequence[Finding]) -> list[Findi
     return explained
 
 
-def breaks_guarantee(run: CheckedRun) -> bool:
+def violates_guarantee(run: CheckedRun) -> bool:
     """Whether the system's table of guarantees rules out one of the anomalies, even under all the run's faults."""
     explanations = map(run.explain, count_findings(run.verdicts))
     return any(explanation is not None and explanation.guaranteed for explanation in explanations)
@@ -60,11 +60,11 @@ def describe_unguaranteed(run: CheckedRun, findings: Sequence[Finding]) -> list[
         return []
     faults = run.guarantees.match_faults({fault.kind: fault.facts for fault in run.faults})
     level = run.plan.level or TRANSACTIONS
-    broken = [level if name == TRANSACTIONS else name for name in _list_broken_guarantees(run.verdicts)]
-    return [sentence for name in broken if (sentence := run.guarantees.describe_unguaranteed(faults, name))]
+    violated = [level if name == TRANSACTIONS else name for name in _list_violated_guarantees(run.verdicts)]
+    return [sentence for name in violated if (sentence := run.guarantees.describe_unguaranteed(faults, name))]
 
 
-def _explain_counting(run: CheckedRun, finding: Finding) -> Finding:
+def _explain_unexempted(run: CheckedRun, finding: Finding) -> Finding:
     """Explain a finding by the faults that had begun when the first of its anomalies was proven."""
     proven_ns = min(run.find_proven_ns(anomaly) for anomaly in run.anomalies if anomaly.name == finding.kind.name)
     finding = _with_explanation(finding, run.explain(finding, proven_ns))
@@ -93,11 +93,11 @@ def _with_exemption(finding: Finding, exemption: Exemption | None) -> Finding:
     return replace(finding, guaranteed=False, reason=exemption.reason)
 
 
-def _list_broken_guarantees(verdicts: Sequence[Verdict]) -> list[str]:
+def _list_violated_guarantees(verdicts: Sequence[Verdict]) -> list[str]:
     """Return the violated guarantees as a guarantee table names them: TRANSACTIONS stands for all isolation levels."""
-    broken = []
+    violated = []
     for verdict in verdicts:
-        answers = answers_by_guarantee([verdict])
+        answers = results_by_guarantee([verdict])
         names = [TRANSACTIONS] if TRANSACTIONS in answers else list(answers)
-        broken += [name for name in names if answers[name] == "invalid"]
-    return list(dict.fromkeys(broken))
+        violated += [name for name in names if answers[name] == "invalid"]
+    return list(dict.fromkeys(violated))

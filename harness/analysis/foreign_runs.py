@@ -91,10 +91,10 @@ def _choose_start(history: History, directory: Directory) -> History:
 
     Jepsen's histories do not record that, and many tests start at 0. The log may print the value, which counts if the
     first reads show it: Knossos also accepts null there. Otherwise the first values are unknown, if their own checker
-    accepted reads of values that nobody had written.
+    accepted reads of values that were never written.
     """
     header = history.header
-    if not header.is_start_open() or directory.initial is None:
+    if not header.is_initial_unspecified() or directory.initial is None:
         return history
     if list_first_values(history.events) == [directory.initial]:
         header = msgspec.structs.replace(header, initial=directory.initial)

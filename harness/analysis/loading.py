@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final, ParamSpec, TypeVar
 
-from splitbrain.base.deadline import TimeIsUp, deadline_after
+from splitbrain.base.deadline import DeadlineExceeded, deadline_after
 from splitbrain.base.errors import BudgetError
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.models import is_model
@@ -36,7 +36,7 @@ def read_within(budget: Budget, path: Path, read: Callable[P, T], *args: P.args,
     try:
         with deadline_after(budget.left_s()):
             return read(*args, **kwargs)
-    except TimeIsUp:
+    except DeadlineExceeded:
         raise BudgetError(
             f"{path}: reading it takes longer than the time limit of {budget.seconds:g} s. Raise --check-timeout."
         ) from None

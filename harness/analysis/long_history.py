@@ -19,9 +19,9 @@ import numpy as np
 
 from splitbrain.checkers.core.protocol import Budget, Checker, CheckerInfo
 from splitbrain.checkers.core.symptoms import with_symptoms
-from splitbrain.checkers.core.verdict_facts import build_unknown_verdict, with_facts
+from splitbrain.checkers.core.verdict_facts import build_unknown_verdict, with_checker_info
 from splitbrain.harness.analysis.by_key import (
-    ONE_BY_ONE,
+    SEQUENTIAL_POOL,
     Keyed,
     PartResult,
     can_divide,
@@ -33,7 +33,7 @@ from splitbrain.harness.analysis.checker_selection import choose_unwrapped_check
 from splitbrain.harness.analysis.loading import read_within
 from splitbrain.harness.analysis.options import CheckOptions
 from splitbrain.harness.analysis.results import build_history_result, build_unchecked_result
-from splitbrain.harness.health.coverage import Activity, count_errors, find_commonest, write_reason
+from splitbrain.harness.health.coverage import Activity, count_errors, find_most_common, write_reason
 from splitbrain.harness.health.statistics import Statistics, build_count_verdict
 from splitbrain.history import History
 from splitbrain.history.blocks import BlockReader, NeedsWholeFileError
@@ -60,7 +60,7 @@ _RUN_EVIDENCE: Final = CheckerInfo("the evidence of the run", role="measure")
 
 
 class _Tally(NamedTuple):
-    """What is counted while the file is divided.
+    """Totals collected while the file is split.
 
     Attributes:
         events: The number of the clients' events, by function and type.
@@ -161,24 +161,26 @@ def _check_parts(
 ) -> tuple[History | None, Result]:
     # "quick" exists to keep short checks short. This check is long anyway, and its certificates are not kept.
     verify = "none" if options.verify == "none" else "all"
-    needs_whole = f"it {_describe_need(options)}"
+    needs_whole_history = f"it {_describe_need(options)}"
     verdicts = []
     excerpt = None
     part_results: list[PartResult] = []
     for checker in checkers:
         if isinstance(checker, Keyed) and can_divide(checker, parts.header):
-            results = check_parts(parts, checker, budget, options.pool or ONE_BY_ONE, verify, keeps_certificates=False)
+            results = check_parts(
+                parts, checker, budget, options.pool or SEQUENTIAL_POOL, verify, keeps_certificates=False
+            )
             verdict = merge_verdicts(checker, [result.verdict for result in results.values()])
             if verdict.anomalies:
-                excerpt = _load_broken_keys(parts, verdict, results)
+                excerpt = _load_violating_keys(parts, verdict, results)
                 verdict = with_symptoms(excerpt, verdict, checker, budget)
             verdicts.append(verdict)
             part_results += results.values()
         else:
-            verdicts.append(build_unknown_verdict(checker.info, needs_whole))
+            verdicts.append(build_unknown_verdict(checker.info, needs_whole_history))
     if is_run:
-        verdicts.append(build_unknown_verdict(_RUN_EVIDENCE, needs_whole))
-    verdicts.append(with_facts(build_count_verdict(tally.events), Statistics.info))
+        verdicts.append(build_unknown_verdict(_RUN_EVIDENCE, needs_whole_history))
+    verdicts.append(with_checker_info(build_count_verdict(tally.events), Statistics.info))
 
     was_all_checked = all(was_checked(result.verdict) for result in part_results)
     why_untested = _explain_untested(parts, {f for f, _ in tally.events}) if was_all_checked else ""
@@ -215,7 +217,7 @@ def _explain_untested(parts: Parts, functions: set[str]) -> str:
             return ""
         errors += count_errors(history)
     gaps = list(activity.find_gaps())
-    return write_reason(gaps, find_commonest(errors)) if gaps else ""
+    return write_reason(gaps, find_most_common(errors)) if gaps else ""
 
 
 def _merge_faults(faults: Sequence[FaultWindow], results: Sequence[PartResult]) -> list[FaultWindow]:
@@ -228,7 +230,7 @@ def _merge_faults(faults: Sequence[FaultWindow], results: Sequence[PartResult]) 
     return merged
 
 
-def _load_broken_keys(parts: Parts, verdict: Verdict, results: Mapping[int, PartResult]) -> History:
+def _load_violating_keys(parts: Parts, verdict: Verdict, results: Mapping[int, PartResult]) -> History:
     """Load the faults and all operations on the keys of the first anomalies, as many as a usual part may hold."""
     number_by_witness = {}
     for number, result in results.items():

@@ -1,7 +1,7 @@
 """Checks a history whose operations fit several models, if it does not matter which one is meant.
 
 A counter whose reads are all up to date is valid, whether or not its reads may lag. A set whose last read has an
-element that nobody added is a violation either way. The user must choose a model only if the candidates disagree.
+element that was never added is a violation either way. The user must choose a model only if the candidates disagree.
 """
 
 from __future__ import annotations
@@ -57,5 +57,5 @@ def _is_well_formed(history: History) -> bool:
 
 
 def _has_null_reads(history: History) -> bool:
-    """Whether a read succeeded with null. The file may lack its value, which a model would have refused."""
+    """Whether a read succeeded with null. The file may lack its value, which a model would have rejected."""
     return any(op.type == "ok" and op.f in ASKS and op.value is None for op in history.events)

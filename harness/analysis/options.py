@@ -31,13 +31,13 @@ BYTES_PER_S: Final = 1 << 20
 
 @dataclass(frozen=True)
 class CheckOptions:
-    """What to check, and how: the options of `splitbrain check`.
+    """The options of `splitbrain check`.
 
     Attributes:
         path: A history file or a run directory.
         model, initial, fail_cas, nil_reads, level: Replace what the header of the history says; `initial` is JSON,
             or "unknown".
-        names: What the file calls our fields and functions, as pairs such as "key=k".
+        names: What the file system calls our fields and functions, as pairs such as "key=k".
         sessions: The value of --sessions, split at commas.
         checkers: Names of the checkers to use instead of the model's.
         budget: Seconds; None for the default: see `new_budget`.
@@ -66,7 +66,7 @@ class CheckOptions:
         names = [option.name for option in dataclasses.fields(cls) if option.name != "pool"]
         return cls(pool=pool, **{name: getattr(arguments, name) for name in names})
 
-    def fits_into_memory(self) -> bool:
+    def fits_in_memory(self) -> bool:
         """Whether the whole history can be checked within --memory."""
         return not self.memory or self.history_bytes <= self.history_bytes_max
 
@@ -90,7 +90,7 @@ class CheckOptions:
         # The size that a file claims must not let it bypass --memory.
         return measure_size(path) if 0 < size <= self.history_bytes_max else size
 
-    def meaning_arguments(self) -> list[str]:
+    def verdict_affecting_arguments(self) -> list[str]:
         """Return the options that can change the verdict, as they are typed: `["--model=register"]`."""
         arguments = []
         for name in ("model", "initial", "fail_cas", "nil_reads", "level", "names", "sessions", "checkers"):

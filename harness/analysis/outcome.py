@@ -32,7 +32,7 @@ from splitbrain.verdicts.verdict import FAILED, MISSED_WRITES, Outcome, Verdict,
 if TYPE_CHECKING:
     from splitbrain.harness.analysis.run_facts import Failure
 
-_GUARANTEES_IN_WORDS: Final = {
+_GUARANTEE_LABELS: Final = {
     "at-least-once": "at-least-once delivery",
     "exactly-once": "exactly-once delivery",
     "bank": "the bank's invariant",
@@ -109,7 +109,7 @@ def decide(
         return rest
     return Decision(
         outcome="violation",
-        clause=_describe_broken_guarantees(invalid, unclear={finding.kind.name for finding in unclear}),
+        clause=_describe_violated_guarantees(invalid, unclear={finding.kind.name for finding in unclear}),
         reason="" if failed is None else failed.reason,
         without_expected=(failed or ExplainedOutcome(rest.outcome, rest.reason)) if are_all_exempted else None,
         failure=failed,
@@ -132,7 +132,7 @@ def _decide_without_anomalies(
     if why_untested:
         return Decision(outcome="untested", clause="Insufficient test coverage", reason=why_untested)
 
-    if doubts := list(_list_doubts(verdicts, findings)):
+    if doubts := list(_list_undecided_checkers(verdicts, findings)):
         names = format_guarantees([checker for checker, _ in doubts])
         reason = " ".join(f"{checker}: {doubt}" for checker, doubt in doubts)
         return Decision(outcome="inconclusive", clause=f"{names} could not be decided", reason=reason)
@@ -147,7 +147,7 @@ def _decide_without_anomalies(
     return Decision(outcome="valid", clause=f"{format_guarantees(tested or confirmed)} held")
 
 
-def _list_doubts(verdicts: Sequence[Verdict], expected: Sequence[Finding]) -> Iterator[tuple[str, str]]:
+def _list_undecided_checkers(verdicts: Sequence[Verdict], expected: Sequence[Finding]) -> Iterator[tuple[str, str]]:
     """Yield each checker that leaves the outcome open, with its reason."""
     may_miss_writes = any(finding.kind.cause == "stale read" for finding in expected)
     for verdict in verdicts:
@@ -165,7 +165,7 @@ def _list_confirmed_guarantees(verdict: Verdict, untested: Collection[str] = ())
     return [verdict.title] if verdict.title and len(tested) == len(verdict.guarantees) else tested
 
 
-def _describe_broken_guarantees(invalid: Sequence[Verdict], unclear: Collection[str]) -> str:
+def _describe_violated_guarantees(invalid: Sequence[Verdict], unclear: Collection[str]) -> str:
     names: list[str] = []
     for verdict in flatten_verdicts(invalid):
         for anomaly in verdict.anomalies:
@@ -180,5 +180,5 @@ def _describe_broken_guarantees(invalid: Sequence[Verdict], unclear: Collection[
 
 def format_guarantees(names: Sequence[str]) -> str:
     """List guarantees for the start of a sentence: "Durability and monotonic reads"."""
-    text = join_words([_GUARANTEES_IN_WORDS.get(name, name.replace("-", " ")) for name in names])
+    text = join_words([_GUARANTEE_LABELS.get(name, name.replace("-", " ")) for name in names])
     return text[:1].upper() + text[1:]

@@ -40,7 +40,7 @@ def find_early_violations(
         checker = checkers_by_name.get(verdict.checker)
         is_final = checker is not None and checker.info.checks_prefixes and not run.history.header.order
         for start_ns in _list_starts(run, verdict):
-            found = check_again(verdict, _cut(run.history, start_ns))
+            found = check_again(verdict, _truncate(run.history, start_ns))
             if found is None:
                 break
             early = _label_as_early(found if is_final else _keep_confirmed(found, verdict), start_ns)
@@ -59,7 +59,7 @@ def _list_starts(run: CheckedRun, verdict: Verdict) -> list[int]:
     return sorted((start_ns for start_ns in starts_ns if start_ns > 0), reverse=True)
 
 
-def _cut(history: History, end_ns: int) -> History:
+def _truncate(history: History, end_ns: int) -> History:
     events = list(takewhile(lambda op: (op.time or 0) < end_ns, history.events))
     return History(history.header, events, truncated="Only the beginning of the history is checked.")
 

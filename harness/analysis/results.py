@@ -19,7 +19,7 @@ from splitbrain.history import History
 from splitbrain.history.circumstances import count_hits, list_circumstances
 from splitbrain.history.clock_readings import list_clock_readings
 from splitbrain.history.faults import FaultWindow
-from splitbrain.history.op import ENDED_EARLY, FINAL_READS, INTERRUPTED, READS_CUT
+from splitbrain.history.op import ENDED_EARLY, FINAL_READS, FINAL_READS_TIMED_OUT, INTERRUPTED
 from splitbrain.history.operations import FAIL, INFO, OK, Operations
 from splitbrain.history.servers import find_unready
 from splitbrain.plan import Plan
@@ -110,7 +110,7 @@ def build_result(
         failure=decision.failure,
         duration_ns=_get_last_event_ns(history),
         faults=_list_fault_evidence(history, faults, recovery_times),
-        coverage=_count_fault_hits(faults, planned_kinds),
+        coverage=_count_fault_targets(faults, planned_kinds),
         truncated=history.truncated or " ".join(caveats),
         interrupted=interrupted,
         notes=history.notes,
@@ -136,7 +136,7 @@ def _get_last_event_ns(history: History) -> int:
     return history.events[-1].time or 0
 
 
-def _count_fault_hits(faults: Sequence[FaultWindow], planned_kinds: Sequence[str]) -> tuple[FaultHits, ...]:
+def _count_fault_targets(faults: Sequence[FaultWindow], planned_kinds: Sequence[str]) -> tuple[FaultHits, ...]:
     """Count how often each planned or injected fault type occurred in each role and phase."""
     if not any(fault.phase for fault in faults):
         return ()
@@ -263,6 +263,6 @@ def _describe_final_reads(history: History) -> list[str]:
     if unready := find_unready(history.fault_events):
         sentences.append(f"The system had not recovered when the final reads began: {unready.value['problem']}.")
     for op in history.fault_events:
-        if op.f == READS_CUT:
+        if op.f == FINAL_READS_TIMED_OUT:
             sentences.append(f"The final reads did not finish in time: {op.value}.")
     return sentences

@@ -1,4 +1,4 @@
-"""What the analysis knows about one of our runs besides its history, and how that is read from the run's directory."""
+"""Reads the facts about a run, other than its history, that the analysis needs."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Failure(NamedTuple):
 
 @dataclass(frozen=True)
 class RunFacts:
-    """What a run was meant to test, and what it recorded besides its history.
+    """A run's plan and requirements, and its recorded data other than the history.
 
     Attributes:
         servers: The harness's observations of the servers; None if that is missing.
@@ -118,7 +118,7 @@ def find_log_checkers(run: Run, plan: Plan, system: System, history: History) ->
         directory=directory,
         pattern=f"{PATTERN}|{lifecycle.crash_log}" if lifecycle.crash_log else PATTERN,
         healthy=lifecycle.harmless_log,
-        skipped=frozenset(f"{node}/{kept}" for node in files_by_node for kept in system.kept_directories),
+        skipped=frozenset(f"{node}/{kept}" for node in files_by_node for kept in system.saved_directories),
         damaged=find_damaged_nodes(servers, faults),
         allowed_exits=find_allowed_exits(servers, faults),
     )

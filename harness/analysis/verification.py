@@ -7,17 +7,17 @@ from typing import Final
 
 import msgspec
 
-from splitbrain.checkers.core.protocol import RECHECK_ENDS, Budget, Checker
-from splitbrain.checkers.core.recheck import SelfVerifying, can_finish, needs_process, recheck, skip_recheck
+from splitbrain.checkers.core.protocol import VERIFICATION_HARD_LIMIT, Budget, Checker
+from splitbrain.checkers.core.recheck import SelfVerifying, can_finish, needs_process, recheck, skip_verification
 from splitbrain.history import History
-from splitbrain.verdicts.verdict import Verdict, withdraw_answer
+from splitbrain.verdicts.verdict import Verdict, withdraw_result
 
 QUICK_S: Final = 1.0
 """Quick verification may take as long as reading and checking did, plus this."""
 OVERRUN: Final = 4
 """A verifier that confirms all or nothing may take this many times longer, so that its work is not thrown away."""
-OWN_PROCESS_MIN_S: Final = 10.0
-"""The least time for a verifier in a process of its own. On a busy machine, its start alone exceeds QUICK_S."""
+SUBPROCESS_MIN_S: Final = 10.0
+"""The minimum timeout of a verifier in a subprocess. On a busy machine, its start alone exceeds QUICK_S."""
 
 
 def verify_verdicts(
@@ -31,11 +31,11 @@ def verify_verdicts(
     Args:
         checkers: The checkers that gave the verdicts. A certificate whose checker is missing is not verified.
         budget: The time for everything, reading included.
-        verify: "quick" takes at most as long as everything before it, plus QUICK_S; but see `_allot_s`. "all" takes
-            as long as the budget allows. "none" verifies nothing.
+        verify: "quick" takes at most as long as everything before it, plus QUICK_S; but see `_choose_timeout_s`. "all"
+            takes as long as the budget allows. "none" verifies nothing.
     """
     checkers_by_name = {checker.info.name: checker for checker in checkers}
-    limit_s = budget.limit_s(RECHECK_ENDS)
+    limit_s = budget.limit_s(VERIFICATION_HARD_LIMIT)
     allowed_s = limit_s
     began_ns = budget.now_ns()
     if verify == "quick":
@@ -50,18 +50,18 @@ def verify_verdicts(
             verified.append(verdict)
             continue
         if verify == "none":
-            problem, not_rechecked = skip_recheck(verdict, checker, "--verify none was given")
+            problem, not_rechecked = skip_verification(verdict, checker, "--verify none was given")
         else:
-            seconds = _allot_s(history, checker, allowed_s - spent_s, limit_s - spent_s)
+            seconds = _choose_timeout_s(history, checker, allowed_s - spent_s, limit_s - spent_s)
             problem, not_rechecked = recheck(history, verdict, checker, seconds)
         if problem:
-            verdict = withdraw_answer(verdict, f"its certificate was refuted: {problem}")
+            verdict = withdraw_result(verdict, f"its certificate was refuted: {problem}")
             verdict = msgspec.structs.replace(verdict, is_refuted=True)
         verified.append(msgspec.structs.replace(verdict, not_rechecked=not_rechecked))
     return verified
 
 
-def _allot_s(history: History, checker: Checker | None, usual_s: float, limit_s: float) -> float:
+def _choose_timeout_s(history: History, checker: Checker | None, usual_s: float, limit_s: float) -> float:
     """Return the time for one verifier. It gets more than `usual_s` if it could not finish in that time."""
     if checker is None:
         return usual_s
@@ -69,5 +69,5 @@ def _allot_s(history: History, checker: Checker | None, usual_s: float, limit_s:
     if checker.info.verifier_events_per_s and can_finish(history, checker, usual_s):
         seconds *= OVERRUN
     if needs_process(history, checker):
-        seconds = max(seconds, OWN_PROCESS_MIN_S)
+        seconds = max(seconds, SUBPROCESS_MIN_S)
     return min(seconds, limit_s)

@@ -86,7 +86,7 @@ def _check_by_any_model(history: History, options: CheckOptions, budget: Budget)
 def _check_from_any_start(history: History, options: CheckOptions, budget: Budget) -> tuple[History, Result]:
     """Check a history. If another tool's keys show a violation, say whether that needs them to start empty."""
     ordered, result = check_by_options(history, options, budget)
-    if result.outcome != "violation" or options.initial is not None or not history.header.is_start_open():
+    if result.outcome != "violation" or options.initial is not None or not history.header.is_initial_unspecified():
         return ordered, result
     from splitbrain.harness.analysis.foreign_runs import explain_empty_start
 

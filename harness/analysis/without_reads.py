@@ -15,7 +15,7 @@ import msgspec
 
 from splitbrain.checkers.core.compose import run_checker
 from splitbrain.checkers.core.examples import group_by_name, list_unlisted
-from splitbrain.checkers.core.protocol import RECHECK_ENDS, Budget, Checker
+from splitbrain.checkers.core.protocol import VERIFICATION_HARD_LIMIT, Budget, Checker
 from splitbrain.checkers.core.recheck import recheck
 from splitbrain.history import History
 from splitbrain.history.functions import is_read_only
@@ -72,7 +72,7 @@ def find_violation(history: History, checkers: Sequence[Checker], budget: Budget
         if verdict.answer == "unknown" and budget.spent():
             raise UndecidedError("the time limit expired; raise --check-timeout")
         if verdict.answer == "invalid":
-            problem, not_rechecked = recheck(history, verdict, checker, budget.limit_s(RECHECK_ENDS))
+            problem, not_rechecked = recheck(history, verdict, checker, budget.limit_s(VERIFICATION_HARD_LIMIT))
             if problem:
                 raise UndecidedError(f"a proof failed verification: {problem.rstrip('.')}")
             return msgspec.structs.replace(verdict, not_rechecked=not_rechecked)

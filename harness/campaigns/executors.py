@@ -33,7 +33,7 @@ from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.plan import Plan
 
 T = TypeVar("T")
-DISMISS_S: Final = 30.0
+SHUTDOWN_S: Final = 30.0
 
 
 @dataclass(frozen=True)
@@ -44,7 +44,7 @@ class Workers:
         executor: Runs `make`.
         make: Executes a planned run, given the store that it is meant for.
         count: How many runs can execute concurrently. It is polled, since a cluster can grow.
-        dismiss: Stops the runs in progress. No run starts afterwards.
+        shut_down: Stops the runs in progress. No run starts afterwards.
         runs_each: How many runs to submit for each worker. With two, a worker never waits for the next.
         shares_store: Whether the workers are on this machine, and may write into the store.
     """
@@ -52,7 +52,7 @@ class Workers:
     executor: Executor
     make: Callable[[PlannedRun[Any], Path], WorkerResult[Any]]
     count: Callable[[], int]
-    dismiss: Callable[[], None]
+    shut_down: Callable[[], None]
     runs_each: int = 1
     shares_store: bool = False
 
@@ -88,7 +88,7 @@ def open_workers(jobs: int | JobRange | None, address: str | None, plans: Iterab
         try:
             yield workers
         finally:
-            workers.dismiss()
+            workers.shut_down()
 
 
 @contextmanager
@@ -120,19 +120,19 @@ def count_cores() -> int:
 @contextmanager
 def _open_local(jobs: int | JobRange) -> Iterator[Workers]:
     pool_id = secrets.token_hex(8)
-    job_range = jobs if isinstance(jobs, JobRange) else JobRange(least=jobs, most=jobs)
+    job_range = jobs if isinstance(jobs, JobRange) else JobRange(minimum=jobs, maximum=jobs)
     headroom = Headroom(job_range)
 
     def count_jobs() -> int:
         headroom.may_grow = supervisor.has_begun(pool_id)
         return headroom.count_jobs()
 
-    with ThreadPoolExecutor(job_range.most, thread_name_prefix="supervisor") as executor:
+    with ThreadPoolExecutor(job_range.maximum, thread_name_prefix="supervisor") as executor:
         yield Workers(
             executor=executor,
             make=partial(supervisor.execute_in_worker, pool_id=pool_id, shares_store=True),
             count=count_jobs,
-            dismiss=partial(supervisor.dismiss, pool_id),
+            shut_down=partial(supervisor.shut_down, pool_id),
             shares_store=True,
         )
 
@@ -148,10 +148,10 @@ def _open_dask(scheduler: str, jobs: int | None, *, is_simulated: bool) -> Itera
             raise InfrastructureError(f"The Dask scheduler at {scheduler} no longer responds: {error}.") from error
         return min(threads, jobs or threads)
 
-    def dismiss() -> None:
+    def shut_down() -> None:
         # A worker that cannot be reached terminates its processes when they are idle.
         with suppress(Exception):
-            client.run(_dismiss_in_thread, pool_id, on_error="ignore", callback_timeout=DISMISS_S)
+            client.run(_shut_down_in_thread, pool_id, on_error="ignore", callback_timeout=SHUTDOWN_S)
 
     with _connect(scheduler) as client:
         if not client.nthreads():
@@ -160,7 +160,7 @@ def _open_dask(scheduler: str, jobs: int | None, *, is_simulated: bool) -> Itera
             executor=_PicklingExecutor(client.get_executor(pure=False)),
             make=partial(supervisor.execute_in_worker, pool_id=pool_id, shares_store=False),
             count=count,
-            dismiss=dismiss,
+            shut_down=shut_down,
             # Never exceed --jobs, since runs may share their nodes. A real run that waits in a queue would finish too
             # late.
             runs_each=2 if is_simulated and not jobs else 1,
@@ -181,9 +181,9 @@ def _run_pickled(task: bytes) -> Any:
     return cloudpickle.loads(task)()
 
 
-async def _dismiss_in_thread(pool_id: str) -> None:
+async def _shut_down_in_thread(pool_id: str) -> None:
     """Dask calls this on the event loop of each of its workers, which must not wait."""
-    await asyncio.to_thread(supervisor.dismiss, pool_id)
+    await asyncio.to_thread(supervisor.shut_down, pool_id)
 
 
 def _connect(scheduler: str) -> Any:

@@ -18,9 +18,9 @@ from splitbrain.base import clock
 
 WINDOW_S: Final = 9.0
 """The load is averaged over at least this time, which spans a fault and the work after it."""
-ROOMY: Final = 0.7
+BUSY_FRACTION_LOW: Final = 0.7
 """If the cores were busy for at most this fraction of the time, one more run starts."""
-CROWDED: Final = 0.95
+BUSY_FRACTION_HIGH: Final = 0.95
 """Above this fraction, the next run that finishes is not replaced."""
 MEMORY_BYTES_MIN: Final = 3 << 30
 """One more run starts only if this much memory is available."""
@@ -29,8 +29,8 @@ MEMORY_BYTES_MIN: Final = 3 << 30
 class JobRange(NamedTuple):
     """How many runs may execute concurrently, if the machine's load decides."""
 
-    least: int
-    most: int
+    minimum: int
+    maximum: int
 
 
 class Load(NamedTuple):
@@ -51,7 +51,7 @@ class Headroom:
     def __init__(self, jobs: JobRange) -> None:
         self.may_grow = False
         self._range = jobs
-        self._jobs = jobs.least
+        self._jobs = jobs.minimum
         self._load = read_load()
         self._read_s = clock.monotonic_ns() / 1e9
 
@@ -68,10 +68,10 @@ class Headroom:
             return self._jobs
 
         busy_share = 1 - (after.idle_ticks - before.idle_ticks) / (after.all_ticks - before.all_ticks)
-        if busy_share >= CROWDED or after.available_bytes < MEMORY_BYTES_MIN / 2:
-            self._jobs = max(self._range.least, self._jobs - 1)
-        elif busy_share <= ROOMY and after.available_bytes >= MEMORY_BYTES_MIN:
-            self._jobs = min(self._range.most, self._jobs + 1)
+        if busy_share >= BUSY_FRACTION_HIGH or after.available_bytes < MEMORY_BYTES_MIN / 2:
+            self._jobs = max(self._range.minimum, self._jobs - 1)
+        elif busy_share <= BUSY_FRACTION_LOW and after.available_bytes >= MEMORY_BYTES_MIN:
+            self._jobs = min(self._range.maximum, self._jobs + 1)
         return self._jobs
 
 

@@ -43,17 +43,17 @@ class InvalidPlanError(UsageError):
 
 @dataclass(frozen=True, kw_only=True)
 class WorkerResult(Generic[Facts]):
-    """What a worker returns for a planned run.
+    """A worker's result for a planned run.
 
     Attributes:
         outcome, reason: As in the run's `Result`.
-        facts: What a subclass of `PlannedRun` adds; None if the worker hung or died, or the run could not begin.
+        facts: Extra data from a subclass of `PlannedRun`; None if the worker hung or died, or the run could not begin.
         is_decided: Whether the run reached a verdict: valid or violation.
-        is_surprising: Whether the run contradicts what was expected. A violation does, unless the planned run allows
+        is_unexpected: Whether the run contradicts what was expected. A violation does, unless the planned run allows
             it.
         is_interrupted: Whether the run was told to stop early.
         is_lost: Whether the worker died, so that another attempt may succeed.
-        is_worth_keeping: Whether the run's directory should be retained.
+        should_store: Whether the run's directory should be retained.
         run_id: The name of that directory.
         files: Its content, on the way to the store.
         run: The directory, once it is in the store.
@@ -67,10 +67,10 @@ class WorkerResult(Generic[Facts]):
     reason: str = ""
     facts: Facts | None = None
     is_decided: bool = False
-    is_surprising: bool = False
+    is_unexpected: bool = False
     is_interrupted: bool = False
     is_lost: bool = False
-    is_worth_keeping: bool = False
+    should_store: bool = False
     run_id: str = ""
     files: dict[str, bytes] = field(default_factory=dict, repr=False)
     run: Run | None = None
@@ -94,7 +94,7 @@ class PlannedRun(Generic[Facts]):
     plan: Plan
     base_image: str | None = None
 
-    is_always_kept: ClassVar[bool] = True
+    is_always_stored: ClassVar[bool] = True
     """Whether every run stays in the store. Such a run on real nodes is written there from the start."""
 
     @property
@@ -104,7 +104,7 @@ class PlannedRun(Generic[Facts]):
     def make(self, context: WorkerContext) -> WorkerResult[Facts]:
         """Execute the run. This is called in a worker."""
         finished = context.execute(resolve(self.plan, base_image=self.base_image))
-        return context.conclude(finished, is_worth_keeping=True)
+        return context.conclude(finished, should_store=True)
 
     def find_plan(self, result: WorkerResult[Facts]) -> Plan:
         """Return the plan that a result belongs to. A worker is not trusted to send it."""
@@ -117,18 +117,18 @@ class PlannedRun(Generic[Facts]):
 
 @dataclass(frozen=True)
 class WorkerContext:
-    """What a worker provides to a planned run.
+    """The context in which a worker executes a planned run.
 
     Attributes:
         run: A run directory that holds only the plan.
         watchdog: Must observe every execution, or the supervisor kills the worker as hung.
-        cut_off_by: If set, an earlier worker executed the run, and died for this reason. The history that it left in
-            `run` is then only checked, and gets reports only if it shows a violation.
+        interrupted_by: If set, an earlier worker executed the run, and died for this reason. The history that it left
+            in `run` is then only checked, and gets reports only if it shows a violation.
     """
 
     run: Run
     watchdog: Observer
-    cut_off_by: str = ""
+    interrupted_by: str = ""
 
     def execute(self, test: Test, observers: Sequence[Observer] = (), *, is_search: bool = False) -> FinishedRun:
         """Execute the planned run, and return it even if it was interrupted.
@@ -138,8 +138,8 @@ class WorkerContext:
                 store may exchange messages forever. It records no messages, which is faster. And on real nodes it
                 ends early at an exit that is a violation.
         """
-        if self.cut_off_by:
-            return check_crashed_run(test, self.run, Failure("infrastructure", self.cut_off_by), [self.watchdog])
+        if self.interrupted_by:
+            return check_crashed_run(test, self.run, Failure("infrastructure", self.interrupted_by), [self.watchdog])
         _log_start(self.run, test.plan)
         record: Detail = "messages"
         cpu_limit_s = None
@@ -172,7 +172,7 @@ class WorkerContext:
             limit = _search_limit_s(finished.plan)
             return execute(finished.test, Path(directory), [self.watchdog], record=record, cpu_limit_s=limit)
 
-    def execute_aside(
+    def execute_extra(
         self, test: Test, *, replaces_run: Callable[[FinishedRun], bool] = lambda _finished: False
     ) -> FinishedRun:
         """Execute an additional run of a search. Return it even if it was interrupted.
@@ -195,14 +195,12 @@ class WorkerContext:
             _replace_siblings(aside.path)
             return replace(finished, run=self.run)
 
-    def conclude(
-        self, finished: FinishedRun, facts: Facts | None = None, *, is_worth_keeping: bool
-    ) -> WorkerResult[Facts]:
+    def conclude(self, finished: FinishedRun, facts: Facts | None = None, *, should_store: bool) -> WorkerResult[Facts]:
         """Write the reports of a run that is worth keeping, and return its result."""
-        if self.cut_off_by and finished.result.outcome != "violation":
-            is_worth_keeping = False
+        if self.interrupted_by and finished.result.outcome != "violation":
+            should_store = False
         store_failure = ""
-        if is_worth_keeping:
+        if should_store:
             is_simulated_violation = finished.result.outcome == "violation" and finished.test.environment.is_simulated
             if (
                 is_simulated_violation and finished.recording is None
@@ -217,9 +215,9 @@ class WorkerContext:
             reason=finished.result.reason,
             facts=facts,
             is_decided=finished.result.outcome in DECIDED,
-            is_surprising=finished.result.outcome == "violation",
+            is_unexpected=finished.result.outcome == "violation",
             is_interrupted=finished.result.interrupted,
-            is_worth_keeping=is_worth_keeping,
+            should_store=should_store,
             store_failure=store_failure,
         )
 

@@ -89,7 +89,7 @@ class Campaign:
         raise NotImplementedError
 
     def wants_run(self, planned_run: Any, result: WorkerResult[Any]) -> bool:
-        """With a `summary_directory`: whether to save a run that `is_worth_keeping`. `add` is called next."""
+        """With a `summary_directory`: whether to save a run that `should_store`. `add` is called next."""
         return True
 
     def add(self, planned_run: Any, result: WorkerResult[Any]) -> None:
@@ -254,10 +254,10 @@ class _Runner:
         try:
             self._execute_all()
             if self.result.is_interrupted or self._is_late():
-                self._keep_what_has_finished()
+                self._store_finished_runs()
         except SplitbrainError as error:
             self.result.error = error
-            self._workers.dismiss()
+            self._workers.shut_down()
         finally:
             self._status.clear()
             for future in self._running:
@@ -283,8 +283,8 @@ class _Runner:
     def _is_late(self) -> bool:
         return self._campaign.is_late(has_workers=self._has_workers)
 
-    def _keep_what_has_finished(self) -> None:
-        self._workers.dismiss()
+    def _store_finished_runs(self) -> None:
+        self._workers.shut_down()
         wait(self._running, LAST_RESULTS_S)
         for future in [future for future in self._running if future.done()]:
             attempt = self._running.pop(future)
@@ -318,7 +318,7 @@ class _Runner:
     def _submit(self, attempt: _Attempt) -> None:
         try:
             future = self._workers.executor.submit(self._workers.make, attempt.planned_run, self._store)
-        except Exception as error:  # each executor has errors of its own
+        except Exception as error:  # each executor has its own error types
             raise InfrastructureError(f"The executor takes no more runs: {error}") from error
         self._running[future] = attempt
 
@@ -360,7 +360,7 @@ class _Runner:
             )
         if not self._workers.shares_store:
             result = replace(result, run=None)  # a path from another machine means nothing here
-        if result.is_worth_keeping and planned_run.is_always_kept and not self._campaign.summary_directory:
+        if result.should_store and planned_run.is_always_stored and not self._campaign.summary_directory:
             run = store_run(self._store, planned_run, result)
             record, is_indexed = index_run(run, planned_run, self._campaign.nightly)
             if not is_indexed:
@@ -381,11 +381,7 @@ class _Runner:
 
     def _deliver(self, planned_run: PlannedRun[Any], result: WorkerResult[Any]) -> None:
         self._status.clear()
-        if (
-            self._campaign.summary_directory
-            and result.is_worth_keeping
-            and self._campaign.wants_run(planned_run, result)
-        ):
+        if self._campaign.summary_directory and result.should_store and self._campaign.wants_run(planned_run, result):
             result = replace(result, run=store_run(self._store, planned_run, result))
         self.result.total.add(result)
         self._campaign.add(planned_run, replace(result, files={}))
@@ -400,7 +396,7 @@ def _read_result(future: Future[WorkerResult[Any]]) -> WorkerResult[Any]:
     except Exception as error:
         description = str(error) if isinstance(error, SplitbrainError) else f"{type(error).__name__}: {error}"
         reason = f"The executor failed: {description}"
-        return WorkerResult(outcome="infrastructure", reason=reason, is_lost=True, is_worth_keeping=True)
+        return WorkerResult(outcome="infrastructure", reason=reason, is_lost=True, should_store=True)
     # What the worker left in the user's system is now this process's to report.
     shutdown.leftovers.update(result.leftovers)
     shutdown.manual_undos.update(result.manual_undos)

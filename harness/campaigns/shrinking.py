@@ -182,7 +182,7 @@ class _TrialRun(PlannedRun[TrialOutcome]):
     def make(self, context: WorkerContext) -> WorkerResult[TrialOutcome]:
         finished = context.execute(resolve(self.plan, base_image=self.base_image))
         trial = _classify(finished, self.wanted)
-        return context.conclude(finished, trial, is_worth_keeping=trial == "same")
+        return context.conclude(finished, trial, should_store=trial == "same")
 
 
 def _classify(finished: FinishedRun, wanted: WantedAnomalies) -> TrialOutcome:
@@ -201,7 +201,7 @@ class _TrialCampaign(Campaign):
         finding, plan: The failing run, and its plan.
         suspects: Its faults.
         failing: The latest failing run of each excerpt.
-        trouble: Why the latest run could not be executed or checked.
+        last_error: Why the latest run could not be executed or checked.
     """
 
     leaves_manifest = False
@@ -212,7 +212,7 @@ class _TrialCampaign(Campaign):
         self.finding = finding
         self.plan = plan
         self.failing: dict[Excerpt, Run] = {}
-        self.trouble = ""
+        self.last_error = ""
         self._wanted = wanted
         self._base_image = base_image
         self._report = report
@@ -240,7 +240,7 @@ class _TrialCampaign(Campaign):
     def add(self, planned_run: _TrialRun, result: WorkerResult[TrialOutcome]) -> None:
         trial = result.facts or "unknown"
         self.experiments.add(planned_run.excerpt, trial)
-        self.trouble = result.reason if trial == "unknown" else ""
+        self.last_error = result.reason if trial == "unknown" else ""
         if trial == "same" and result.run is not None:
             self.failing[planned_run.excerpt] = result.run
         count = self.experiments.counts[planned_run.excerpt]
@@ -283,7 +283,7 @@ def _shrink_real(
             finally:
                 timer.cancel()
         if campaign_result.error is not None:
-            trials.trouble = str(campaign_result.error)
+            trials.last_error = str(campaign_result.error)
         reduced = _store_best_trial(trials, store)
     return replace(reduced, is_interrupted=campaign_result.is_interrupted)
 
@@ -315,15 +315,15 @@ def _copy_run(source: Run, store: Path) -> Run:
 def _describe_trials(trials: _TrialCampaign) -> tuple[str, ...]:
     best = trials.experiments.best
     if best is None:
-        sentences = [_describe_no_repeat(trials.experiments)]
+        sentences = [_describe_not_reproduced(trials.experiments)]
     else:
         sentences = _describe_best(trials, best)
-    if trials.trouble:
-        sentences.append(f"The last run was not checked: {trials.trouble}")
+    if trials.last_error:
+        sentences.append(f"The last run was not checked: {trials.last_error}")
     return tuple(sentences)
 
 
-def _describe_no_repeat(experiments: Experiments) -> str:
+def _describe_not_reproduced(experiments: Experiments) -> str:
     runs = sum(count.runs for count in experiments.counts.values())
     if not runs:
         return "It was not rerun. It is still a violation."

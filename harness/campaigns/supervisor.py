@@ -36,7 +36,7 @@ from splitbrain.verdicts.verdict import FAILED
 START_LIMIT: Final = HardLimit("start", 120.0)
 """For importing and resolving, until the first phase begins."""
 POLL_S: Final = 0.1
-STOP_S: Final = shutdown.ENDS_S - 2.0
+STOP_S: Final = shutdown.EXIT_TIMEOUT_S - 2.0
 """How long a real run may take to remove its cluster. After SIGTERM, this leaves us time to report what has ended."""
 PRINTED_BYTES: Final = 2000
 STOPPED: Final[WorkerResult[Any]] = WorkerResult(outcome="untested", is_interrupted=True)
@@ -49,23 +49,23 @@ def execute_in_worker(
 
     Args:
         store: Where the client stores runs.
-        pool_id: Names the workers of one command, for `dismiss`.
+        pool_id: Names the workers of one command, for `shut_down`.
         shares_store: Whether `store` is a directory of this machine.
     """
     with _find_pool(pool_id).working() as pool:
-        if pool.is_dismissed:
+        if pool.is_shut_down:
             return STOPPED
-        if shares_store and planned_run.is_always_kept and not planned_run.is_simulated:
+        if shares_store and planned_run.is_always_stored and not planned_run.is_simulated:
             # A real run cannot be reproduced exactly, so its history must outlive a harness that is killed.
             run = create_run(store, planned_run.plan)
             return replace(pool.make(planned_run, run), run=run)
         # Keep only the short runs of searches and tables in memory: a user's plan may record gigabytes.
-        in_memory = planned_run.is_simulated and not planned_run.is_always_kept
+        in_memory = planned_run.is_simulated and not planned_run.is_always_stored
         with scratch_directory(in_memory=in_memory) as scratch:
             path = create_run(scratch, planned_run.plan).path
             run = Run(path, destination=store / path.relative_to(scratch))
             result = pool.make(planned_run, run)
-            files = _read_files(path) if result.is_worth_keeping else {}
+            files = _read_files(path) if result.should_store else {}
             return replace(result, run_id=run.run_id, files=files)
 
 
@@ -74,9 +74,9 @@ def has_begun(pool_id: str) -> bool:
     return _find_pool(pool_id).has_begun
 
 
-def dismiss(pool_id: str) -> None:
+def shut_down(pool_id: str) -> None:
     """Stop the runs in progress and the workers of one command. Returns when none of them is left in this process."""
-    _find_pool(pool_id).dismiss()
+    _find_pool(pool_id).shut_down()
 
 
 def _read_files(directory: Path) -> dict[str, bytes]:
@@ -98,7 +98,7 @@ class _WorkerPool:
         has_begun: Whether one of them has reached the main phase of a run.
     """
 
-    is_dismissed: bool = False
+    is_shut_down: bool = False
     has_begun: bool = False
     _idle: list[_WorkerProcess] = field(default_factory=list)
     _busy: int = 0
@@ -106,7 +106,7 @@ class _WorkerPool:
 
     @contextmanager
     def working(self) -> Iterator[_WorkerPool]:
-        """`dismiss` waits until every thread has left this block."""
+        """`shut_down` waits until every thread has left this block."""
         with self._changed:
             self._busy += 1
         try:
@@ -129,32 +129,34 @@ class _WorkerPool:
                     self._idle.append(worker)
             else:
                 worker.kill()
-        if worker.was_cut_off and not planned_run.is_simulated:
+        if worker.was_interrupted and not planned_run.is_simulated:
             reason = result.reason + _remove_leftovers(planned_run.plan, run)
             result = replace(result, reason=reason, leftovers=dict(shutdown.leftovers))
-            if run.history_path.exists() and not self.is_dismissed:
-                return self._check_remains(planned_run, run, result)
+            if run.history_path.exists() and not self.is_shut_down:
+                return self._check_partial_history(planned_run, run, result)
         return result
 
-    def _check_remains(
-        self, planned_run: PlannedRun[Any], run: Run, cut_off_result: WorkerResult[Any]
+    def _check_partial_history(
+        self, planned_run: PlannedRun[Any], run: Run, interrupted_result: WorkerResult[Any]
     ) -> WorkerResult[Any]:
         """Check the history that a dead worker left. A violation in it counts, since it may not reproduce."""
         worker = _WorkerProcess(planned_run.plan.on)
         try:
-            checked = worker.make(planned_run, run, self, cut_off_by=cut_off_result.reason)
+            checked = worker.make(planned_run, run, self, interrupted_by=interrupted_result.reason)
         finally:
             worker.kill()
         if checked.outcome == "violation":
-            return replace(checked, leftovers=cut_off_result.leftovers)
-        if worker.was_cut_off:
-            return replace(cut_off_result, reason=f"{cut_off_result.reason} Its history could not be checked either.")
-        return cut_off_result
+            return replace(checked, leftovers=interrupted_result.leftovers)
+        if worker.was_interrupted:
+            return replace(
+                interrupted_result, reason=f"{interrupted_result.reason} Its history could not be checked either."
+            )
+        return interrupted_result
 
-    def dismiss(self) -> None:
+    def shut_down(self) -> None:
         """Stop the runs in progress, wait for them, and terminate all workers."""
         with self._changed:
-            self.is_dismissed = True
+            self.is_shut_down = True
             self._changed.wait_for(lambda: self._busy == 0)
             while self._idle:
                 self._idle.pop().kill()
@@ -170,7 +172,7 @@ class _WorkerPool:
 
 
 _pools: Final[dict[str, _WorkerPool]] = {}
-"""A dismissed pool stays here, so that a task that arrives late starts no worker."""
+"""A pool that was shut down stays here, so that a task that arrives late starts no worker."""
 
 
 def _find_pool(pool_id: str) -> _WorkerPool:
@@ -181,11 +183,11 @@ class _WorkerProcess(ChildProcess):
     """A process that runs `worker.serve`.
 
     Attributes:
-        was_cut_off: Whether it died or was killed during a run, and so could not clean up after it.
+        was_interrupted: Whether it died or was killed during a run, and so could not clean up after it.
     """
 
     def __init__(self, on: str) -> None:
-        self.was_cut_off = False
+        self.was_interrupted = False
         # Checking uses no linear algebra, so NumPy need not start a thread for each core in each worker.
         environment = {"OPENBLAS_NUM_THREADS": "1", **os.environ, set_order.VARIABLE: "0"}
         with ExitStack() as unless_started:
@@ -194,16 +196,16 @@ class _WorkerProcess(ChildProcess):
             unless_started.pop_all()
 
     def make(
-        self, planned_run: PlannedRun[Any], run: Run, pool: _WorkerPool, cut_off_by: str = ""
+        self, planned_run: PlannedRun[Any], run: Run, pool: _WorkerPool, interrupted_by: str = ""
     ) -> WorkerResult[Any]:
-        """Send a planned run, and wait until it is over, it hangs, or the pool is dismissed."""
+        """Send a planned run, and wait until it is over, it hangs, or the pool is shut down."""
         self._log.truncate(0)
-        self.was_cut_off = True
+        self.was_interrupted = True
         try:
-            self.connection.send((planned_run, run, cut_off_by))
+            self.connection.send((planned_run, run, interrupted_by))
             result = self._wait(planned_run, pool)
         except (EOFError, OSError):
-            if pool.is_dismissed:
+            if pool.is_shut_down:
                 return STOPPED
             return self._explain_death()
         return replace(result, printed=self._read_log())
@@ -217,11 +219,11 @@ class _WorkerProcess(ChildProcess):
         limit = START_LIMIT
         used_s = 0.0
         last_s = self._read_clock_s()
-        while not pool.is_dismissed:
+        while not pool.is_shut_down:
             if self.connection.poll(POLL_S):
                 message = self.connection.recv()
                 if isinstance(message, WorkerResult):
-                    self.was_cut_off = False
+                    self.was_interrupted = False
                     return message
                 if isinstance(message, InvalidPlanError):
                     raise message
@@ -239,13 +241,13 @@ class _WorkerProcess(ChildProcess):
         return self._stop()
 
     def _stop(self) -> WorkerResult[Any]:
-        """Tell a real run to remove its cluster. What it has recorded may still show a violation."""
+        """Tell a real run to remove its cluster. Its partial history may still show a violation."""
         os.kill(self.process.pid, signal.SIGTERM)
         deadline_ns = clock.monotonic_ns() + STOP_S * 1e9
         while self.connection.poll(max(0.0, (deadline_ns - clock.monotonic_ns()) / 1e9)):
             message = self.connection.recv()
             if isinstance(message, WorkerResult):
-                self.was_cut_off = False
+                self.was_interrupted = False
                 return message
         return STOPPED
 
@@ -263,7 +265,7 @@ class _WorkerProcess(ChildProcess):
         return os.pread(self._log.fileno(), PRINTED_BYTES, max(0, size - PRINTED_BYTES)).decode(errors="replace")
 
     def _explain_death(self) -> WorkerResult[Any]:
-        # Python closes the connection a moment before it exits. Leave it the time to print why.
+        # Python closes the connection just before it exits. Give it time to print the reason.
         with suppress(subprocess.TimeoutExpired):
             self.process.wait(STOP_S)
         super().kill()  # the log stays open
@@ -275,13 +277,13 @@ class _WorkerProcess(ChildProcess):
         _, _, last_line = self._read_log().strip().rpartition("\n")
         if last_line:
             reason += f" after printing {last_line!r}"
-        return WorkerResult(outcome="harness", reason=f"{reason}.", is_lost=True, is_worth_keeping=True)
+        return WorkerResult(outcome="harness", reason=f"{reason}.", is_lost=True, should_store=True)
 
 
 def _explain_hang(limit: HardLimit) -> WorkerResult[Any]:
     suspect = "A checker may ignore its budget" if limit.phase == "analyze" else "A server or client may never await"
     reason = f"The run hung for {limit.seconds:.0f} s in the phase {limit.phase!r}, so its worker was killed."
-    return WorkerResult(outcome="harness", reason=f"{reason} {suspect}.", is_worth_keeping=True)
+    return WorkerResult(outcome="harness", reason=f"{reason} {suspect}.", should_store=True)
 
 
 def _remove_leftovers(plan: Plan, run: Run) -> str:

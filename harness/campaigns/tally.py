@@ -15,10 +15,10 @@ from splitbrain.harness.campaigns.statistics import describe_rate
 from splitbrain.verdicts.verdict import FAILED, INTERRUPTED_CODE, are_enough_decided
 
 AS_EXPECTED_CODE: Final = 0
-SURPRISE_CODE: Final = 1
+UNEXPECTED_CODE: Final = 1
 INCONCLUSIVE_CODE: Final = 2
 FAILED_CODE: Final = 255
-URGENCY: Final = (AS_EXPECTED_CODE, INCONCLUSIVE_CODE, FAILED_CODE, SURPRISE_CODE)
+URGENCY: Final = (AS_EXPECTED_CODE, INCONCLUSIVE_CODE, FAILED_CODE, UNEXPECTED_CODE)
 """The exit codes, the most urgent last: one violation counts, however many other runs failed."""
 
 
@@ -29,12 +29,12 @@ class RunTally:
     Attributes:
         outcomes: How many runs had each outcome.
         decided: The runs that reached a verdict. Untested, inconclusive and failed runs did not.
-        surprises: The runs that contradict what was expected of them.
+        unexpected: The runs that contradict what was expected of them.
     """
 
     outcomes: Counter[str] = field(default_factory=Counter)
     decided: int = 0
-    surprises: int = 0
+    unexpected: int = 0
 
     @property
     def runs(self) -> int:
@@ -50,8 +50,8 @@ class RunTally:
         self.outcomes[result.outcome] += 1
         if result.is_decided:
             self.decided += 1
-        if result.is_surprising:
-            self.surprises += 1
+        if result.is_unexpected:
+            self.unexpected += 1
 
     def find_exit_code(self, enough: int = 0) -> int:
         """Return 1 for an unexpected outcome; else 255 if a run failed; else 2 if too few runs were decided; else 0.
@@ -59,8 +59,8 @@ class RunTally:
         Args:
             enough: How many runs must be decided; 0 for half of them.
         """
-        if self.surprises:
-            return SURPRISE_CODE
+        if self.unexpected:
+            return UNEXPECTED_CODE
         if self.failed:
             return FAILED_CODE
         if enough:
@@ -75,7 +75,7 @@ class RunTally:
 
     def describe_rate(self) -> str:
         """Describe how often such runs contradict what is expected, with the confidence interval."""
-        return describe_rate(self.surprises, max(self.decided, self.surprises))
+        return describe_rate(self.unexpected, max(self.decided, self.unexpected))
 
 
 @dataclass
@@ -115,9 +115,9 @@ class CampaignResult:
         """Return the code with which the process will exit after `finish(exit_code)`, even if that raises."""
         code = self.exit_code if exit_code is None else exit_code
         if self.is_interrupted:
-            return SURPRISE_CODE if code == SURPRISE_CODE else INTERRUPTED_CODE
+            return UNEXPECTED_CODE if code == UNEXPECTED_CODE else INTERRUPTED_CODE
         # Report a violation even if the disk is full, or the cleanup has failed.
-        if self.error is None or (code == SURPRISE_CODE and isinstance(self.error, StoreError | UndoError)):
+        if self.error is None or (code == UNEXPECTED_CODE and isinstance(self.error, StoreError | UndoError)):
             return code
         return self.error.exit_code
 
@@ -131,8 +131,8 @@ class CampaignResult:
             KeyboardInterrupt, SplitbrainError: The campaign ended early. After Ctrl-C, a violation still gives 1.
         """
         code = self.exit_code if exit_code is None else exit_code
-        if code == SURPRISE_CODE:
-            shutdown.exit_code = SURPRISE_CODE  # no later error may hide it
+        if code == UNEXPECTED_CODE:
+            shutdown.exit_code = UNEXPECTED_CODE  # no later error may hide it
         if self.manifest is not None and self.error is None:
             write_exit_code(self.manifest, code)
         if self.is_interrupted:

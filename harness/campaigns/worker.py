@@ -19,7 +19,7 @@ from splitbrain.base.errors import SplitbrainError
 from splitbrain.harness.campaigns.planned_runs import STUCK_S, InvalidPlanError, PlannedRun, WorkerContext, WorkerResult
 from splitbrain.harness.runs.audit import limit_final_audit_s
 from splitbrain.harness.runs.cpu_limit import estimate_cost_s
-from splitbrain.harness.runs.deadlines import DEADLINES_S
+from splitbrain.harness.runs.deadlines import PHASE_TIMEOUTS_S
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.probes import SILENCE_S
 from splitbrain.harness.runs.resolve import enter_namespace
@@ -63,11 +63,11 @@ def compute_hard_limit(planned_run: PlannedRun[Any], lifecycle: Lifecycle, phase
     elif phase == "confirm":
         seconds = SLOW_PHASE_S + lifecycle.grace_s
     else:
-        seconds = DEADLINES_S.get(phase, SLOW_PHASE_S)
-    return HardLimit(phase, seconds + _sum_up_limits_s(plan, lifecycle) + GRACE_S)
+        seconds = PHASE_TIMEOUTS_S.get(phase, SLOW_PHASE_S)
+    return HardLimit(phase, seconds + _sum_timeouts_s(plan, lifecycle) + GRACE_S)
 
 
-def _sum_up_limits_s(plan: Plan, lifecycle: Lifecycle) -> float:
+def _sum_timeouts_s(plan: Plan, lifecycle: Lifecycle) -> float:
     """Return how long the server lifecycle's timeouts may prolong any one phase. An upgrade stops every node."""
     limits = [lifecycle.start, lifecycle.recovery, *[lifecycle.stop] * plan.nodes]
     return sum(limit.seconds for limit in limits if limit.kind == "set")
@@ -112,8 +112,8 @@ def serve(connection: Connection, on: str) -> None:
     output.guard_streams()
     with connection, suppress(EOFError, KeyboardInterrupt):
         while connection.poll(IDLE_S):
-            planned_run, run, cut_off_by = connection.recv()
-            context = WorkerContext(run=run, watchdog=_Watchdog(planned_run, connection), cut_off_by=cut_off_by)
+            planned_run, run, interrupted_by = connection.recv()
+            context = WorkerContext(run=run, watchdog=_Watchdog(planned_run, connection), interrupted_by=interrupted_by)
             result = _execute(planned_run, context)
             if isinstance(result, WorkerResult):
                 result = replace(
@@ -134,13 +134,13 @@ def _execute(planned_run: PlannedRun[Any], context: WorkerContext) -> WorkerResu
     except InvalidPlanError as plan_error:
         return plan_error
     except SplitbrainError as error:
-        return WorkerResult(outcome="infrastructure", reason=str(error), is_worth_keeping=True)
+        return WorkerResult(outcome="infrastructure", reason=str(error), should_store=True)
     except (Exception, SystemExit) as error:
         error_in_file = system_files.describe_failure(error)
         if error_in_file:
-            return WorkerResult(outcome="infrastructure", reason=error_in_file, is_worth_keeping=True)
+            return WorkerResult(outcome="infrastructure", reason=error_in_file, should_store=True)
         if isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT):
             reason = f"The run cannot be written to {error.filename or context.run.path}: {error.strerror}."
-            return WorkerResult(outcome="infrastructure", reason=reason, is_worth_keeping=True)
+            return WorkerResult(outcome="infrastructure", reason=reason, should_store=True)
         reason = f"The harness itself failed: {type(error).__name__}: {error}"
-        return WorkerResult(outcome="harness", reason=reason, is_worth_keeping=True)
+        return WorkerResult(outcome="harness", reason=reason, should_store=True)

@@ -245,7 +245,7 @@ def _check(options: CheckOptions, progress: Progress) -> CheckResult:
 
             return check_run(run, options, progress)
         budget = options.new_budget(progress)
-        if not options.fits_into_memory():
+        if not options.fits_in_memory():
             from splitbrain.harness.analysis.long_history import check_long_file  # it loads what processes need
 
             broken_keys, result = check_long_file(options, budget)

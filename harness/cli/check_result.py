@@ -1,4 +1,4 @@
-"""What `splitbrain check` returns, and how it writes that as an HTML report."""
+"""The result of `splitbrain check`, and its HTML report."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class CheckResult:
             _, html = counterexamples.render_run(self.run, self.result)
             html_reports.save_report(page, html)
         else:
-            arguments = [str(options.path), *options.meaning_arguments()]
+            arguments = [str(options.path), *options.verdict_affecting_arguments()]
             html_reports.write_history_report(page, arguments, self.result, self.counterexample, self.history)
 
 

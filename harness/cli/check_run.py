@@ -42,11 +42,11 @@ _NO_EXEMPTIONS: Final = "Distinguishing bugs from expected anomalies needs the w
 def check_run(run: Run, options: CheckOptions, progress: Progress) -> CheckResult:
     """Check a stored run by its plan, or by the options if they change what its history means."""
     require_facts(run.path, run.plan().nemesis)
-    if not options.meaning_arguments():
-        if not options.fits_into_memory():
+    if not options.verdict_affecting_arguments():
+        if not options.fits_in_memory():
             return _check_long_run_as_planned(run, options, progress)
         return _check_as_planned(run, options, progress)
-    if options.fits_into_memory():
+    if options.fits_in_memory():
         checked = _check_by_options(run, options, progress)
     else:
         checked = _check_long_run(run, (), options, progress)
@@ -83,9 +83,9 @@ def _check_as_planned(run: Run, options: CheckOptions, progress: Progress) -> Ch
     except BudgetError:
         if stored is None:
             raise
-        return _keep_stored(run, stored, _LESS_CONCLUSIVE)
+        return _keep_stored_result(run, stored, _LESS_CONCLUSIVE)
     if stored is not None and not _may_replace(stored, result, budget):
-        return _keep_stored(run, stored, _LESS_CONCLUSIVE)
+        return _keep_stored_result(run, stored, _LESS_CONCLUSIVE)
     progress("writing the reports")
     result, counterexample = saving.write_result(run, result, budget.limit_s(REPORTS_END))
     records.update_record(run, plan, result, counterexample)
@@ -96,11 +96,13 @@ def _check_long_run_as_planned(run: Run, options: CheckOptions, progress: Progre
     """Exemptions need the whole history, so this check cannot distinguish a bug from an anomaly that they cover."""
     stored = _read_result(run)
     if stored is not None and any(finding.guaranteed is False for finding in stored.findings):
-        return _keep_stored(run, stored, f"{_NO_EXEMPTIONS} The run was not checked again: this is its stored result.")
+        return _keep_stored_result(
+            run, stored, f"{_NO_EXEMPTIONS} The run was not checked again: this is its stored result."
+        )
     checked = _check_long_run(run, resolve_stored(run).checkers, options, progress)
     is_violation = checked.result.outcome == "violation"
     if stored is not None and stored.outcome == "violation":
-        return checked if is_violation else _keep_stored(run, stored, _LESS_CONCLUSIVE)
+        return checked if is_violation else _keep_stored_result(run, stored, _LESS_CONCLUSIVE)
     return dataclasses.replace(checked, warning=_NO_EXEMPTIONS) if is_violation else checked
 
 
@@ -136,10 +138,10 @@ def _may_replace(stored: Result, result: Result, budget: Budget) -> bool:
     if result.outcome == "valid" or result.reason == REFUTED:
         return True
     decided = {verdict.checker for verdict in result.verdicts if verdict.answer != "unknown"}
-    broken = {verdict.checker for verdict in stored.verdicts if verdict.answer == "invalid"}
-    return result.outcome == "violation" and broken <= decided and not budget.spent()
+    violated = {verdict.checker for verdict in stored.verdicts if verdict.answer == "invalid"}
+    return result.outcome == "violation" and violated <= decided and not budget.spent()
 
 
-def _keep_stored(run: Run, stored: Result, warning: str) -> CheckResult:
+def _keep_stored_result(run: Run, stored: Result, warning: str) -> CheckResult:
     counterexample = records.read_counterexample(run) or counterexamples.build_counterexample_without_history(stored)
     return CheckResult(result=stored, counterexample=counterexample, run=run, warning=warning)

@@ -183,7 +183,7 @@ def _shrink_findings(hunt: Hunt, result: CampaignResult, args: argparse.Namespac
     findings = list(hunt.report.findings)
     status = StatusLine()
     usual_jobs = hunt.choose_jobs(args.executor)
-    jobs = args.jobs or (usual_jobs.least if usual_jobs else None)
+    jobs = args.jobs or (usual_jobs.minimum if usual_jobs else None)
     for number in list(hunt.plans)[:SHRUNK_MAX]:
         if number in hunt.slow_runs:
             sys.stderr.write(f"Run {number} is not shrunk: each failing run would wait for its recovery limit.\n")

@@ -25,7 +25,7 @@ from splitbrain.harness.campaigns.tally import (
     AS_EXPECTED_CODE,
     FAILED_CODE,
     INCONCLUSIVE_CODE,
-    SURPRISE_CODE,
+    UNEXPECTED_CODE,
     CampaignResult,
     pick_most_urgent,
 )
@@ -33,7 +33,7 @@ from splitbrain.interfaces.arguments import print_json
 
 STATES: Final = {
     AS_EXPECTED_CODE: "as expected",
-    SURPRISE_CODE: "BROKEN",
+    UNEXPECTED_CODE: "BROKEN",
     INCONCLUSIVE_CODE: "not shown",
     FAILED_CODE: "failed",
 }
@@ -121,14 +121,14 @@ class ManyRuns:
 
     def _to_json(self, result: CampaignResult, exit_code: int) -> dict[str, Any]:
         total = result.total
-        decided = max(total.decided, total.surprises)
+        decided = max(total.decided, total.unexpected)
         return {
             "runs": total.runs,
             "outcomes": dict(sorted(total.outcomes.items())),
             "decided": decided,
-            "failures": total.surprises,
-            "failure_rate_below": compute_upper_bound(total.surprises, decided),
-            "failure_rate_interval": compute_interval(total.surprises, decided),
+            "failures": total.unexpected,
+            "failure_rate_below": compute_upper_bound(total.unexpected, decided),
+            "failure_rate_interval": compute_interval(total.unexpected, decided),
             "confidence": 0.95,
             "interrupted": result.is_interrupted,
             "error": str(result.error or ""),
@@ -157,7 +157,7 @@ def _describe_expectation(planned_run: ConfigurationRun) -> str:
 
 def _describe_allowance(planned_run: ConfigurationRun, result: WorkerResult[None]) -> str:
     """Explain in parentheses why a violation does not count; "" if it counts."""
-    if result.is_surprising:
+    if result.is_unexpected:
         return ""
     if planned_run.expect == "shows":
         return " (as expected)" if result.is_decided else " (not the expected anomaly)"

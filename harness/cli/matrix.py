@@ -48,7 +48,7 @@ def build_parser() -> Parser:
 
 
 def main(argv: Sequence[str]) -> int:
-    """Run the table; returns 1 if a guarantee was broken, else 255 if a run failed, 2 if a row is undecided, else 0."""
+    """Run the table; returns 1 for a violation, else 255 if a run failed, 2 if a row is undecided, else 0."""
     args = build_parser().parse_args(argv)
     on = args.on or select({"system": args.system}).plan.on
     cells = [cell for cell in list_rows(args.system, on) if args.only in cell.describe()]

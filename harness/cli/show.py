@@ -98,7 +98,7 @@ def main(argv: Sequence[str]) -> int:
     if not (path / "plan.json").exists() and find_runs(path):
         return _show_store(path, args.format, args.known, web=args.web)
     if args.web:
-        sys.stdout.write(f"{open_page(path)}\n")
+        sys.stdout.write(f"{open_report(path)}\n")
     elif args.format or not _has_terminal():
         _print_run(path, args.format or "terminal")
     else:
@@ -188,7 +188,7 @@ def _print_in_format(run: Run | None, result: Result, counterexample: Counterexa
 # ── in the browser ───────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def open_page(path: Path) -> Path:
+def open_report(path: Path) -> Path:
     """Render the report of a run directory, open it if there is a browser, and return its path."""
     run = open_run(path)
     page = web_reports.write_run(run, run.path)
@@ -202,7 +202,7 @@ def _open_in_browser(page: Path) -> None:
 
 
 def has_browser(environment: Mapping[str, str], platform: str) -> bool:
-    """Whether an HTML report can be shown to somebody: never in CI, and on Linux only on a graphical desktop."""
+    """Whether an HTML report can be opened in a browser: never in CI, and on Linux only on a graphical desktop."""
     if environment.get("CI", "").lower() not in ("", "0", "false"):
         return False
     if environment.get("BROWSER"):
@@ -230,7 +230,7 @@ def make_viewer(run: Path | None, store: Path, known: Path | None = None) -> Vie
     """
     from splitbrain.reports.viewer.app import Commands, RunScreen, RunsScreen, Viewer
 
-    commands = Commands(load=load_run, open_page=open_page)
+    commands = Commands(load=load_run, open_report=open_report)
     if run is not None:
         return Viewer(RunScreen(run, commands))
     triage = overview.triage_store(store, known)
@@ -245,13 +245,13 @@ def make_history_viewer(file: Path, checked: CheckResult) -> Viewer:
     from splitbrain.reports.viewer.app import Commands, RunScreen, Viewer
     from splitbrain.reports.viewer.loaded import LoadedRun
 
-    def open_history_page(_file: Path) -> Path:
+    def open_history_report(_file: Path) -> Path:
         page = write_temporary_report(file, checked)
         _open_in_browser(page)
         return page
 
     loaded = LoadedRun(checked.result, checked.counterexample, checked.history, logs=[])
-    return Viewer(RunScreen(file, Commands(load=lambda _file: loaded, open_page=open_history_page)))
+    return Viewer(RunScreen(file, Commands(load=lambda _file: loaded, open_report=open_history_report)))
 
 
 def load_run(path: Path) -> LoadedRun:
@@ -263,7 +263,7 @@ def load_run(path: Path) -> LoadedRun:
     result = counterexamples.read_result(run)
     stored = counterexamples.load_stored(run, result)
     counterexample = build_counterexample(result, stored.sources)
-    decisive_ns = next((moment.time_ns for moment in counterexample.moments if moment.decisive), None)
+    decisive_ns = next((step.time_ns for step in counterexample.moments if step.decisive), None)
     return LoadedRun(
         result, counterexample, stored.sources.history, stored.read_log_lines(decisive_ns or 0), stored.history_error
     )

@@ -17,7 +17,7 @@ from splitbrain.base import registry, system_files
 from splitbrain.base.errors import UsageError
 from splitbrain.interfaces.custom_build import make_absolute
 
-NICKNAMES: Final = {"k8s": "kubernetes", "mongo": "mongodb", "pg": "postgres", "zk": "zookeeper"}
+ALIASES: Final = {"k8s": "kubernetes", "mongo": "mongodb", "pg": "postgres", "zk": "zookeeper"}
 SWITCHES: Final = frozenset(
     {
         "-h",
@@ -38,7 +38,7 @@ HISTORY_SUFFIXES: Final = (".jsonl", ".edn", ".gz")
 
 @dataclass
 class Subject:
-    """What to test, and the rest of the command line.
+    """The system or plan to test, and the rest of the command line.
 
     Attributes:
         system: A registered name, or the absolute path of a Python file.
@@ -143,7 +143,7 @@ def _suggest_system(argument: str) -> str:
     """A hint for a misspelt system, a nickname, or the name of an image such as mysql:8.4."""
     systems = registry.names("systems")
     name, separator, version = argument.replace(":", "@", 1).partition("@")
-    name = NICKNAMES.get(name, name)
+    name = ALIASES.get(name, name)
     if name in systems:
         return f" Did you mean {name + separator + version!r}?"
     return registry.advise_on_name("systems", name)

@@ -36,16 +36,16 @@ class ChoicePlaceholder:
 
     Attributes:
         option, start: The option whose command holds it, and the index of its brace there.
-        name: What reports call it: the word before it, such as "snapshot-every"; else the choice itself.
+        name: Its name in reports: the word before it, such as "snapshot-every"; else the choice itself.
         values: The alternatives.
-        drawn: The value behind the arrow; None if none has been sampled yet.
+        sampled: The value behind the arrow; None if none has been sampled yet.
     """
 
     option: str
     start: int
     name: str
     values: tuple[str, ...]
-    drawn: str | None
+    sampled: str | None
 
 
 def find_choices(plan: Plan) -> list[ChoicePlaceholder]:
@@ -69,12 +69,12 @@ def _parse(option: str, command: str) -> Iterator[ChoicePlaceholder]:
         if is_similar and not CHOICE.fullmatch(match[0]):
             raise PlanError(f"{format_flag(option)}: {match[0]} is not a valid choice. {advice}")
     for match in CHOICE.finditer(command):
-        listed, arrow, drawn = match[1].partition(ARROW)
+        listed, arrow, sampled = match[1].partition(ARROW)
         values = tuple(listed.split(","))
         if len(values) < 2:
             raise PlanError(f"{format_flag(option)}: {match[0]} needs at least two values. {advice}")
-        if arrow and drawn not in values:
-            raise PlanError(f"{format_flag(option)}: in {match[0]}, {drawn!r} is not one of the values.")
+        if arrow and sampled not in values:
+            raise PlanError(f"{format_flag(option)}: in {match[0]}, {sampled!r} is not one of the values.")
         preceding_word = LAST_WORD.search(command[: match.start()])
         name = preceding_word[1] if preceding_word else forget_values(match[0])
         yield ChoicePlaceholder(
@@ -82,12 +82,12 @@ def _parse(option: str, command: str) -> Iterator[ChoicePlaceholder]:
             start=match.start(),
             name=name,
             values=values,
-            drawn=drawn if arrow else None,
+            sampled=sampled if arrow else None,
         )
 
 
 def with_values(plan: Plan, values: Mapping[ChoicePlaceholder, str]) -> Plan:
-    """Return the plan with a value for each of these open choices of it."""
+    """Return the plan with a value for each of these unsampled choices."""
     options = dict(plan.options)
     # From the right, so that an insertion moves no choice that is still to come.
     for choice in sorted(values, key=lambda choice: -choice.start):
@@ -98,16 +98,16 @@ def with_values(plan: Plan, values: Mapping[ChoicePlaceholder, str]) -> Plan:
 
 
 def sample_choices(plan: Plan) -> Plan:
-    """Return the plan with a value for each open choice. Its seed decides which.
+    """Return the plan with a value for each unsampled choice. Its seed decides which.
 
     Raises:
         PlanError: A choice is malformed.
     """
-    open_choices = [choice for choice in find_choices(plan) if choice.drawn is None]
-    if not open_choices:
+    unsampled = [choice for choice in find_choices(plan) if choice.sampled is None]
+    if not unsampled:
         return plan
     random = Streams(plan.seed).stream("choices")
-    return with_values(plan, {choice: random.choice(choice.values) for choice in open_choices})
+    return with_values(plan, {choice: random.choice(choice.values) for choice in unsampled})
 
 
 def reopen(plan: Plan, typed: Mapping[str, object]) -> Plan:
@@ -126,10 +126,10 @@ def with_commands(stored: Plan, commands: Mapping[str, Setting]) -> Plan:
     values = {}
     for old, new in zip(find_choices(stored), find_choices(plan), strict=False):
         is_same = old.name == new.name and len(old.values) == len(new.values)
-        if is_same and new.drawn is None and old.drawn is not None:
+        if is_same and new.sampled is None and old.sampled is not None:
             # Match the values by their position, since the old ones may be masked.
             pairs = zip(old.values, new.values, strict=True)
-            candidates = {new_value for old_value, new_value in pairs if old_value == old.drawn}
+            candidates = {new_value for old_value, new_value in pairs if old_value == old.sampled}
             if len(candidates) > 1:
                 raise PlanError("The run does not record which value was chosen. Add ->VALUE to the choice.")
             values[new] = candidates.pop()
@@ -144,8 +144,8 @@ def insert_values(command: str) -> str:
     """
 
     def select_sampled(choice: re.Match[str]) -> str:
-        _, _, drawn = choice[1].partition(ARROW)
-        return drawn
+        _, _, sampled = choice[1].partition(ARROW)
+        return sampled
 
     return CHOICE.sub(select_sampled, command)
 

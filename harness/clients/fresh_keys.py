@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from splitbrain.base.ledger import MANUAL, LedgerEntry
+from splitbrain.base.undo_log import MANUAL, UndoEntry
 from splitbrain.history.op import Op
 from splitbrain.history.scans import SCANS
 from splitbrain.interfaces.protocols import Client, Cluster
@@ -20,11 +20,11 @@ UNSUPPORTED: Final = frozenset({"watch", "poll"})
 
 def record_key_prefix(cluster: Cluster, prefix: str, *, has_own_client: bool) -> None:
     """Record that a run is about to write keys with this prefix, if any, to a cluster that outlives it."""
-    if prefix and cluster.ledger is not None and cluster.outlives_run:
-        remedy = f"delete them from {' and '.join(cluster.ledger.targets)}"
+    if prefix and cluster.undo_log is not None and cluster.outlives_run:
+        remedy = f"delete them from {' and '.join(cluster.undo_log.targets)}"
         if not has_own_client:
             remedy += ", with the table, topic or bucket named splitbrain if a run has created one"
-        cluster.ledger.add(LedgerEntry(MANUAL, f"keys {prefix}*", remedy))
+        cluster.undo_log.add(UndoEntry(MANUAL, f"keys {prefix}*", remedy))
 
 
 class FreshKeys:
@@ -37,34 +37,37 @@ class FreshKeys:
     async def invoke(self, op: Op) -> Op:
         """Add the prefix to every key, also inside a transaction, and remove it from the completion."""
         is_txn = op.f == "txn"
-        steps = op.value
+        micro_ops = op.value
         if is_txn:
-            steps = [self._rename_step(*step) for step in steps]
-        sent = replace(op, key=self._rename(op.key), value=steps)
+            micro_ops = [self._rename_micro_op(*micro_op) for micro_op in micro_ops]
+        sent = replace(op, key=self._rename(op.key), value=micro_ops)
         completion = await self._client.invoke(sent)
         # A malformed response keeps its prefix, so that `ResponseCheck` still detects it.
         key = op.key if completion.key == sent.key else completion.key
         value = completion.value
-        if is_txn and _list_heads(value) == _list_heads(steps):
-            value = [self._restore_step(step, asked[1]) for step, asked in zip(value, op.value, strict=True)]
+        if is_txn and _list_heads(value) == _list_heads(micro_ops):
+            value = [
+                self._restore_micro_op(micro_op, requested[1])
+                for micro_op, requested in zip(value, op.value, strict=True)
+            ]
         return replace(completion, key=key, value=value)
 
     async def close(self) -> None:
         await self._client.close()
 
-    def _rename_step(self, f: str, key: Any, argument: Any) -> list[Any]:
+    def _rename_micro_op(self, f: str, key: Any, argument: Any) -> list[Any]:
         if f == "rr":
             return [f, [self._rename(bound) for bound in key], argument]
         if f == "rp":  # a predicate names no key
             return [f, key, argument]
         return [f, self._rename(key), argument]
 
-    def _restore_step(self, step: list[Any], key: Any) -> list[Any]:
-        """Remove the prefix from a completed step. A predicate also finds rows of earlier runs, which are dropped."""
-        f = step[0]
-        rows = step[-1]
+    def _restore_micro_op(self, micro_op: list[Any], key: Any) -> list[Any]:
+        """Remove the prefix from a completed micro-operation, and drop any rows of earlier runs that it found."""
+        f = micro_op[0]
+        rows = micro_op[-1]
         if f not in SCANS or not isinstance(rows, dict):
-            return [f, key, *step[2:]]
+            return [f, key, *micro_op[2:]]
         own_rows = {name.removeprefix(self._prefix): rows[name] for name in rows if name.startswith(self._prefix)}
         return [f, key, own_rows]
 
@@ -74,8 +77,8 @@ class FreshKeys:
         return f"{self._prefix}{key}"
 
 
-def _list_heads(steps: Any) -> list[list[Any]] | None:
-    """Return the function and key of each step; None if these are not steps."""
-    if not isinstance(steps, list) or not all(isinstance(step, list | tuple) for step in steps):
+def _list_heads(micro_ops: Any) -> list[list[Any]] | None:
+    """Return the function and key of each micro-operation; None if this is not a transaction."""
+    if not isinstance(micro_ops, list) or not all(isinstance(micro_op, list | tuple) for micro_op in micro_ops):
         return None
-    return [list(step[:2]) for step in steps]
+    return [list(micro_op[:2]) for micro_op in micro_ops]

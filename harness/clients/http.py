@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from urllib3 import BaseHTTPResponse, HTTPConnectionPool
 
-PIECE_BYTES: Final = 65_536
+CHUNK_BYTES: Final = 65_536
 LINES_AHEAD: Final = 256
 """A stream reads no further ahead of its client, so that the server notices a slow consumer."""
 TRUNCATED: Final = object()
@@ -89,16 +89,16 @@ def send_request(
     The response may be `TRUNCATED`.
     """
     deadline_ns = clock.monotonic_ns() + timeout_s * 1e9
-    pieces = []
+    chunks = []
     with _builtin_errors():
         response = http.urlopen(method, path, body=body, headers=headers, redirect=False, preload_content=False)
-        while piece := response.read1(PIECE_BYTES, decode_content=True):
-            pieces.append(piece)
+        while chunk := response.read1(CHUNK_BYTES, decode_content=True):
+            chunks.append(chunk)
             if clock.monotonic_ns() > deadline_ns:
                 response.close()
                 raise TimeoutError("the answer did not end")
         response.release_conn()
-    data = b"".join(pieces)
+    data = b"".join(chunks)
     return response.status, TRUNCATED if _may_be_truncated(response, data) else _decode(data)
 
 
@@ -115,7 +115,7 @@ class JsonStream:
         self._status: asyncio.Queue[int | OSError] = asyncio.Queue()
         self._response: BaseHTTPResponse | None = None
         self._closed = Event()
-        self._room = Semaphore(LINES_AHEAD)
+        self._free_slots = Semaphore(LINES_AHEAD)
         Thread(target=self._receive, args=(http, method, path, body), name="stream", daemon=True).start()
 
     async def wait_for_status(self) -> int:
@@ -135,13 +135,13 @@ class JsonStream:
         if isinstance(value, EOFError):
             self._values.put_nowait(value)  # for the next call
             raise value
-        self._room.release()
+        self._free_slots.release()
         return value
 
     def close(self) -> None:
         """End the stream, without waiting for its thread."""
         self._closed.set()
-        self._room.release()
+        self._free_slots.release()
         if self._response is not None:
             with suppress(OSError, ValueError, RuntimeError):  # it has ended already
                 self._response.shutdown()
@@ -150,22 +150,22 @@ class JsonStream:
         try:
             with http, _builtin_errors(), http.request(method, path, json=body, preload_content=False) as response:
                 self._response = response
-                self._hand_over(self._status, response.status)
+                self._deliver(self._status, response.status)
                 if self._closed.is_set():
                     return
                 for line in response:
-                    self._room.acquire()
+                    self._free_slots.acquire()
                     if self._closed.is_set():
                         return
-                    self._hand_over(self._values, json.loads(line))
+                    self._deliver(self._values, json.loads(line))
         except OSError as error:
-            self._hand_over(self._status, error)
+            self._deliver(self._status, error)
         except ValueError:
             pass  # the last line was truncated
         finally:
-            self._hand_over(self._values, EOFError())
+            self._deliver(self._values, EOFError())
 
-    def _hand_over(self, queue: asyncio.Queue[Any], item: Any) -> None:
+    def _deliver(self, queue: asyncio.Queue[Any], item: Any) -> None:
         with suppress(RuntimeError):  # the run is over, and its loop closed
             self._loop.call_soon_threadsafe(queue.put_nowait, item)
 

@@ -1,8 +1,8 @@
 """The clients of `--client http://{host}:{port}`. They send the requests that the plan declares (`http_requests.py`).
 
 A request is sent once. A change is `fail` only if no connection was made, or if the plan says that its status means a
-rejection. Any other error makes it `info`. Before the first operation, each request is tried on a key of its
-own, because an error in the plan would otherwise look like a bug of the service.
+rejection. Any other error makes it `info`. Before the first operation, each request is tried on a separate key, because
+an error in the plan would otherwise look like a bug of the service.
 """
 
 from __future__ import annotations
@@ -36,9 +36,9 @@ from splitbrain.harness.clients.http_requests import (
     list_declared,
     parse_api,
 )
-from splitbrain.harness.clients.programs import NamesOperations, format_address
+from splitbrain.harness.clients.programs import WorkloadOperations, format_address
 from splitbrain.harness.clients.url_tls import TlsMode
-from splitbrain.harness.clients.urls import NOT_ALLOWED_S, ClientUrl, UrlClients
+from splitbrain.harness.clients.urls import PERMANENT_ERROR_GRACE_S, ClientUrl, UrlClients
 from splitbrain.history.op import Op
 from splitbrain.history.responses import MALFORMED
 from splitbrain.interfaces.protocols import Cluster
@@ -52,8 +52,8 @@ if TYPE_CHECKING:
 WORKLOADS: Final = {"write": "register", "append": "append", "increment": "counter", "add": "set"}
 """The default workload is that of the first of these operations that the plan declares."""
 EMPTY: Final[Mapping[str, Any]] = {"write": None, "append": [], "increment": 0, "add": []}
-"""What a key holds before its first change, by the operation that changes it."""
-USUAL_PORTS: Final = {"http": 80, "https": 443}
+"""The initial value of a key, by the operation that changes it."""
+DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 MARGIN_S: Final = 0.1
 """The client gives up this long before the interpreter does, so that a read can still be `fail`."""
 QUOTE_MAX: Final = 120
@@ -64,12 +64,12 @@ CATCH_UP_S: Final = 10.0
 POLL_S: Final = 0.2
 NULL_ATTEMPTS: Final = 3
 TRIAL_VALUES: Final = (41, 42, 43)
-LONG_LIST: Final = 101
+LONG_LIST_LENGTH: Final = 101
 """The trial makes a list this long, if `TRIAL_S` allows: pages rarely hold more than 100 elements."""
-FURTHER_ELEMENTS: Final = 10
+EXTRA_ELEMENTS: Final = 10
 """A read is paginated if it returns none of this many additional elements."""
 SETTLE_S: Final = 2.0
-"""How long a read may lack elements of the long list before the further ones are sent."""
+"""How long a read may miss elements of the long list before the extra ones are sent."""
 
 
 class HttpByUrl(UrlClients):
@@ -78,23 +78,23 @@ class HttpByUrl(UrlClients):
     Attributes:
         api: The requests of the plan.
         change: The operation that changes the keys of the plan's workload, such as "append".
-        takes_null: Whether a compare-and-set from null creates a key. The trial finds that out.
+        accepts_null: Whether a compare-and-set from null creates a key. The trial finds that out.
         trial_prefix: How the keys of the trial begin.
     """
 
     options = OPTIONS
     follows_node = True
-    keeps_runs_apart = False
+    isolates_runs = False
     api: Api
     change = ""
-    takes_null = True
+    accepts_null = True
     _has_cas = False
 
     def __init__(self, url: ClientUrl, options: Mapping[str, Setting]) -> None:
         super().__init__(url, options)
         redaction.add(_encode_login(url))
         self.trial_prefix = f"trial-{secrets.token_hex(3)}"
-        self.ports = {"client": USUAL_PORTS[url.scheme]}
+        self.ports = {"client": DEFAULT_PORTS[url.scheme]}
         self.why_no_proxy = ""
         declared = [f for f in WORKLOADS if f in list_declared(options)]
         if declared == ["increment"] and not (options.get("http_read") or options.get("http_read_counter")):
@@ -109,8 +109,8 @@ class HttpByUrl(UrlClients):
         return True
 
     def check_plan(self, plan: Plan) -> None:
-        """Raise `PlanError` if a request is malformed, or the workload needs one that the plan lacks."""
-        workload: NamesOperations = registry.load("workloads", plan.workload)
+        """Raise `PlanError` if a request is malformed, or the workload needs one that is not in the plan."""
+        workload: WorkloadOperations = registry.load("workloads", plan.workload)
         self.api = parse_api(plan.options)
         self.change = _find_change(self.api, plan, workload)
         self.operations = frozenset({"read", *self.api.changes} if self.api.reads else self.api.changes)
@@ -142,19 +142,19 @@ class HttpByUrl(UrlClients):
 class HttpClient:
     """A `Client` that sends each operation as one request, to the node that it names or else to its own."""
 
-    def __init__(self, service: HttpByUrl, cluster: Cluster, home: str, deadline_s: float) -> None:
+    def __init__(self, service: HttpByUrl, cluster: Cluster, home: str, timeout_s: float) -> None:
         self._service = service
         self._api = service.api
         self._cluster = cluster
         self._home = home
-        self._timeout_s = max(deadline_s - MARGIN_S, deadline_s / 2)
+        self._timeout_s = max(timeout_s - MARGIN_S, timeout_s / 2)
         self._pools: dict[tuple[str, int, str | None], HTTPConnectionPool] = {}
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="http-client")
 
     async def invoke(self, op: Op) -> Op:
         node = op.node or self._home
         is_read = op.f == "read"
-        if op.f == "cas" and op.value[0] is None and not self._service.takes_null:
+        if op.f == "cas" and op.value[0] is None and not self._service.accepts_null:
             return op.fail("unsupported: the service does not take null for an absent key", node=node)
         request = self._api.reads[self._service.change] if is_read else self._api.changes[op.f]
         try:
@@ -249,9 +249,9 @@ def _encode_login(url: ClientUrl) -> str:
     return base64.b64encode(f"{url.user}:{url.password}".encode()).decode() if url.user else ""
 
 
-def _require(kind: type, words: str, value: Any) -> Any:
+def _require(kind: type, description: str, value: Any) -> Any:
     if type(value) is not kind:
-        raise ResponseShapeError(f"that is not {words}: specify the field, as in `-> data.value`")
+        raise ResponseShapeError(f"that is not {description}: specify the field, as in `-> data.value`")
     return value
 
 
@@ -264,8 +264,8 @@ class Trial:
 
     def __init__(self, service: HttpByUrl, cluster: Cluster, deadline_s: float) -> None:
         self._service = service
-        self._client = HttpClient(service, cluster, cluster.called[0], TRIAL_S)
-        self._nodes = cycle(cluster.called)
+        self._client = HttpClient(service, cluster, cluster.client_facing_nodes[0], TRIAL_S)
+        self._nodes = cycle(cluster.client_facing_nodes)
         self._node = next(self._nodes)
         self._deadline_s = deadline_s
 
@@ -289,7 +289,7 @@ class Trial:
             await self._client.close()
 
     async def _repeat(self, attempt: Callable[[str], Awaitable[None]]) -> None:
-        """Make attempts until one is served, each with a new key, and at the next node: some may be followers."""
+        """Retry until an attempt is served, each with a new key, and at the next node: some may be followers."""
         while True:
             try:
                 return await attempt(self._service.trial_prefix + secrets.token_hex(3))
@@ -300,7 +300,9 @@ class Trial:
             await asyncio.sleep(POLL_S)
 
     async def _try_absent(self, key: str) -> None:
-        read = await self._ask("read", key, advice="If that means an absent key, list the status in --http-absent.")
+        read = await self._require_success(
+            "read", key, advice="If that means an absent key, list the status in --http-absent."
+        )
         if read.value != EMPTY[self._service.change]:
             raise SetupError(f"{self._name('read')} returned {read.value!r:.{QUOTE_MAX}} for a key that nobody wrote.")
 
@@ -309,7 +311,7 @@ class Trial:
         first, second, _ = TRIAL_VALUES
         arguments = (1, 1) if f == "increment" else (first, second)
         advice = "Check the request. If that means success, list the status in --http-done."
-        results = [(await self._ask(f, key, argument, advice=advice)).value for argument in arguments]
+        results = [(await self._require_success(f, key, argument, advice=advice)).value for argument in arguments]
         if f not in self._service.api.reads:
             return  # ids need not begin at 1
         if f == "increment" and results not in ([1, 2], [None, None]):
@@ -322,14 +324,15 @@ class Trial:
 
     async def _try_long_list(self, key: str) -> None:
         """Reject a read that stops growing. Errors and single losses are for the run to check."""
-        count = await self._insert(key, range(1, LONG_LIST + 1))
-        shown = await self._wait_for_length(key, count, SETTLE_S)
-        if not 0 < shown < count:
+        count = await self._insert(key, range(1, LONG_LIST_LENGTH + 1))
+        read_count = await self._wait_for_length(key, count, SETTLE_S)
+        if not 0 < read_count < count:
             return
-        further = await self._insert(key, range(LONG_LIST + 1, LONG_LIST + 1 + FURTHER_ELEMENTS))
-        if further == FURTHER_ELEMENTS and await self._wait_for_length(key, shown + 1, CATCH_UP_S) == shown:
+        extra_count = await self._insert(key, range(LONG_LIST_LENGTH + 1, LONG_LIST_LENGTH + 1 + EXTRA_ELEMENTS))
+        if extra_count == EXTRA_ELEMENTS and await self._wait_for_length(key, read_count + 1, CATCH_UP_S) == read_count:
             raise SetupError(
-                f"{self._name('read')} returned only {shown} of {count + further} elements, and there was no fault yet."
+                f"{self._name('read')} returned only {read_count} of {count + extra_count} elements,"
+                " and there was no fault yet."
                 " If the response is paginated, request all elements, as in `?limit=1000`."
             )
 
@@ -343,33 +346,33 @@ class Trial:
                 return count
         return len(elements)
 
-    async def _wait_for_length(self, key: str, length: int, patience_s: float) -> int:
+    async def _wait_for_length(self, key: str, length: int, timeout_s: float) -> int:
         """Read until a list has this length, or the wait times out. Return its last length; 0 if no read succeeded."""
         loop = asyncio.get_running_loop()
-        end_s = loop.time() + patience_s
-        shown = 0
+        end_s = loop.time() + timeout_s
+        read_count = 0
         while True:
             read = await self._client.invoke(Op(f="read", key=key, node=self._node))
             if read.type == "ok":
-                shown = len(read.value)
-            if shown >= length or loop.time() >= end_s:
-                return shown
+                read_count = len(read.value)
+            if read_count >= length or loop.time() >= end_s:
+                return read_count
             await asyncio.sleep(POLL_S)
 
     async def _try_cas(self, key: str) -> None:
         first, second, third = TRIAL_VALUES
-        await self._ask("write", key, first)
+        await self._require_success("write", key, first)
         await self._wait_for(key, first, after="write")
-        await self._ask("cas", key, [first, second], advice="The key held {old}, so check the request.")
+        await self._require_success("cas", key, [first, second], advice="The key held {old}, so check the request.")
         await self._wait_for(key, second, after="cas")
         advice = "If that means that the key held another value, list the status in --http-mismatch."
-        wrong = await self._ask("cas", key, [third, first], advice=advice, may_mismatch=True)
+        wrong = await self._require_success("cas", key, [third, first], advice=advice, may_mismatch=True)
         if wrong.type == "ok":
             raise SetupError(
                 f"{self._name('cas')} succeeded although the key did not hold {{old}}."
                 " If the response reports whether it wrote, specify that field, as in `-> succeeded`."
             )
-        self._service.takes_null = await self._creates_from_null(key)
+        self._service.accepts_null = await self._creates_from_null(key)
 
     async def _creates_from_null(self, key: str) -> bool:
         """Try a few times, because an error may be transient rather than a rejection of null."""
@@ -385,7 +388,7 @@ class Trial:
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + CATCH_UP_S
         while True:
-            value = (await self._ask("read", key)).value
+            value = (await self._require_success("read", key)).value
             is_unordered = after == "add"
             if (sorted(value, key=str) if is_unordered else value) == expected:
                 return
@@ -397,8 +400,10 @@ class Trial:
                 )
             await asyncio.sleep(POLL_S)
 
-    async def _ask(self, f: str, key: str, value: Any = None, *, advice: str = "", may_mismatch: bool = False) -> Op:
-        """Return a success. Raises `SetupError` for a permanent error."""
+    async def _require_success(
+        self, f: str, key: str, value: Any = None, *, advice: str = "", may_mismatch: bool = False
+    ) -> Op:
+        """Send a request and return its successful completion. Raises `SetupError` for a permanent error."""
         completion = await self._client.invoke(Op(f=f, key=key, value=value, node=self._node))
         error = completion.error or ""
         if completion.type == "ok" or (may_mismatch and error == "mismatch"):
@@ -406,13 +411,13 @@ class Trial:
         if error.startswith(MALFORMED):
             raise SetupError(f"{error.removeprefix(MALFORMED)}.")
         is_rejection = any(error.startswith(f"http-{status}") for status in self._service.api.refused)
-        is_final = error.startswith(("http-2", "http-3", "http-4", "mismatch")) and not error.startswith("http-429")
+        is_permanent = error.startswith(("http-2", "http-3", "http-4", "mismatch")) and not error.startswith("http-429")
         request = self._find_request(f)
         sent = f"`{request.method} {request.path}` ({request.option} in a plan)"
         response = f"{self._name(f)} got `{error}` from {self._node}, for {sent}"
         if error.startswith("SSLCertVerificationError"):  # a service that is starting may still have a placeholder
-            self._deadline_s = min(self._deadline_s, asyncio.get_running_loop().time() + NOT_ALLOWED_S)
-        if is_final and not is_rejection:
+            self._deadline_s = min(self._deadline_s, asyncio.get_running_loop().time() + PERMANENT_ERROR_GRACE_S)
+        if is_permanent and not is_rejection:
             raise SetupError(f"{response}. {advice} If it means that nothing was done, list it in --http-refused.")
         raise _NotServedError(response)
 
@@ -428,8 +433,8 @@ class _NotServedError(Exception):
     """The service may still be starting, or this node may be a follower."""
 
 
-def _find_change(api: Api, plan: Plan, workload: NamesOperations) -> str:
-    """Return the operation that changes the workload's keys. Raises `PlanError` if the plan lacks a request."""
+def _find_change(api: Api, plan: Plan, workload: WorkloadOperations) -> str:
+    """Return the operation that changes the workload's keys. Raises `PlanError` if a request is missing."""
     needed = workload.find_needed(plan)
     change = next((f for f in WORKLOADS if f in needed), None)
     if change is None or needed - {"read", "cas", change}:

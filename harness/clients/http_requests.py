@@ -70,7 +70,7 @@ NUMBER: Final = re.compile(r"-?\d{1,19}(?:\.0*)?")
 
 
 class ResponseShapeError(Exception):
-    """A response lacks the value, or has one of the wrong shape. The message is a clause."""
+    """A response has no value, or one of the wrong shape. The message is a clause."""
 
 
 @dataclass(frozen=True)
@@ -236,7 +236,7 @@ def _parse_headers(flag: str, text: str) -> dict[str, str]:
 
 
 def _check_placeholders(request: Request) -> None:
-    """Reject unknown placeholders, and a request that lacks one without which a correct service would seem wrong."""
+    """Reject unknown placeholders. Also reject missing required ones, which would cause false positives."""
     flag = format_flag(request.option)
     needed = ["key"]
     known = ["key", "id"]

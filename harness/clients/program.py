@@ -35,7 +35,7 @@ EXIT_S: Final = 2.0
 """How long a program may take to exit after its stdin was closed."""
 DRAIN_S: Final = 0.2
 """How long to read the pipes after an exit. A child may hold them open forever."""
-TIMEOUT_SHARE: Final = 0.9
+TIMEOUT_FRACTION: Final = 0.9
 """A program gets this fraction of its time, so that it can still respond after its own request has timed out."""
 LINES_QUOTED: Final = 3
 QUOTE_MAX: Final = 300
@@ -83,7 +83,7 @@ class ClientProgram(asyncio.SubprocessProtocol):
         self.exited = asyncio.Future[None]()
         self._response = asyncio.Future[ProgramResponse]()
         self._request_id = 0
-        self._asked_s = 0.0
+        self._sent_s = 0.0
         self._buffers = {STDOUT: bytearray(), STDERR: bytearray()}
         self._last_lines: deque[str] = deque(maxlen=LINES_QUOTED)
         self._stray_line = ""
@@ -96,19 +96,19 @@ class ClientProgram(asyncio.SubprocessProtocol):
         _, program = await asyncio.get_running_loop().subprocess_exec(cls, "sh", "-c", command, start_new_session=True)
         return program
 
-    async def ask(self, timeout_s: float, extra_s: float = 0.0, /, **fields: Any) -> ProgramResponse:
+    async def send_request(self, timeout_s: float, extra_s: float = 0.0, /, **fields: Any) -> ProgramResponse:
         """Send one request and return its response. Fields that are None are omitted.
 
-        It waits `extra_s` longer than it tells the program.
+        It waits `extra_s` longer than the timeout that the program is given.
 
         Raises:
             NoResponseError: The program exited or timed out. A late response may still come; see `wait_until_idle`.
         """
         self._request_id += 1
-        self._asked_s = asyncio.get_running_loop().time()
+        self._sent_s = asyncio.get_running_loop().time()
         self._response = asyncio.Future()
         self._stray_line = ""
-        request = {"id": self._request_id, **fields, "timeout_ms": round(timeout_s * TIMEOUT_SHARE * 1000)}
+        request = {"id": self._request_id, **fields, "timeout_ms": round(timeout_s * TIMEOUT_FRACTION * 1000)}
         line = msgspec.json.encode({name: value for name, value in request.items() if value is not None})
         self._stdin.write(line + b"\n")
         if await self._wait_for_response(timeout_s + extra_s):
@@ -121,13 +121,13 @@ class ClientProgram(asyncio.SubprocessProtocol):
         """Whether the program has responded to its last request."""
         return self._response.done()
 
-    async def wait_until_idle(self, patient_s: float) -> bool:
+    async def wait_until_idle(self, op_timeout_s: float) -> bool:
         """Wait for a late response, and kill the program if none comes. Returns whether it can be used again.
 
         Args:
-            patient_s: The plan's timeout. A program that ignores a shorter one is not killed for that.
+            op_timeout_s: The plan's timeout. A program that ignores a shorter one is not killed for that.
         """
-        left_s = max(0.0, self._asked_s + patient_s - asyncio.get_running_loop().time())
+        left_s = max(0.0, self._sent_s + op_timeout_s - asyncio.get_running_loop().time())
         if not await self._wait_for_response(left_s + GRACE_S):
             await self.kill()
         return not self.exited.done()
@@ -234,7 +234,7 @@ def _decode(line: bytearray) -> str:
     return redact(line[:LOG_LINE_BYTES_MAX].decode(errors="replace")).replace("\r", " ").rstrip()
 
 
-def lacks_result(op: Op, response: ProgramResponse) -> bool:
+def is_result_missing(op: Op, response: ProgramResponse) -> bool:
     """Whether the program returned `ok` without the result that the operation must return."""
     needs_result = (op.value is None and op.f != "delete") or op.f in WITH_RESULT
     return needs_result and response.type == "ok" and response.value is msgspec.UNSET

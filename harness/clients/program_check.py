@@ -40,8 +40,8 @@ ATTEMPTS: Final = 8
 LAG_S: Final = 10.0
 FIRST_SUCCESS_S: Final = 3.0
 """How long a cluster may reject everything, as while it elects a leader. After that, the run continues unchecked."""
-PAUSE_S: Final = 0.2
-REQUEST_S: Final = 2.0
+RETRY_DELAY_S: Final = 0.2
+REQUEST_TIMEOUT_S: Final = 2.0
 SILENCE_S: Final = 0.3
 """The timeout of a write whose response is held back. Every run waits this long, so it is short."""
 HANDSHAKE_MAX: Final = 10
@@ -71,7 +71,7 @@ class WrongResponse:
 
     Attributes:
         may_be_lag: Whether a replica that has not yet seen the example's earlier requests could give it.
-        rule: The rule that it breaks, if not the example's.
+        rule: The rule that it violates, if not the example's.
     """
 
     node: str
@@ -82,8 +82,8 @@ class WrongResponse:
     rule: str = ""
 
 
-RIGHT: Final = "right"
-UNCLEAR: Final = "unclear"
+CORRECT: Final = "right"
+INCONCLUSIVE: Final = "unclear"
 WRONG: Final = "wrong"
 BYPASSED: Final = "bypassed"
 
@@ -97,7 +97,7 @@ class ClientCheck:
         may_lag_forever: Whether the system guarantees no fresh reads, so that even a long lag is not a client bug.
 
     Attributes:
-        bugs: What `find_client_bugs` has found so far, by cause: the rule, and the program's response.
+        bugs: The bugs found so far, by cause: the rule, and the program's response.
     """
 
     def __init__(
@@ -126,7 +126,7 @@ class ClientCheck:
         for example in examples:
             wrong = await self._find_reproducible_bug(example)
             while wrong is None and not self._has_success and loop.time() < give_up_s:
-                await asyncio.sleep(PAUSE_S)
+                await asyncio.sleep(RETRY_DELAY_S)
                 wrong = await self._find_reproducible_bug(example)
             if wrong is not None and _is_rejection(wrong):
                 wrong = await self._confirm_rejection(example, control=examples[0])
@@ -147,7 +147,7 @@ class ClientCheck:
         while nodes and len(wrong_responses) < ATTEMPTS:
             for node in list(nodes):
                 result = await self._attempt(example, node)
-                if result == RIGHT:
+                if result == CORRECT:
                     self._nodes.sort(key=lambda other: other != node)
                     return None
                 if isinstance(result, WrongResponse):
@@ -172,25 +172,25 @@ class ClientCheck:
         before = await self._attempt(control, node)
         result = await self._attempt(example, node)
         after = await self._attempt(control, node)
-        return result if isinstance(result, WrongResponse) and UNCLEAR not in (before, after) else None
+        return result if isinstance(result, WrongResponse) and INCONCLUSIVE not in (before, after) else None
 
     async def _attempt(self, example: Example, node: str) -> WrongResponse | str:
-        """Send an example on a new key. Returns its first wrong response, or else `RIGHT` or `UNCLEAR`."""
+        """Send an example on a new key. Returns its first wrong response, or else `CORRECT` or `INCONCLUSIVE`."""
         key = self._make_key()
         async with aclosing(self._open_caller(self._cluster, node)) as caller:
             for index, exchange in enumerate(example.exchanges):
                 request = _build_request(exchange, key)
                 completion = await self._call(caller, request)
                 assessment = _check(exchange, key, completion)
-                if assessment == RIGHT:
+                if assessment == CORRECT:
                     continue
-                if assessment == WRONG or (example.must_succeed and not _is_silence(completion)):
+                if assessment == WRONG or (example.must_succeed and not _is_timeout(completion)):
                     may_be_lag = index > 0 and _could_be_stale(exchange, key, completion)
                     return WrongResponse(node, exchange, request, completion, may_be_lag=may_be_lag)
-                if completion.type == "fail" and index == 0 and await self._has_happened(example, key, caller):
+                if completion.type == "fail" and index == 0 and await self._took_effect(example, key, caller):
                     return WrongResponse(node, exchange, request, completion, rule=WRONG_FAIL)
-                return UNCLEAR
-        return RIGHT
+                return INCONCLUSIVE
+        return CORRECT
 
     async def _catches_up(self, wrong_responses: Sequence[WrongResponse]) -> bool:
         """Repeat these requests until one gets the right response. All examples together wait for at most `LAG_S`.
@@ -201,16 +201,16 @@ class ClientCheck:
         if self._lag_deadline_s is None:
             self._lag_deadline_s = loop.time() + LAG_S
         while not self._has_lag and loop.time() < self._lag_deadline_s:
-            await asyncio.sleep(PAUSE_S)
+            await asyncio.sleep(RETRY_DELAY_S)
             for wrong in wrong_responses:
                 async with aclosing(self._open_caller(self._cluster, wrong.node)) as caller:
                     completion = await self._call(caller, wrong.request)
-                if _check(wrong.exchange, _find_key(wrong.request), completion) == RIGHT:
+                if _check(wrong.exchange, _find_key(wrong.request), completion) == CORRECT:
                     self._has_lag = True
                     break
         return self._has_lag
 
-    async def _has_happened(self, example: Example, key: str, caller: Caller) -> bool:
+    async def _took_effect(self, example: Example, key: str, caller: Caller) -> bool:
         """Whether the example is a write and a read, and that read shows the write."""
         if len(example.exchanges) != 2:
             return False
@@ -224,25 +224,25 @@ class ClientCheck:
         """Drop the response to a write, once with a reset and once silently. Returns the program's bug, if any."""
         if len(example.exchanges) != 2:
             return None
-        addresses = {node: self._cluster.address(node) for node in self._cluster.called}
+        addresses = {node: self._cluster.address(node) for node in self._cluster.client_facing_nodes}
         async with ClientProxy.listen(self._cluster, members_at(addresses, {})) as proxy:
             # Resets cost no time, so they find out which of the responses is the write's.
-            for spared in range(HANDSHAKE_MAX):
-                result = await self._write_through(proxy, example, spared, is_silent=False)
-                if result == RIGHT:
-                    result = await self._write_through(proxy, example, spared, is_silent=True)
+            for pass_count in range(HANDSHAKE_MAX):
+                result = await self._write_through(proxy, example, pass_count, is_silent=False)
+                if result == CORRECT:
+                    result = await self._write_through(proxy, example, pass_count, is_silent=True)
                     break
-                if result != UNCLEAR:
+                if result != INCONCLUSIVE:
                     break
         return result if isinstance(result, WrongResponse) else None
 
     async def _write_through(
-        self, proxy: ClientProxy, example: Example, spared: int, *, is_silent: bool
+        self, proxy: ClientProxy, example: Example, pass_count: int, *, is_silent: bool
     ) -> WrongResponse | str:
-        """Write through the proxy, which loses the response after the `spared` ones. Read directly from the server.
+        """Write through the proxy, which passes `pass_count` responses and drops the next. Then read directly.
 
         Returns:
-            The bug, `RIGHT`, `BYPASSED`, or `UNCLEAR` if the loss came before the write had happened.
+            The bug, `CORRECT`, `BYPASSED`, or `INCONCLUSIVE` if the loss came before the write had happened.
         """
         write, read = example.exchanges
         key = self._make_key()
@@ -252,37 +252,37 @@ class ClientCheck:
 
         async def read_after_loss() -> None:
             nonlocal settled
-            if await self._has_happened(example, key, direct):
+            if await self._took_effect(example, key, direct):
                 if write.f == "write":  # else a second arrival of the write would leave no trace
                     await self._call(direct, replace(request, value=OTHER_VALUE))
                 settled = await self._call(direct, _build_request(read, key))
 
-        loss = _ResponseLoss(spared, read_after_loss, silence_s=2 * SILENCE_S if is_silent else 0.0)
+        loss = _ResponseLoss(pass_count, read_after_loss, silence_s=2 * SILENCE_S if is_silent else 0.0)
         proxy.disturbances = [loss]
         async with (
             aclosing(self._open_caller(self._cluster, node)) as direct,
-            aclosing(self._open_caller(proxy.cluster, node)) as disturbed,
+            aclosing(self._open_caller(proxy.cluster, node)) as proxied,
         ):
-            completion = await disturbed.invoke(request, SILENCE_S if is_silent else REQUEST_S / 2)
+            completion = await proxied.invoke(request, SILENCE_S if is_silent else REQUEST_TIMEOUT_S / 2)
             if loss.reading is None:  # the program does not speak TCP, or knows another address
                 return BYPASSED
             await loss.reading
             if settled is None:
-                return UNCLEAR
+                return INCONCLUSIVE
             if completion.type == "fail":
                 return WrongResponse(node, write, request, completion, rule=WRONG_FAIL)
-            if not loss.has_seen_more:
-                return RIGHT
+            if not loss.has_reconnected:
+                return CORRECT
             last = await self._call(direct, _build_request(read, key))
         # A repeated write has replaced `OTHER_VALUE` again; a repeated append or increment has changed the value.
         if settled.type == last.type == "ok" and settled.value != last.value and last.value not in (None, OTHER_VALUE):
             return WrongResponse(node, write, request, completion, rule=NO_RETRY)
-        return RIGHT
+        return CORRECT
 
     # ── helpers ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     async def _call(self, caller: Caller, request: Op) -> Op:
-        completion = self._sanitize(request, await caller.invoke(request, REQUEST_S))
+        completion = self._sanitize(request, await caller.invoke(request, REQUEST_TIMEOUT_S))
         self._has_success |= completion.type == "ok"
         return completion
 
@@ -296,21 +296,21 @@ class _ResponseLoss:
 
     Attributes:
         reading: That call; None while no response is lost.
-        has_seen_more: Whether the client has used another connection since.
+        has_reconnected: Whether the client has used another connection since.
     """
 
-    def __init__(self, spared: int, read: Callable[[], Coroutine[Any, Any, None]], silence_s: float) -> None:
+    def __init__(self, pass_count: int, read: Callable[[], Coroutine[Any, Any, None]], silence_s: float) -> None:
         self.reading: asyncio.Task[None] | None = None
-        self.has_seen_more = False
-        self._spared = spared
+        self.has_reconnected = False
+        self._pass_count = pass_count
         self._read = read
         self._silence_s = silence_s
 
     async def on_message(self, connection: Connection, direction: Direction) -> None:
         if self.reading is not None:
-            self.has_seen_more = True
-        elif direction == "answer" and self._spared > 0:
-            self._spared -= 1
+            self.has_reconnected = True
+        elif direction == "answer" and self._pass_count > 0:
+            self._pass_count -= 1
         elif direction == "answer":
             connection.is_broken = True
             self.reading = asyncio.create_task(self._read())
@@ -324,12 +324,12 @@ def _build_request(exchange: Exchange, key: str) -> Op:
 
 
 def _find_key(request: Op) -> str:
-    """Return the example's key, which a transaction has in its first step."""
+    """Return the example's key, which a transaction has in its first micro-operation."""
     return str(request.key or request.value[0][1])
 
 
 def _check(exchange: Exchange, key: str, completion: Op) -> str:
-    """Return `RIGHT`, `UNCLEAR` for an error that says nothing about the data, or `WRONG` for a wrong response."""
+    """Return `CORRECT`, `WRONG`, or `INCONCLUSIVE` for an error that reveals nothing about the data."""
     error = completion.error or ""
     if error.startswith((MALFORMED, UNSUPPORTED)):
         return WRONG
@@ -337,18 +337,18 @@ def _check(exchange: Exchange, key: str, completion: Op) -> str:
     if exchange.f == "cas" and (is_mismatch or completion.type == "ok"):
         return _check_cas(exchange, completion, is_mismatch=is_mismatch)
     if completion.type == "fail" and error == "empty":  # the same as an `ok` with null
-        return RIGHT if exchange.result is None else WRONG
+        return CORRECT if exchange.result is None else WRONG
     if completion.type != "ok":
-        return UNCLEAR
+        return INCONCLUSIVE
     if exchange.result is UNSET:
-        return RIGHT
+        return CORRECT
     if exchange.may_vary:
-        return RIGHT if type(completion.value) is type(exchange.result) else WRONG
-    right = [json.dumps(insert_key(value, key)) for value in (exchange.result, *exchange.also)]
+        return CORRECT if type(completion.value) is type(exchange.result) else WRONG
+    expected = [json.dumps(insert_key(value, key)) for value in (exchange.result, *exchange.also)]
     found = completion.value
     if isinstance(found, dict) and isinstance(exchange.result, dict):  # its order and further entries do no harm
         found = {name: found.get(name) for name in exchange.result}
-    return RIGHT if json.dumps(found) in right else WRONG
+    return CORRECT if json.dumps(found) in expected else WRONG
 
 
 def _check_cas(exchange: Exchange, completion: Op, *, is_mismatch: bool) -> str:
@@ -356,7 +356,7 @@ def _check_cas(exchange: Exchange, completion: Op, *, is_mismatch: bool) -> str:
     names_found = is_mismatch and isinstance(completion.value, list) and len(completion.value) == 3
     if names_found and exchange.error and json.dumps(completion.value[2]) != json.dumps(exchange.result):
         return WRONG
-    return RIGHT if is_mismatch == bool(exchange.error) else WRONG
+    return CORRECT if is_mismatch == bool(exchange.error) else WRONG
 
 
 def _list_numbers(value: Any, key: str) -> list[str]:
@@ -372,15 +372,15 @@ def _contains(found: Any, exchange: Exchange, key: str) -> bool:
 
 def _could_be_stale(exchange: Exchange, key: str, completion: Op) -> bool:
     """Whether a wrong response is well-formed, and not merely the right one in another type."""
-    is_formal = (completion.error or "").startswith((MALFORMED, UNSUPPORTED))
-    return not is_formal and not _contains(completion.value, exchange, key)
+    is_protocol_error = (completion.error or "").startswith((MALFORMED, UNSUPPORTED))
+    return not is_protocol_error and not _contains(completion.value, exchange, key)
 
 
 def _is_rejection(wrong: WrongResponse) -> bool:
-    return not wrong.rule and _check(wrong.exchange, _find_key(wrong.request), wrong.completion) == UNCLEAR
+    return not wrong.rule and _check(wrong.exchange, _find_key(wrong.request), wrong.completion) == INCONCLUSIVE
 
 
-def _is_silence(completion: Op) -> bool:
+def _is_timeout(completion: Op) -> bool:
     return (completion.error or "").startswith("timeout")
 
 
@@ -410,14 +410,14 @@ def _describe(wrong: WrongResponse, example: Example) -> str:
     is_argument = completion.value == wrong.request.value and (bool(error) or f == "cas")  # the response had no value
     if not is_argument:
         fields["value"] = completion.value
-    answer = json.dumps(fields).replace(_find_key(wrong.request), "k1")[:QUOTE_MAX]
+    response = json.dumps(fields).replace(_find_key(wrong.request), "k1")[:QUOTE_MAX]
     request = wrong.exchange.format_request()
     if wrong.rule == WRONG_FAIL:
-        return f"{wrong.rule} It returned {answer} for {request}, which took effect."
+        return f"{wrong.rule} It returned {response} for {request}, which took effect."
     if wrong.rule == NO_RETRY:
         return f"{wrong.rule} When the response to {request} was lost, it retried, and the write was applied twice."
     earlier = example.exchanges[: example.exchanges.index(wrong.exchange)]
     before = f"After {' and '.join(exchange.format_request() for exchange in earlier)}" if earlier else "On a new key"
     waited = f", even {LAG_S:g} s later" if wrong.may_be_lag else ""
-    right = wrong.exchange.format_response()
-    return f"{example.rule} {before}, it responded to {request} with {answer}{waited}, instead of {right}."
+    expected = wrong.exchange.format_response()
+    return f"{example.rule} {before}, it responded to {request} with {response}{waited}, instead of {expected}."

@@ -25,7 +25,7 @@ from splitbrain.harness.clients.program import (
     ClientProgram,
     NoResponseError,
     complete,
-    lacks_result,
+    is_result_missing,
 )
 from splitbrain.harness.clients.program_check import ClientCheck
 from splitbrain.history.header import Header
@@ -34,7 +34,7 @@ from splitbrain.history.responses import MALFORMED, ResponseCheck
 from splitbrain.interfaces.conditions import Condition
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.protocols import Cluster, Option
-from splitbrain.interfaces.system import VALUE_BYTES_MAX, GivenClients, System
+from splitbrain.interfaces.system import VALUE_BYTES_MAX, CustomClients, System
 from splitbrain.plan import Plan
 from splitbrain.workloads.client_examples import Example
 
@@ -63,8 +63,8 @@ STARTS_MAX: Final = 3
 PROGRAMS_PER_WORKER: Final = 3
 POLL_S: Final = 0.02
 KINDS_QUOTED: Final = 4
-OWN_OPTIONS: Final = ("deadline_s", "hops")
-"""Options of a client that programs are not sent."""
+INTERNAL_OPTIONS: Final = ("deadline_s", "hops")
+"""Client options that are not sent to programs."""
 
 
 class UnsupportedWorkloadError(PlanError):
@@ -72,10 +72,10 @@ class UnsupportedWorkloadError(PlanError):
 
 
 class WrongClientError(UnsupportedWorkloadError):
-    """The client program gets an operation wrong. A hunt ends, and does not try another workload."""
+    """The client program implements an operation incorrectly. A hunt stops, and does not try another workload."""
 
 
-class NamesOperations(Protocol):
+class WorkloadOperations(Protocol):
     """The part of a workload that client programs need."""
 
     @property
@@ -93,7 +93,7 @@ class NamesOperations(Protocol):
         """Its messages, with the correct responses."""
 
     def header(self, plan: Plan) -> Header:
-        """Reports what the operations mean."""
+        """The history header, which defines what the operations mean."""
 
 
 class ClientPrograms:
@@ -103,17 +103,17 @@ class ClientPrograms:
         offered: The operations that the first program named in its response to `open`; None if it has named none.
         value_bytes_max: The longest value that the first program takes.
         has_named_a_node: Whether any program has reported which node served an operation.
-        patient_s: The plan's timeout. A program is not killed for missing a shorter one.
+        op_timeout_s: The plan's timeout. A program is not killed for missing a shorter one.
     """
 
-    def __init__(self, plan: Plan, workload: NamesOperations) -> None:
+    def __init__(self, plan: Plan, workload: WorkloadOperations) -> None:
         self.offered: frozenset[str] | None = None
         self.value_bytes_max = VALUE_BYTES_MAX
         self.has_named_a_node = False
         self._command = insert_values(str(plan.options[CLIENT.name]))
         self._concurrency = plan.concurrency
         self._programs_max = PROGRAMS_PER_WORKER * plan.concurrency + plan.nodes
-        self.patient_s = plan.op_timeout_s
+        self.op_timeout_s = plan.op_timeout_s
         self._needed = workload.find_needed(plan)
         self._idle: list[ClientProgram] = []
         self._all: set[ClientProgram] = set()
@@ -132,18 +132,21 @@ class ClientPrograms:
         if self._is_prepared:
             return
         self._is_prepared = True
-        homes = [cluster.called[worker % len(cluster.called)] for worker in range(self._concurrency)]
+        homes = [
+            cluster.client_facing_nodes[worker % len(cluster.client_facing_nodes)]
+            for worker in range(self._concurrency)
+        ]
         requests = [_open_request(cluster, options, process, home) for process, home in enumerate(homes)]
         first = await self.open(requests[0])  # alone, so that a broken command fails once and not for every worker
         self.offered = first.operations
         self.value_bytes_max = first.value_bytes_max or VALUE_BYTES_MAX
-        self._check_offer()
+        self._check_supported_operations()
         if not await self._set_up(first):
             first = await self.open(requests[0])
         others = await asyncio.gather(*map(self.open, requests[1:]))
         self._idle = [first, *others]
 
-    def _check_offer(self) -> None:
+    def _check_supported_operations(self) -> None:
         if self.offered is None:
             return
         missing = sorted(self._needed - self.offered)
@@ -156,7 +159,7 @@ class ClientPrograms:
     async def _set_up(self, program: ClientProgram) -> bool:
         """Send `setup`. Returns whether the program survived: it may crash at a request that it never offered."""
         try:
-            response = await program.ask(OPEN_S, f="setup")
+            response = await program.send_request(OPEN_S, f="setup")
         except NoResponseError as error:
             may_crash = self.offered is not None and "setup" not in self.offered
             if may_crash and program.exited.done():
@@ -173,14 +176,14 @@ class ClientPrograms:
         """Send `open` to an idle or new program. The task raises `SetupError` if no program accepts it."""
         return self._start_task(self._open(request))
 
-    def give_back(self, program: ClientProgram) -> None:
+    def release(self, program: ClientProgram) -> None:
         """Make the program available to other processes, once it has responded to its last request."""
-        if program.has_responded():  # at once, or the next `open` would start another program
+        if program.has_responded():  # immediately, or the next `open` would start another program
             self._idle.append(program)
             return
 
         async def recycle() -> None:
-            if await program.wait_until_idle(self.patient_s):
+            if await program.wait_until_idle(self.op_timeout_s):
                 self._idle.append(program)
             else:
                 self._all.discard(program)
@@ -209,7 +212,7 @@ class ClientPrograms:
         await asyncio.gather(*self._tasks, *(program.close() for program in self._all), return_exceptions=True)
 
     async def _open(self, request: dict[str, Any]) -> ClientProgram:
-        await self._wait_for_room()
+        await self._wait_for_capacity()
         for program in self._idle:
             if program.opened_with == request:
                 self._idle.remove(program)
@@ -221,7 +224,7 @@ class ClientPrograms:
                 program = await ClientProgram.start(self._command)
             self._all.add(program)
             try:
-                response = await program.ask(OPEN_S, f="open", **request)
+                response = await program.send_request(OPEN_S, f="open", **request)
             except NoResponseError as error:
                 if program.exited.done():
                     reason = str(error)
@@ -240,7 +243,7 @@ class ClientPrograms:
             break
         raise SetupError(f"The client program failed at `open`: {reason}.")
 
-    async def _wait_for_room(self) -> None:
+    async def _wait_for_capacity(self) -> None:
         """Wait until a program is idle, or another may be started. Every late program responds or is killed."""
         while True:
             self._idle = [program for program in self._idle if not program.exited.done()]
@@ -257,12 +260,12 @@ class ClientPrograms:
 
 
 def _open_request(cluster: Cluster, options: Mapping[str, Any], process: int | str, home: str) -> dict[str, Any]:
-    settings = {name: value for name, value in options.items() if name not in OWN_OPTIONS}
+    settings = {name: value for name, value in options.items() if name not in INTERNAL_OPTIONS}
     return {"process": process, "node": home, "addresses": _format_addresses(cluster), "options": settings}
 
 
 def _format_addresses(cluster: Cluster) -> dict[str, str]:
-    return {node: format_address(*cluster.address(node)) for node in cluster.called}
+    return {node: format_address(*cluster.address(node)) for node in cluster.client_facing_nodes}
 
 
 def format_address(host: str, port: int) -> str:
@@ -292,7 +295,7 @@ class ProgramClient:
         deadline_s = asyncio.get_running_loop().time() + self._timeout_s
 
         # A program may know only the node of `open`, so it is opened anew to reach another one. That would end
-        # its session and may release its locks, so sessions that hop and acquires rely on the field `node`.
+        # its session and may release its locks, so node-switching sessions and acquires rely on the field `node`.
         must_stay = self._options.get("hops") or op.f == "acquire"
         home = self._home
         if op.node and not must_stay:
@@ -325,13 +328,13 @@ class ProgramClient:
         programs = self._programs
         left_s = max(0.001, deadline_s - asyncio.get_running_loop().time())
         try:
-            response = await program.ask(left_s, f=op.f, key=op.key, value=op.value, node=op.node)
+            response = await program.send_request(left_s, f=op.f, key=op.key, value=op.value, node=op.node)
         except NoResponseError as error:
-            was_impatient = self._options["deadline_s"] < programs.patient_s and not program.exited.done()
-            if not was_impatient:
+            had_short_timeout = self._options["deadline_s"] < programs.op_timeout_s and not program.exited.done()
+            if not had_short_timeout:
                 programs.note_failure(str(error))
             return op.info(str(error), node=home)
-        if lacks_result(op, response):
+        if is_result_missing(op, response):
             problem = f'{MALFORMED}"ok" to {op.f} needs a value{program.quote()}'
             return op.info(programs.note_failure(problem), node=home)
         if response.type == "ok" and response.node:
@@ -339,19 +342,19 @@ class ProgramClient:
         return complete(op, response, home)
 
     async def close(self) -> None:
-        """Give the program back, without waiting for it."""
+        """Return the program to the pool, without waiting for it."""
         opening = self._opening
         self._opening = None
         if opening is None:
             return
         if opening.done():
-            self._give_back(opening)
+            self._release(opening)
         else:
-            opening.add_done_callback(self._give_back)
+            opening.add_done_callback(self._release)
 
-    def _give_back(self, opening: asyncio.Task[ClientProgram]) -> None:
+    def _release(self, opening: asyncio.Task[ClientProgram]) -> None:
         if not opening.cancelled() and opening.exception() is None:
-            self._programs.give_back(opening.result())
+            self._programs.release(opening.result())
 
 
 class _CheckedSession:
@@ -365,25 +368,25 @@ class _CheckedSession:
     async def invoke(self, op: Op, timeout_s: float) -> Op:
         try:
             self._program = self._program or await self._programs.open(self._request)
-            response = await self._program.ask(timeout_s, GRACE_S, f=op.f, key=op.key, value=op.value)
+            response = await self._program.send_request(timeout_s, GRACE_S, f=op.f, key=op.key, value=op.value)
         except (SetupError, NoResponseError) as error:
             await self.aclose()
             return op.info(f"timeout: {error}")
         if response.type == "info":  # as in a run, the program gets `open` again
             await self.aclose()
             self._request = self._request | {"process": self._request["process"] + 1}
-        if lacks_result(op, response):
+        if is_result_missing(op, response):
             return op.info(f'{MALFORMED}"ok" to {op.f} needs a value')
         return complete(op, response, self._request["node"])
 
     async def aclose(self) -> None:
         if self._program is not None:
-            self._programs.give_back(self._program)
+            self._programs.release(self._program)
         self._program = None
 
 
 async def check_program(
-    programs: ClientPrograms, plan: Plan, workload: NamesOperations, cluster: Cluster, options: Mapping[str, Any]
+    programs: ClientPrograms, plan: Plan, workload: WorkloadOperations, cluster: Cluster, options: Mapping[str, Any]
 ) -> None:
     """Check the program with those examples of the workload whose operations this run sends.
 
@@ -396,23 +399,23 @@ async def check_program(
     if not examples or not plan.options.get(CHECK_CLIENT.name, True):
         return
     # A program that has had the proxy's addresses might keep them. So the check starts a separate program.
-    disturbed = ClientPrograms(plan, workload)
+    proxied = ClientPrograms(plan, workload)
     processes = itertools.count(FIRST_CHECKING_PROCESS, step=10)
 
     def open_session(addressed: Cluster, node: str) -> _CheckedSession:
-        pool = programs if addressed is cluster else disturbed
+        pool = programs if addressed is cluster else proxied
         return _CheckedSession(pool, _open_request(addressed, options, next(processes), node))
 
-    answers = ResponseCheck(workload.header(plan))
+    response_check = ResponseCheck(workload.header(plan))
 
     def sanitize(request: Op, completion: Op) -> Op:
         is_in_model = request.f in workload.operations  # a register's delete is recorded as a write
-        return answers.sanitize(request, completion) if is_in_model else completion
+        return response_check.sanitize(request, completion) if is_in_model else completion
 
     guaranteed = {*plan.check, plan.level} - {""}
     check = ClientCheck(
         cluster,
-        plan.called_nodes(),
+        plan.client_facing_nodes(),
         open_session,
         sanitize,
         may_lag_forever=bool(guaranteed) and guaranteed.isdisjoint(FRESH_READS),
@@ -423,7 +426,7 @@ async def check_program(
     except TimeoutError:
         LOG.warning("The check of the client program did not end within %g s, so it may have missed bugs.", CHECK_S)
     finally:
-        await disturbed.close()
+        await proxied.close()
     if bugs := check.bugs.values():
         listed = " ".join(f"({number}) {bug}" for number, bug in enumerate(bugs, start=1))
         raise WrongClientError(
@@ -433,7 +436,7 @@ async def check_program(
         )
 
 
-def with_client_programs(system: System, plan: Plan, workload: NamesOperations) -> System:
+def with_client_programs(system: System, plan: Plan, workload: WorkloadOperations) -> System:
     """Return a copy of the system whose clients are programs.
 
     Args:
@@ -454,10 +457,10 @@ def with_client_programs(system: System, plan: Plan, workload: NamesOperations) 
     return changed
 
 
-class _GivenPrograms(GivenClients):
+class _GivenPrograms(CustomClients):
     """Client programs, in the place of a system's own clients."""
 
-    def __init__(self, system: System, plan: Plan, workload: NamesOperations) -> None:
+    def __init__(self, system: System, plan: Plan, workload: WorkloadOperations) -> None:
         super().__init__(system)
         self._plan = plan
         self._workload = workload

@@ -19,7 +19,7 @@ from splitbrain.base.errors import PlanError, suggest_name
 
 
 class TlsMode(Enum):
-    """What a client demands of a connection. The values are for messages."""
+    """A client's TLS requirement. The values are for messages."""
 
     OFF = "no TLS"
     OPTIONAL = "TLS with a fallback to plaintext"

@@ -6,7 +6,7 @@ the place of the system's own, as client programs do:
     system = with_url_clients(system, find_url_clients(plan.options), plan)
 
 The servers may hold the user's data. So each run creates one table, topic or range of keys under a new name, works only
-in there, and removes it at the end. The ledger has its name, so that `cleanup` or the next run can remove it instead.
+in there, and removes it at the end. The undo log has its name, so that `cleanup` or the next run can remove it instead.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ import msgspec
 from splitbrain.base import output, passwords, redaction, registry, shutdown
 from splitbrain.base.blocking_calls import call
 from splitbrain.base.errors import InfrastructureError, PlanError, SetupError, suggest_name
-from splitbrain.base.ledger import Change, LedgerEntry, fingerprint_variables, undo_leftovers
+from splitbrain.base.undo_log import Change, UndoEntry, fingerprint_variables, undo_leftovers
 from splitbrain.harness.clients.choices import insert_values
 from splitbrain.harness.clients.programs import CLIENT, format_address
 from splitbrain.harness.clients.url_tls import (
@@ -42,25 +42,25 @@ from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.product_protocol import LOOPBACK, Members, members_at
 from splitbrain.interfaces.protocols import CLIENTS, Client, Cluster
-from splitbrain.interfaces.system import GivenClients, System
+from splitbrain.interfaces.system import CustomClients, System
 from splitbrain.plan import Plan, Setting
 
 SCHEME: Final = re.compile(r"([A-Za-z][\w+.-]*)://")
-BEGINS_QUERY: Final = re.compile(r"\?[\w.-]+=")
+QUERY_START: Final = re.compile(r"\?[\w.-]+=")
 STRAY_PARAMETER: Final = re.compile(r"[?&;#][\w.-]+=|[/, ](?i:ssl|tls|cacert|cert|security)[\w.-]*=")
 """A parameter after the wrong separator. It would become part of the path, or of another value."""
 HOST_AND_PORT: Final = re.compile(
     r"(?:\[(?P<ipv6>[^\]]+)\]|(?P<host>\{host\}|(?:[\w.-]|\{node\})+))(?::(?P<port>\{port\}|\d{1,5}))?"
 )
 VARIABLE: Final = re.compile(r"\$(\w+)|\$\{(\w+)\}")
-NOT_ALLOWED: Final = re.compile(
+PERMANENT_ERRORS: Final = re.compile(
     r"authenticat|authoriz|denied|privilege|password|NoAuth|no permission|unknown database|does not exist|certificate",
     re.IGNORECASE,
 )
 """Errors that are rarely transient."""
-NOTHING_CREATED: Final = re.compile(rf"{NOT_ALLOWED.pattern}|refused|read.?only|not support", re.IGNORECASE)
+DEFINITE_ERRORS: Final = re.compile(rf"{PERMANENT_ERRORS.pattern}|refused|read.?only|not support", re.IGNORECASE)
 """The errors of `prepare` that are definite. After any other, such as a timeout, the data may exist."""
-NOT_ALLOWED_S: Final = 8.0
+PERMANENT_ERROR_GRACE_S: Final = 8.0
 """How long such an error may last. A server that is new may still be creating its accounts."""
 RETRY_S: Final = 0.2
 REMOVE_S: Final = 15.0
@@ -78,8 +78,8 @@ class ClientUrl:
 
     Attributes:
         hosts: Each host with its port, as typed. They may be placeholders, and the port may be "".
-        path: What follows the hosts, without the first slash. For most protocols it is the database.
-        parameters: What follows the query mark.
+        path: The URL's path, without the leading slash. For most protocols it is the database.
+        parameters: The query parameters.
     """
 
     scheme: str
@@ -117,7 +117,7 @@ def parse_url(text: str) -> ClientUrl:
     """
     scheme, _, rest = text.partition("://")
     query = ""
-    if beginning := BEGINS_QUERY.search(rest):
+    if beginning := QUERY_START.search(rest):
         query = rest[beginning.start() + 1 :]
         rest = rest[: beginning.start()]
     login, _, rest = rest.rpartition("@")
@@ -171,7 +171,7 @@ class UrlClients(System):
     """The clients of one protocol. It is a system of which only the client side is used.
 
     A subclass usually also inherits from the product that speaks the protocol. `prepare` creates the run's data under
-    `Members.name`. It is called until it succeeds, so it also tells when the cluster serves. Of `defaults`, a plan gets
+    `Members.name`. It is called until it succeeds, so it doubles as a readiness check. Of `defaults`, a plan gets
     the fields that it does not set. `ports` has the protocol's usual port. `options` have safe defaults, with which a
     correct server is linearizable.
 
@@ -180,18 +180,18 @@ class UrlClients(System):
         known_parameters: Its other parameters; None if `check_login` leaves that to the driver.
         target_variables: The environment variables from which the driver takes the database or the schema.
         tls_mode: The mode that the URL selects.
-        tells_roles: Whether `status` works with the URL's login, so that the nodes can report their roles.
+        reports_roles: Whether `status` works with the URL's login, so that the nodes can report their roles.
         url: The user's URL.
         data_name: The name of the run's table, topic or range of keys.
         servers: The cluster, once it is ready. Clients may get another one, whose addresses are those of proxies.
     """
 
-    keeps_runs_apart = True
+    isolates_runs = True
     has_shards = True  # the user's servers may be sharded
     tls_parameters: Mapping[str, TlsParameter] = {}
     known_parameters: Collection[str] | None = ()
     target_variables: Collection[str] = ()
-    tells_roles = False
+    reports_roles = False
 
     def __init__(self, url: ClientUrl, options: Mapping[str, Setting]) -> None:
         """Take the URL, and the options that the plan has set.
@@ -244,10 +244,10 @@ class UrlClients(System):
         """
 
     async def wait_until_served(self, cluster: Cluster, deadline_s: float) -> None:
-        """After the faults, wait for what an open port does not show. Raise `SetupError` at the deadline."""
+        """After the faults, wait until requests are served, not just accepted. Raise `SetupError` on timeout."""
 
     def find_level(self, options: Mapping[str, Any]) -> str:
-        """Return the isolation level that transactions ask for with these options; "" is the strongest."""
+        """Return the isolation level that transactions request with these options; "" is the strongest."""
         return ""
 
     # ── what a protocol inherits ─────────────────────────────────────────────────────────────────────────────────────
@@ -259,7 +259,7 @@ class UrlClients(System):
     def members_of(self, cluster: Cluster) -> Members:
         """Return the nodes, each with the address that the URL gives its clients."""
         servers = self.servers or cluster
-        nodes_by_address = {servers.address(node): node for node in servers.called}
+        nodes_by_address = {servers.address(node): node for node in servers.client_facing_nodes}
         addresses = {}
         for node, address in self._fill_in_url(servers).items():
             if address in nodes_by_address:
@@ -299,8 +299,8 @@ class UrlClients(System):
         loop = asyncio.get_running_loop()
         self.servers = cluster
         self.data_name = f"splitbrain_{secrets.token_hex(6)}"
-        if cluster.ledger is not None and cluster.outlives_run:
-            self._change = cluster.ledger.add(self._build_entry(cluster))
+        if cluster.undo_log is not None and cluster.outlives_run:
+            self._change = cluster.undo_log.add(self._build_entry(cluster))
         give_up_s = deadline_s
         while True:
             preparing = asyncio.create_task(call(self.prepare, self.members_of(cluster), options))
@@ -313,9 +313,9 @@ class UrlClients(System):
                 raise
             except Exception as error:  # a driver may raise anything
                 reason = _describe(error)
-                self._may_have_created |= NOTHING_CREATED.search(reason) is None
-                is_rejected = NOT_ALLOWED.search(reason) is not None
-                give_up_s = min(give_up_s, loop.time() + NOT_ALLOWED_S) if is_rejected else deadline_s
+                self._may_have_created |= DEFINITE_ERRORS.search(reason) is None
+                is_rejected = PERMANENT_ERRORS.search(reason) is not None
+                give_up_s = min(give_up_s, loop.time() + PERMANENT_ERROR_GRACE_S) if is_rejected else deadline_s
                 if loop.time() >= give_up_s:
                     self.servers = None
                     self._half_prepared = cluster
@@ -326,7 +326,7 @@ class UrlClients(System):
         if self._change is not None:
             await asyncio.to_thread(_remove_data_of_earlier_runs, self._change.entry)
 
-    def _build_entry(self, cluster: Cluster) -> LedgerEntry:
+    def _build_entry(self, cluster: Cluster) -> UndoEntry:
         addresses = self._fill_in_url(cluster)
         hosts = ",".join(dict.fromkeys(format_address(*address) for address in addresses.values()))
         locations = {
@@ -334,7 +334,7 @@ class UrlClients(System):
             for node in addresses
             if addresses[node][0] == cluster.address(node)[0]
         }
-        return LedgerEntry(
+        return UndoEntry(
             kind=TEST_DATA,
             name=f"{self.data_name} in {self.url.scheme}://{hosts}/{self.url.path}".removesuffix("/"),
             remedy=f"drop the table, database, topic, bucket or key prefix {self.data_name}",
@@ -386,9 +386,9 @@ class UrlClients(System):
             await asyncio.sleep(RETRY_S)
 
     def _fill_in_url(self, servers: Cluster) -> dict[str, tuple[str, int]]:
-        """Return the address that the URL names for each node that clients call. Several hosts take turns."""
+        """Return the address that the URL names for each node that clients call. Several hosts are used round-robin."""
         addresses = {}
-        for index, node in enumerate(servers.called):
+        for index, node in enumerate(servers.client_facing_nodes):
             own_host, own_port = servers.address(node)
             host, port = self.url.hosts[index % len(self.url.hosts)]
             if port.isdecimal():
@@ -401,7 +401,7 @@ class UrlClients(System):
         return addresses
 
 
-def _remove_data_of_earlier_runs(own: LedgerEntry) -> None:
+def _remove_data_of_earlier_runs(own: UndoEntry) -> None:
     """Remove what killed runs left under the same URL. Unlike `cleanup`, this run has credentials and addresses."""
     stored_url = redaction.redact_command(own.commands["url"])
 
@@ -409,7 +409,7 @@ def _remove_data_of_earlier_runs(own: LedgerEntry) -> None:
         is_same_url = change.entry.commands.get("url") == stored_url and change.entry.variables == own.variables
         return is_same_url and change.affects(own.targets)
 
-    def amend(entry: LedgerEntry) -> LedgerEntry:
+    def amend(entry: UndoEntry) -> UndoEntry:
         details = {**own.details, "name": entry.details["name"], "locations": "{}"}
         return msgspec.structs.replace(entry, details=details, commands=own.commands, lacks_credentials=False)
 
@@ -423,7 +423,7 @@ def _describe(error: Exception) -> str:
 
 
 def find_url_clients(options: Mapping[str, Setting]) -> UrlClients | None:
-    """Return the clients for the URL in a plan's options; None if `--client` is no URL.
+    """Return the clients for the URL in a plan's options; None if `--client` is not a URL.
 
     Raises:
         PlanError: The URL is malformed, or its scheme is unknown.
@@ -464,18 +464,18 @@ def with_url_clients(system: System, clients: UrlClients, plan: Plan) -> System:
     changed.follows_node = clients.follows_node
     changed.compares_by_reading = clients.compares_by_reading
     changed.reads_ranges = clients.reads_ranges
-    changed.keeps_runs_apart = clients.keeps_runs_apart
+    changed.isolates_runs = clients.isolates_runs
     changed.why_no_proxy = clients.why_no_proxy
     changed.only_leader_answers = system.only_leader_answers or clients.only_leader_answers
-    changed.has_shards = system.has_shards or given.asks_for_roles
+    changed.has_shards = system.has_shards or given.queries_roles
     return changed
 
 
-class _GivenUrl(GivenClients):
+class _GivenUrl(CustomClients):
     """The clients of a URL, in the place of a system's own.
 
     Attributes:
-        asks_for_roles: Whether they query the nodes for the leader, if the system cannot report it.
+        queries_roles: Whether they query the nodes for the leader, if the system cannot report it.
     """
 
     def __init__(self, system: System, clients: UrlClients, plan: Plan) -> None:
@@ -484,7 +484,7 @@ class _GivenUrl(GivenClients):
         names_hosts = any(host != "{host}" for host, _ in clients.url.hosts)
         self._data_outlives_run = environment_traits(plan.on).attaches or system.may_hold_old_data or names_hosts
         # A service that clients call knows nothing of the others' roles.
-        self.asks_for_roles = clients.tells_roles and not plan.has_roles
+        self.queries_roles = clients.reports_roles and not plan.has_roles
 
     async def wait_ready(self, cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
         deadline_s = asyncio.get_running_loop().time() + timeout_s
@@ -503,7 +503,7 @@ class _GivenUrl(GivenClients):
 
     async def cluster_status(self, cluster: Cluster) -> ClusterStatus:
         status = await super().cluster_status(cluster)
-        if status.is_known or not self.asks_for_roles:
+        if status.is_known or not self.queries_roles:
             return status
         return await self._clients.query_leaders(cluster)
 

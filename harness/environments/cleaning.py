@@ -1,10 +1,10 @@
-"""What `splitbrain cleanup` does in each built-in environment. Each function yields one sentence per removal."""
+"""`splitbrain cleanup` for each built-in environment. Each function yields one sentence per removal."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
-from splitbrain.base import ledger
+from splitbrain.base import undo_log
 from splitbrain.base.errors import UsageError
 from splitbrain.harness.environments.docker.leftovers import remove_leftovers
 from splitbrain.harness.environments.ssh.environment import build_ssh_settings, list_machines
@@ -13,22 +13,22 @@ from splitbrain.interfaces.environment_kind import CleanupRequest
 
 
 def clean_local(request: CleanupRequest) -> Iterable[str]:
-    """Undo the changes that are recorded in this machine's ledgers."""
+    """Undo the changes that are recorded in this machine's undo logs."""
 
-    def is_wanted(change: ledger.Change) -> bool:
+    def is_wanted(change: undo_log.Change) -> bool:
         # The control runs of a hunt's run have its id as a prefix.
         return request.run_id in (None, change.run_id, change.run_id.rpartition("-")[0])
 
     if not request.everything:
-        request.skipped.update(run_id for run_id in ledger.list_live_runs() if request.run_id in (None, run_id))
-    changes = ledger.undo_leftovers(is_wanted, includes_live=request.everything, report_manual=request.report_manual)
+        request.skipped.update(run_id for run_id in undo_log.list_live_runs() if request.run_id in (None, run_id))
+    changes = undo_log.undo_leftovers(is_wanted, includes_live=request.everything, report_manual=request.report_manual)
     return map(str, changes)
 
 
 def clean_docker(request: CleanupRequest) -> Iterable[str]:
-    """Clean the Docker engine and this machine. Containers go first, since they may use disks in the ledger."""
+    """Clean the Docker engine and this machine. Containers go first, since they may use disks in the undo log."""
     try:
-        with ledger.excluding_other_cleanups():
+        with undo_log.excluding_other_cleanups():
             removed = remove_leftovers(
                 run_id=request.run_id, everything=request.everything, images=request.images, on_skip=request.skipped.add
             )

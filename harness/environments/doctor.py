@@ -25,12 +25,12 @@ import msgspec
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.engine import connect, find_machine
 from splitbrain.harness.environments.docker.environment import DockerEnvironment, try_connection
-from splitbrain.harness.environments.docker.images import MADE_BASE, is_present, list_base_candidates
+from splitbrain.harness.environments.docker.images import LOCAL_BASE, is_present, list_base_candidates
 from splitbrain.harness.environments.docker.trials import find_node_image
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.ssh.environment import SshEnvironment, build_ssh_settings, list_machines
 from splitbrain.harness.environments.ssh.inspection import inspect_machines
-from splitbrain.harness.faults.catalogue import find_lacking_kinds, general_faults
+from splitbrain.harness.faults.catalogue import find_unavailable_kinds, general_faults
 from splitbrain.interfaces.diagnosis import Diagnosis
 from splitbrain.interfaces.environment_kind import Environment, all_environments, find_environment
 from splitbrain.interfaces.protocols import CRASH_POINTS, Tunable
@@ -86,7 +86,7 @@ def examine_machines(options: Mapping[str, Any]) -> list[Diagnosis]:
 
     environment = SshEnvironment()
     machines = []
-    if reason := environment.refused(options):
+    if reason := environment.explain_unusable(options):
         problem, _, remedy = reason.partition("; ")
         machines.append(Diagnosis("ssh", "machines", available=False, detail=problem, remedy=remedy or "correct it"))
     else:
@@ -179,7 +179,7 @@ def _check_base_image(client: DockerClient, chosen: str | None) -> Diagnosis:
     problem = f"{candidates[0]} is not on this machine yet"
     remedy = f"docker pull {candidates[0]}"
     if not chosen and shutil.which("apt-get"):
-        remedy += f", or build {MADE_BASE} with .ci/base-image where no registry can be reached"
+        remedy += f", or build {LOCAL_BASE} with .ci/base-image where no registry can be reached"
     # It is not required, because a run pulls the image.
     return Diagnosis("docker", name, available=False, detail=problem, remedy=remedy, kind="extra")
 
@@ -187,10 +187,10 @@ def _check_base_image(client: DockerClient, chosen: str | None) -> Diagnosis:
 def _check_faults(environment: Environment, options: Mapping[str, Any]) -> Iterator[Diagnosis]:
     """Yield a diagnosis for each fault: the option that it needs if it works here, or else the reason and a remedy."""
     lacking: Mapping[str, str] = {}
-    lacking_by_default: Mapping[str, str] = {}
+    unsupported_by_default: Mapping[str, str] = {}
     if isinstance(environment, Tunable):
-        lacking = find_lacking_kinds(environment.lacking(options))
-        lacking_by_default = find_lacking_kinds(environment.lacking({}))
+        lacking = find_unavailable_kinds(environment.find_unavailable(options))
+        unsupported_by_default = find_unavailable_kinds(environment.find_unavailable({}))
     name = environment.name
     is_simulated = find_environment(name).is_simulated
     docker_faults = find_environment("docker")(0, None).faults
@@ -210,8 +210,8 @@ def _check_faults(environment: Environment, options: Mapping[str, Any]) -> Itera
         elif not is_possible:
             problem = f"not possible on {name}"
             yield Diagnosis(name, kind, available=False, detail=problem, remedy=alternative, kind="fault")
-        elif kind in lacking_by_default:
-            _, _, option = lacking_by_default[kind].rpartition("use ")  # "...; use --disk loop"
+        elif kind in unsupported_by_default:
+            _, _, option = unsupported_by_default[kind].rpartition("use ")  # "...; use --disk loop"
             yield Diagnosis(name, kind, available=True, detail=f"with {option}", kind="fault")
         else:
             yield Diagnosis(name, kind, available=True, detail="", kind="fault")

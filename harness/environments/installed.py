@@ -1,4 +1,4 @@
-"""What `local` and `ssh` have in common: they have no image, and run the executables that a machine has installed."""
+"""Shared by `local` and `ssh`, which use no image and run the executables that are installed on a machine."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def expand_search_path(system: System) -> list[str]:
 
 
 def build_command(system: System, node: SupervisedNode, start: Start, argv: Sequence[str]) -> ServerCommand:
-    """Describe a command for a keeper on `node`, with the user, variables and working directory of `start`."""
+    """Describe a command for a supervisor on `node`, with the user, variables and working directory of `start`."""
     return ServerCommand(
         words=list(argv),
         environment=dict(start.environment),
@@ -43,7 +43,7 @@ def list_executables(starts: Iterable[Start]) -> list[str]:
 
 
 def describe_missing(system: System, executable: str, machine: str) -> str:
-    """The error message for a machine that lacks one of a system's executables."""
+    """The error message for a machine on which one of a system's executables is missing."""
     if system.custom_build and executable == system.executables[0]:
         return f"{system.custom_build.describe_missing_server(system.name, executable)} on {machine}."
     return f"{system.name} needs `{executable}`, which is not installed on {machine}: install it there."

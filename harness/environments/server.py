@@ -16,14 +16,14 @@
 
 `start`, `run` and `attend` read a `ServerCommand` as JSON from stdin, and `missing` the arguments of `find_missing`.
 
-A keeper (a supervisor process) starts the program and stays the ancestor of all that the program starts: Linux gives it
-every descendant that loses its parent. So a database that puts each connection into a process, session or user of its
-own is signalled as a whole. When the program's first process ends, the keeper kills the others, as a container would.
-The exception is a server that puts itself into the background: the keeper follows it there (`find_daemon`).
-During a stop it waits for them instead (`ask_to_exit`).
+A supervisor process starts the program and stays the ancestor of all that the program starts: Linux gives it
+every descendant that loses its parent. So a database that puts each connection into a separate process, session or user
+is signalled as a whole. When the program's first process ends, the supervisor kills the others, as a container would.
+The exception is a server that puts itself into the background: the supervisor follows it there (`find_daemon`). During
+a stop it waits for them instead (`stop_gracefully`).
 
 Every verb but `run`, `attend` and `note` is idempotent, and except for `stop` returns once /proc shows the new state.
-The pid file also has the keeper's start time, so that a process that reuses the pid is never signalled.
+The pid file also has the supervisor's start time, so that a process that reuses the pid is never signalled.
 """
 
 from __future__ import annotations
@@ -60,17 +60,17 @@ MS_SLAVE = 0x80000
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
 DOMAIN_NAME = "/proc/sys/kernel/domainname"
 TRIES = 500
-PAUSE_S = 0.01
-"""A wait with a limit polls TRIES times with this pause, which makes five seconds."""
+POLL_S = 0.01
+"""A bounded wait polls TRIES times at this interval, for five seconds in total."""
 TAIL_BYTES = 16384
 STAT_BYTES = 4096
 NOBODY = 65534
 CANNOT_START = 127
 """The exit status for a command that cannot be started, as in a shell."""
-KEEPER_KILLED = -1
-"""Stands for the exit status of a program whose keeper was killed."""
+SUPERVISOR_KILLED = -1
+"""Stands for the exit status of a program whose supervisor was killed."""
 SYSTEM_PATH = ("/usr/local/sbin", "/usr/sbin", "/sbin")
-"""Where distributions keep servers. A user's PATH often lacks these directories."""
+"""Where distributions install servers. A user's PATH often lacks these directories."""
 SIGNALS = {"kill": signal.SIGKILL, "pause": signal.SIGSTOP, "resume": signal.SIGCONT}
 STOPPED_STATES = "Tt"
 ENDED_STATES = "ZXx"
@@ -102,16 +102,16 @@ class ProcessStatus(NamedTuple):
 
 
 class ServerCommand(NamedTuple):
-    """What a keeper runs.
+    """The command that a supervisor runs.
 
     Attributes:
-        words: The command line.
-        environment: Variables to add to the keeper's own.
-        user: A name, "uid" or "uid:gid"; "" for the keeper's own user.
+        words: The command line (argv).
+        environment: Variables to add to the supervisor's own.
+        user: A name, "uid" or "uid:gid"; "" for the supervisor's own user.
         directory: The working directory.
         search_path: Directories to search before PATH; they may be globs.
         stop_signal: The name of the signal that asks it to shut down.
-        boot_id: What it reads as the id of the machine's boot, which needs root; "" for the kernel's own.
+        boot_id: The boot id that it sees, which needs root; "" for the kernel's own.
         may_detach: Whether it is a server, which may continue in the background after its first process has ended.
     """
 
@@ -220,7 +220,7 @@ def set_boot_id(boot_id: str) -> None:
         raise OSError(ctypes.get_errno(), "the boot id cannot be changed")
 
 
-def give_directory(directory: str, user: str) -> None:
+def chown_directory(directory: str, user: str) -> None:
     """Make a directory belong to the user that `switch_user` changes to."""
     if user and has_other_users():
         os.chown(directory, *find_user(user))
@@ -271,10 +271,10 @@ def _read_thread_stat(thread: int | str) -> ProcessStatus | None:
     )
 
 
-def find_descendants(keeper: int) -> dict[int, str]:
+def find_descendants(supervisor: int) -> dict[int, str]:
     """The state letter of every living descendant of a process, by pid, except those in its own session.
 
-    A program has a session of its own. So `keeper` may also be the tracer above a keeper (`file_calls.py`).
+    A program has a session of its own. So `supervisor` may also be the tracer above a supervisor (`file_calls.py`).
     """
     statuses: dict[int, ProcessStatus] = {}
     children: dict[int, list[int]] = {}
@@ -285,33 +285,33 @@ def find_descendants(keeper: int) -> dict[int, str]:
             children.setdefault(status.parent, []).append(int(name))
 
     states = {}
-    unvisited = [keeper]
+    unvisited = [supervisor]
     while unvisited:
         for pid in children.get(unvisited.pop(), ()):
             unvisited.append(pid)
             status = statuses[pid]
-            if status.session != keeper and status.state not in ENDED_STATES:
+            if status.session != supervisor and status.state not in ENDED_STATES:
                 states[pid] = status.state
     return states
 
 
-def is_descendant(pid: int, keeper: int) -> bool:
+def is_descendant(pid: int, supervisor: int) -> bool:
     """Whether a process descends from another. Unlike `find_descendants`, this does not read every process."""
     while status := read_stat(pid):
         pid = status.parent
-        if pid == keeper:
+        if pid == supervisor:
             return True
     return False
 
 
-def read_state(keeper: int) -> Literal["running", "paused", "stopped"]:
-    """The state of a keeper's program: "paused" only if every process is stopped, "stopped" only if none lives."""
-    return summarize_state(find_descendants(keeper) or find_descendants(keeper))  # see CLEAN_SCANS
+def read_state(supervisor: int) -> Literal["running", "paused", "stopped"]:
+    """The state of a supervisor's program: "paused" only if every process is stopped, "stopped" only if none lives."""
+    return summarize_state(find_descendants(supervisor) or find_descendants(supervisor))  # see CLEAN_SCANS
 
 
-def summarize_state(family: dict[int, str]) -> Literal["running", "paused", "stopped"]:
+def summarize_state(descendants: dict[int, str]) -> Literal["running", "paused", "stopped"]:
     """Like `read_state`, from the result of `find_descendants`."""
-    letters = family.values()
+    letters = descendants.values()
     if not letters:
         return "stopped"
     if all(letter in STOPPED_STATES for letter in letters):
@@ -326,7 +326,7 @@ def send_signal(pids: Iterable[int], signal_number: signal.Signals) -> None:
             os.kill(pid, signal_number)
 
 
-def signal_all(keeper: int, signal_number: signal.Signals) -> None:
+def signal_all(supervisor: int, signal_number: signal.Signals) -> None:
     """Signal all of the server's processes until each is in the expected state.
 
     Raises:
@@ -335,19 +335,19 @@ def signal_all(keeper: int, signal_number: signal.Signals) -> None:
     clean_scans = 0
     targets: list[int] = []
     for attempt in range(TRIES):
-        family = find_descendants(keeper)
+        descendants = find_descendants(supervisor)
         # The first attempt signals every process, because a traced one looks stopped during a call.
         if signal_number == signal.SIGKILL or attempt == 0:
-            targets = list(family)
+            targets = list(descendants)
         elif signal_number == signal.SIGSTOP:
-            targets = [pid for pid, letter in family.items() if letter not in STOPPED_STATES]
+            targets = [pid for pid, letter in descendants.items() if letter not in STOPPED_STATES]
         else:
-            targets = [pid for pid, letter in family.items() if letter in STOPPED_STATES]
+            targets = [pid for pid, letter in descendants.items() if letter in STOPPED_STATES]
 
         if targets:
             clean_scans = 0
             send_signal(targets, signal_number)
-            time.sleep(PAUSE_S)
+            time.sleep(POLL_S)
         else:
             clean_scans += 1
             if clean_scans == CLEAN_SCANS:
@@ -357,7 +357,7 @@ def signal_all(keeper: int, signal_number: signal.Signals) -> None:
 
 
 def kill_orphans(log: Path) -> None:
-    """Kill what is left of a program whose keeper was killed: all that write to its log, and their descendants."""
+    """Kill the orphans of a killed supervisor: the processes that write to the log, and their descendants."""
     log = log.resolve()
     for _ in range(TRIES):
         orphans = set()
@@ -371,20 +371,20 @@ def kill_orphans(log: Path) -> None:
         if not orphans:
             return
         send_signal(orphans, signal.SIGKILL)
-        time.sleep(PAUSE_S)
+        time.sleep(POLL_S)
 
 
-def apply_action(keeper: int, action: str) -> None:
-    """Kill, pause or resume all processes of a keeper, or ask them to stop."""
+def apply_action(supervisor: int, action: str) -> None:
+    """Kill, pause or resume all processes of a supervisor, or ask them to stop."""
     if action != "stop":
-        signal_all(keeper, SIGNALS[action])
+        signal_all(supervisor, SIGNALS[action])
         return
     with contextlib.suppress(ProcessLookupError):
-        os.kill(keeper, signal.SIGTERM)  # the keeper passes on the program's stop signal
+        os.kill(supervisor, signal.SIGTERM)  # the supervisor passes on the program's stop signal
 
 
 def find_daemon(old_session: int | None) -> int | None:
-    """Find the process that takes over from one that has just exited with 0: the youngest that this keeper has adopted.
+    """Find the daemon left by a process that has just exited with 0: this supervisor's youngest adopted child.
 
     Args:
         old_session: Its processes do not count; they are helpers of a server that has really ended.
@@ -398,7 +398,7 @@ def find_daemon(old_session: int | None) -> int | None:
     return max(adopted)[1] if adopted else None
 
 
-def keep(command: ServerCommand, started: Callable[[], object]) -> int:
+def supervise(command: ServerCommand, started: Callable[[], object]) -> int:
     """Start the command, call `started`, and return its exit status when none of its processes is left."""
     ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     # Reports assume that log timestamps are in UTC unless they specify a zone.
@@ -420,8 +420,8 @@ def keep(command: ServerCommand, started: Callable[[], object]) -> int:
         _write_note(f"{command.words[0]} cannot be started: {error}")
         return CANNOT_START
     # The stop runs on a thread, because the processes that end must be reaped meanwhile.
-    list_family = partial(find_descendants, os.getpid())
-    stop = threading.Thread(target=ask_to_exit, args=(list_family, signal.Signals[command.stop_signal]), daemon=True)
+    list_pids = partial(find_descendants, os.getpid())
+    stop = threading.Thread(target=stop_gracefully, args=(list_pids, signal.Signals[command.stop_signal]), daemon=True)
     is_stopping = False
 
     def begin_stop(*_: object) -> None:
@@ -462,22 +462,22 @@ def keep(command: ServerCommand, started: Callable[[], object]) -> int:
                 signal_all(os.getpid(), signal.SIGKILL)
 
 
-def keep_while_parent_lives(parent: int, command: ServerCommand) -> int:
-    """As `keep`, for a command that must not outlive the process that started its keeper."""
+def supervise_while_parent_lives(parent: int, command: ServerCommand) -> int:
+    """As `supervise`, for a command that must not outlive the process that started its supervisor."""
     signal.signal(signal.SIGHUP, lambda *_: signal_all(os.getpid(), signal.SIGKILL))
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGHUP, 0, 0, 0)
     if parent not in (0, os.getppid()):  # it ended before the line above took effect
         return CANNOT_START
-    return keep(command, lambda: None)
+    return supervise(command, lambda: None)
 
 
-def keep_with_timeout(seconds: float, command: ServerCommand) -> int:
-    """As `keep`, for a command that is killed after a time, or by the verb `kill`."""
+def supervise_with_timeout(seconds: float, command: ServerCommand) -> int:
+    """As `supervise`, for a command that is killed after a time, or by the verb `kill`."""
     name = f"command-{os.getpid()}"
     signal.signal(signal.SIGALRM, lambda *_: signal_all(os.getpid(), signal.SIGKILL))
     signal.setitimer(signal.ITIMER_REAL, seconds)
     try:
-        return keep(command, partial(write_pid_file, name))
+        return supervise(command, partial(write_pid_file, name))
     finally:
         (RUN_DIRECTORY / f"{name}.pid").unlink(missing_ok=True)
 
@@ -495,7 +495,7 @@ def read_tail(log: Path) -> str:
 # ── asking a program to exit ─────────────────────────────────────────────────────────────────────────────────────────
 
 
-def ask_to_exit(list_family: Callable[[], Iterable[int]], stop_signal: signal.Signals) -> None:
+def stop_gracefully(list_pids: Callable[[], Iterable[int]], stop_signal: signal.Signals) -> None:
     """Send the stop signal to the server among a program's processes, and later to what it leaves behind.
 
     In `sh -c "./server | tee log"`, the shell would die of the signal without passing it on, and `tee` would take the
@@ -503,22 +503,22 @@ def ask_to_exit(list_family: Callable[[], Iterable[int]], stop_signal: signal.Si
     signalled once, because many servers abort their shutdown on a second signal.
 
     Args:
-        list_family: Returns the pids of the program's living processes.
+        list_pids: Returns the pids of the program's living processes.
     """
-    remaining = set(list_family())  # a process that the server starts in order to shut down is left alone
+    remaining = set(list_pids())  # a process that the server starts in order to shut down is left alone
     while remaining:
         servers = find_servers(remaining, stop_signal)
         if not servers:  # only shells are left, which may have started their next command by now
-            send_signal(list_family(), stop_signal)
+            send_signal(list_pids(), stop_signal)
             return
         send_signal(servers, stop_signal)
-        while not servers.isdisjoint(list_family()):
+        while not servers.isdisjoint(list_pids()):
             time.sleep(STOP_POLL_S)
-        patience_s = LINGER_S
-        while patience_s > 0 and not remaining.isdisjoint(list_family()):
+        remaining_s = LINGER_S
+        while remaining_s > 0 and not remaining.isdisjoint(list_pids()):
             time.sleep(STOP_POLL_S)
-            patience_s -= STOP_POLL_S
-        remaining.intersection_update(list_family())
+            remaining_s -= STOP_POLL_S
+        remaining.intersection_update(list_pids())
 
 
 def find_servers(pids: Iterable[int], stop_signal: signal.Signals) -> set[int]:
@@ -562,8 +562,8 @@ def list_container(container: str) -> dict[int, ProcessStatus]:
     return statuses
 
 
-def ask_container_to_exit(container: str, stop_signal: signal.Signals) -> None:
-    """As `ask_to_exit`, for a container that shares our processes.
+def stop_container_gracefully(container: str, stop_signal: signal.Signals) -> None:
+    """As `stop_gracefully`, for a container that shares our processes.
 
     The engine kills all its processes when the first one ends. So if that is only a shell around the server, it is
     held back until the others are gone.
@@ -573,14 +573,14 @@ def ask_container_to_exit(container: str, stop_signal: signal.Signals) -> None:
         return
     first = min(statuses, key=lambda pid: (int(statuses[pid].started), pid))
     if not _is_shell(first) or first in find_servers(statuses, stop_signal):
-        ask_to_exit(partial(list_container, container), stop_signal)
+        stop_gracefully(partial(list_container, container), stop_signal)
         return
 
     def list_others() -> set[int]:
         return list_container(container).keys() - {first}
 
     send_signal([first], signal.SIGSTOP)
-    ask_to_exit(list_others, stop_signal)
+    stop_gracefully(list_others, stop_signal)
     while list_others():
         time.sleep(STOP_POLL_S)
     send_signal([first], signal.SIGCONT)
@@ -605,52 +605,52 @@ def run_in_background(work: Callable[[], object]) -> None:
 
 
 def start(name: str, command: ServerCommand) -> None:
-    """Start a keeper in the background. Returns when the program runs, or has ended already."""
+    """Start a supervisor in the background. Returns when the program runs, or has ended already."""
     pid_file = RUN_DIRECTORY / f"{name}.pid"
     exit_file = RUN_DIRECTORY / f"{name}.exit"
-    wait_for_keeper(name)
+    wait_for_supervisor(name)
     pid_file.unlink(missing_ok=True)
     exit_file.unlink(missing_ok=True)
-    keeper = os.fork()
-    if keeper == 0:
+    supervisor = os.fork()
+    if supervisor == 0:
         try:
             os.setsid()
-            with Path(os.devnull).open("rb") as nothing, (LOG_DIRECTORY / f"{name}.log").open("ab") as log:
-                os.dup2(nothing.fileno(), 0)
+            with Path(os.devnull).open("rb") as devnull, (LOG_DIRECTORY / f"{name}.log").open("ab") as log:
+                os.dup2(devnull.fileno(), 0)
                 os.dup2(log.fileno(), 1)
                 os.dup2(log.fileno(), 2)
-            code = keep(command, partial(write_pid_file, name))
+            code = supervise(command, partial(write_pid_file, name))
             exit_file.write_text(str(code))
         finally:
             os._exit(0)
     while not pid_file.exists():
-        ended, _ = os.waitpid(keeper, os.WNOHANG)
+        ended, _ = os.waitpid(supervisor, os.WNOHANG)
         if ended:
             return
-        time.sleep(PAUSE_S)
+        time.sleep(POLL_S)
 
 
-def wait_for_keeper(name: str) -> None:
-    """Wait until the keeper has recorded the exit status and ended, a moment after its program's last process."""
+def wait_for_supervisor(name: str) -> None:
+    """Wait until the supervisor has recorded the exit status and ended, a moment after its program's last process."""
     for _ in range(TRIES):
         if not read_pid_file(name):
             return
-        time.sleep(PAUSE_S)
+        time.sleep(POLL_S)
 
 
 def format_exit(name: str) -> str:
     """The exit status of a program that has ended, and the end of its log on the following lines."""
-    wait_for_keeper(name)
+    wait_for_supervisor(name)
     exit_file = RUN_DIRECTORY / f"{name}.exit"
     recorded = exit_file.read_text() if exit_file.exists() else ""
     log = LOG_DIRECTORY / f"{name}.log"
     if not recorded:
         kill_orphans(log)
-    return f"{recorded or KEEPER_KILLED}\n{read_tail(log)}"
+    return f"{recorded or SUPERVISOR_KILLED}\n{read_tail(log)}"
 
 
 def write_pid_file(name: str) -> None:
-    """Atomically record the keeper's pid and start time."""
+    """Atomically record the supervisor's pid and start time."""
     status = read_stat(os.getpid())
     assert status is not None
     temporary = RUN_DIRECTORY / f"{name}.new"
@@ -659,7 +659,7 @@ def write_pid_file(name: str) -> None:
 
 
 def read_pid_file(name: str) -> int:
-    """The pid of a program's running keeper; 0 if there is none."""
+    """The pid of a program's running supervisor; 0 if there is none."""
     try:
         pid, started = (RUN_DIRECTORY / f"{name}.pid").read_text().split()
     except (OSError, ValueError):
@@ -672,8 +672,8 @@ def read_pid_file(name: str) -> int:
 
 def control(verb: str, name: str) -> None:
     """Run a verb that takes only the name of a program."""
-    keeper = read_pid_file(name)
-    state = read_state(keeper) if keeper else "stopped"
+    supervisor = read_pid_file(name)
+    state = read_state(supervisor) if supervisor else "stopped"
     if verb == "state":
         sys.stdout.write(f"{state}\n")
     elif verb == "start":
@@ -684,7 +684,7 @@ def control(verb: str, name: str) -> None:
         if state == "stopped":
             sys.stdout.buffer.write(format_exit(name).encode())
     elif state != "stopped":
-        apply_action(keeper, verb)
+        apply_action(supervisor, verb)
 
 
 def _read_command() -> ServerCommand:
@@ -694,16 +694,16 @@ def _read_command() -> ServerCommand:
 def main(verb: str, arguments: Sequence[str]) -> int:
     """Run one of the commands in the module docstring, and return the exit status."""
     if verb == "attend":
-        return keep_while_parent_lives(int(arguments[0]), _read_command())
+        return supervise_while_parent_lives(int(arguments[0]), _read_command())
     if verb == "run":
-        return keep_with_timeout(float(arguments[0]), _read_command())
+        return supervise_with_timeout(float(arguments[0]), _read_command())
     if verb == "missing":
         sys.stdout.write(find_missing(**json.load(sys.stdin.buffer)))
     elif verb == "ask":
         container, signal_name = arguments
-        run_in_background(partial(ask_container_to_exit, container, signal.Signals[signal_name]))
+        run_in_background(partial(stop_container_gracefully, container, signal.Signals[signal_name]))
     elif verb == "own":
-        give_directory(*arguments)
+        chown_directory(*arguments)
     elif verb == "note":
         name, line = arguments
         with (LOG_DIRECTORY / f"{name}.log").open("a") as log:

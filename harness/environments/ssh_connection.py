@@ -286,6 +286,6 @@ def _read_stream(receive: Callable[[int], bytes]) -> str:
     """Read a stream to its end, discarding everything beyond OUTPUT_BYTES_MAX."""
     kept = bytearray()
     while data := receive(CHUNK_BYTES):
-        room = max(0, OUTPUT_BYTES_MAX - len(kept))
-        kept += data[:room]
+        free_bytes = max(0, OUTPUT_BYTES_MAX - len(kept))
+        kept += data[:free_bytes]
     return kept.decode(errors="replace")

@@ -35,14 +35,14 @@ from splitbrain.interfaces.system import System
 Action = Literal["kill", "stop", "pause", "resume"]
 Files = Mapping[str, str | bytes | Path]
 NodeType = TypeVar("NodeType", bound="SupervisedNode")
-BEFORE_S: Final = 300
+BEFORE_TIMEOUT_S: Final = 300
 """The time limit of each command in `Start.before`."""
 POLL_S: Final = 0.1
 STARTING_POLL_S: Final = 1.0
 QUICK_EXIT_S: Final = 5.0
 QUICK_EXITS_MAX: Final = 10
 """After this many exits in a row, each within QUICK_EXIT_S of its start, a program is not restarted."""
-CANNOT_RUN: Final = (126, 127)
+CANNOT_RUN_STATUSES: Final = (126, 127)
 """Exit statuses of a shell that cannot find or execute a program."""
 FREE_BYTES_MIN: Final = 1 << 20
 """A file system with less free space counts as full."""
@@ -54,7 +54,7 @@ class ProgramExit:
     """How a program ended.
 
     Attributes:
-        code: Its exit status; 128 plus the number of the signal that killed it; negative if its keeper was killed.
+        code: Its exit status; 128 plus the number of the signal that killed it; negative if its supervisor was killed.
         log: The end of its log.
     """
 
@@ -64,7 +64,7 @@ class ProgramExit:
 
 
 class ExpectedState(Enum):
-    """What the harness expects of a program."""
+    """The state in which the harness expects a program to be."""
 
     NEW = auto()
     RUNNING = auto()
@@ -74,7 +74,7 @@ class ExpectedState(Enum):
 
 @dataclass
 class SupervisedProgram:
-    """What the harness knows about one program of a node.
+    """The harness's record of one program on a node.
 
     Attributes:
         start: How it was last started.
@@ -117,7 +117,7 @@ class SupervisedNode(ABC):
         host_directories: The directories of this machine that hold the node's data, disk and logs, as far as they are
             known.
         clock_environment: Variables that give the programs a clock that can be shifted (`faketime_clocks.py`).
-        boot_id: What its programs read as the boot id since a power loss; "" for the kernel's own.
+        boot_id: The boot id that its programs see after a power loss; "" for the kernel's own.
         watch_s: How often to poll for programs that have exited, in seconds.
     """
 
@@ -157,7 +157,7 @@ class SupervisedNode(ABC):
     # ── what products and faults do ──────────────────────────────────────────────────────────────────────────────────
 
     async def run(self, *command: str, timeout_s: float = 10.0) -> str:
-        return await self._run_to_end(self.system.programs[0], self._first_start, command, timeout_s)
+        return await self._run_to_completion(self.system.programs[0], self._first_start, command, timeout_s)
 
     async def restart(self, *, wipe: bool = False) -> None:
         await self.kill()
@@ -190,7 +190,7 @@ class SupervisedNode(ABC):
     async def kill(self, program: str = "") -> None:
         """Kill every process of the programs."""
         async with self._lock:
-            await self._signal_all(await self._expect_end(program), "kill")
+            await self._signal_all(await self._expect_exit(program), "kill")
 
     async def power_off(self) -> None:
         """Kill every program. They restart with a new boot id."""
@@ -201,7 +201,7 @@ class SupervisedNode(ABC):
         """Ask the programs to exit, and kill them after the stop timeout. Returns whether one had to be killed."""
         async with self._lock:
             alive = []
-            for selected in await self._expect_end(program):
+            for selected in await self._expect_exit(program):
                 if await self._read_state(selected.name) != "stopped":
                     alive.append(selected)
             await self._signal_all(alive, "stop")
@@ -212,10 +212,10 @@ class SupervisedNode(ABC):
         async with self._lock:
             programs = self.select(program)
             # Restart a program that has just exited first, or it would restart during the pause.
-            await self._restart_due([selected for selected in programs if await self._comes_back(selected)])
+            await self._restart_due([selected for selected in programs if await self._will_restart(selected)])
             await self._signal_all(programs, "pause")
             # A program that was exiting at that moment has escaped the signal.
-            restartable = [selected for selected in programs if await self._comes_back(selected)]
+            restartable = [selected for selected in programs if await self._will_restart(selected)]
             escaped = []
             for selected in restartable:
                 if await self._read_state(selected.name) == "stopped":
@@ -231,7 +231,7 @@ class SupervisedNode(ABC):
         states: set[ProcessState] = set()
         for selected in self.select(program):
             state = await self._read_state(selected.name)
-            if state == "stopped" and await self._comes_back(selected):
+            if state == "stopped" and await self._will_restart(selected):
                 state = "running"
             states.add(state)
         if len(states) == 1:
@@ -240,7 +240,7 @@ class SupervisedNode(ABC):
 
     async def exited(self) -> str | None:
         """Describe the programs that are not running, with exit status and last log lines; None if there are none."""
-        reasons = [await self._describe_absence(program) for program in self.programs.values()]
+        reasons = [await self._describe_not_running(program) for program in self.programs.values()]
         return "; ".join(filter(None, reasons)) or None
 
     async def notice_exits(self) -> None:
@@ -272,7 +272,7 @@ class SupervisedNode(ABC):
             await asyncio.sleep(self.watch_s)
             with suppress(InfrastructureError):  # whoever needs an unreachable node reports it
                 for program in self.programs.values():
-                    if await self._needs_attention(program):
+                    if await self._has_exited_or_awaits_restart(program):
                         async with self._lock:
                             await self._restart_due([program])
 
@@ -295,7 +295,7 @@ class SupervisedNode(ABC):
         """
 
     @abstractmethod
-    async def _run_to_end(self, program: str, start: Start, command: Sequence[str], timeout_s: float) -> str:
+    async def _run_to_completion(self, program: str, start: Start, command: Sequence[str], timeout_s: float) -> str:
         """Run a command as a program's user, with its files. Return the output, or raise RemoteError."""
 
     @abstractmethod
@@ -379,7 +379,7 @@ class SupervisedNode(ABC):
     async def _run_before(self, program: SupervisedProgram, start: Start) -> None:
         try:
             for command in start.before:
-                await self._run_to_end(program.name, start, command, BEFORE_S)
+                await self._run_to_completion(program.name, start, command, BEFORE_TIMEOUT_S)
         except InfrastructureError as error:
             is_any_running = any(other.phase is ExpectedState.RUNNING for other in self.programs.values())
             if not is_any_running and not self.has_data:
@@ -397,7 +397,7 @@ class SupervisedNode(ABC):
 
     # ── ending ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    async def _expect_end(self, program: str) -> list[SupervisedProgram]:
+    async def _expect_exit(self, program: str) -> list[SupervisedProgram]:
         """Record that the harness is about to stop the programs. Returns those that were ever started."""
         programs = [selected for selected in self.select(program) if selected.phase is not ExpectedState.NEW]
         for selected in programs:
@@ -426,7 +426,7 @@ class SupervisedNode(ABC):
     async def _signal_all(self, programs: Iterable[SupervisedProgram], action: Action) -> None:
         await asyncio.gather(*(self._signal(program.name, action) for program in programs))
 
-    async def _needs_attention(self, program: SupervisedProgram) -> bool:
+    async def _has_exited_or_awaits_restart(self, program: SupervisedProgram) -> bool:
         """Whether a program has exited or awaits its restart. Takes no lock, so that a slow node delays no fault."""
         if program.phase is ExpectedState.RUNNING:
             return await self._find_exit(program.name) is not None
@@ -476,10 +476,10 @@ class SupervisedNode(ABC):
 
     def _is_declared_normal(self, program_exit: ProgramExit) -> bool:
         """Whether the system lists the exit status in `normal_exits`. A mistyped command is never restarted."""
-        is_mistyped = program_exit.code in CANNOT_RUN and not self.members.formed
+        is_mistyped = program_exit.code in CANNOT_RUN_STATUSES and not self.members.formed
         return program_exit.code in self.system.lifecycle.normal_exits and not is_mistyped
 
-    async def _comes_back(self, program: SupervisedProgram) -> bool:
+    async def _will_restart(self, program: SupervisedProgram) -> bool:
         """Whether the harness restarts a program if it has exited, even if it has not noticed the exit yet."""
         if program.will_be_restarted:
             return True
@@ -509,7 +509,7 @@ class SupervisedNode(ABC):
                 program.failure = f"{program.title} could not be restarted: {error}"
                 self._count_failure(program, program.failure)
 
-    async def _describe_absence(self, program: SupervisedProgram) -> str:
+    async def _describe_not_running(self, program: SupervisedProgram) -> str:
         if program.phase is ExpectedState.NEW:
             return f"{self.name}: {program.title} was never started"
         if program.will_be_restarted:
@@ -606,7 +606,7 @@ class NodeProcesses:
 
 
 class SupervisedCluster(Cluster, Generic[NodeType]):
-    """What the clusters of supervised nodes have in common. A subclass collects the logs.
+    """The base class for clusters of supervised nodes. A subclass collects the logs.
 
     Attributes:
         by_name: The nodes.

@@ -1,4 +1,4 @@
-"""The harness's side of `linux/node_image/file_calls.py`, which traces the file calls of real servers."""
+"""The harness's side of `linux/node_image/file_calls.py`, which traces the file system calls of real servers."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ WATCH_S: Final = 0.03
 class TracedFiles:
     """Implements `Files` of `splitbrain.interfaces.protocols`."""
 
-    def __init__(self, ask: CallTracer) -> None:
-        self._call = ask
+    def __init__(self, call_tracer: CallTracer) -> None:
+        self._call = call_tracer
 
     async def watch(self, node: str, points: Mapping[int, Trigger]) -> list[int]:
         request = {}
@@ -49,14 +49,14 @@ class TracedFiles:
 class RemoteTracedFiles(TracedFiles):
     """For nodes on which each request starts a program. To poll them would take more CPU time than the servers.
 
-    So a node is told its crash points only when they change, and one request waits there until a thread is held.
+    So a node is sent its crash points only when they change, and one request waits there until a thread is held.
 
     Args:
         wait_s: How long that request waits before it is resent.
     """
 
-    def __init__(self, ask: CallTracer, wait_s: float) -> None:
-        super().__init__(ask)
+    def __init__(self, call_tracer: CallTracer, wait_s: float) -> None:
+        super().__init__(call_tracer)
         self._wait_s = wait_s
         self._armed: dict[str, Mapping[int, Trigger]] = {}
         self._waiting: dict[str, asyncio.Future[str]] = {}

@@ -63,13 +63,13 @@ def available_faults(environment: Environment, options: Mapping[str, Any]) -> fr
     if CRASH_POINTS in offered:
         available.add(CRASH_POINTS)
     if isinstance(environment, Tunable):
-        available -= find_lacking_kinds(environment.lacking(options)).keys()
+        available -= find_unavailable_kinds(environment.find_unavailable(options)).keys()
     return frozenset(available)
 
 
-def find_lacking_kinds(lacking: Mapping[str, str]) -> dict[str, str]:
-    """Map each general fault type that an environment's `lacking` rules out, and CRASH_POINTS, to the reason."""
-    reasons = {name: kind.why_lacking(lacking) for name, kind in general_faults().items()}
+def find_unavailable_kinds(lacking: Mapping[str, str]) -> dict[str, str]:
+    """Map each general fault type that `Tunable.find_unavailable` rules out, and CRASH_POINTS, to the reason."""
+    reasons = {name: kind.why_unavailable(lacking) for name, kind in general_faults().items()}
     reasons[CRASH_POINTS] = lacking.get(CRASH_POINTS, "")
     return {name: reason for name, reason in reasons.items() if reason}
 
@@ -107,8 +107,9 @@ def validate_faults(plan: Plan, offered: Set[str], lacking: Mapping[str, str] = 
     """Reject a plan with a fault that its environment cannot inject, before anything starts.
 
     Args:
-        offered: What the environment and the system let faults do, as in `FaultKind.needs`.
-        lacking: What the environment lacks on this machine, each with the reason; see `Tunable.lacking`.
+        offered: The fault capabilities of the environment and the system, as in `FaultKind.needs`.
+        lacking: The capabilities that are unavailable on this machine, each with the reason; see
+            `Tunable.find_unavailable`.
 
     Raises:
         PlanError: The environment or the system lacks something that a fault needs.
@@ -135,7 +136,7 @@ def _validate_needs(plan: Plan, name: str, offered: Set[str], lacking: Mapping[s
         raise PlanError(f"{plan.system} does not support membership changes, which the fault {name} needs.")
     if missing and kind.system and missing[0] == f"system {kind.system}":
         raise PlanError(f"The fault {name} only works with the system {kind.system}, not with {plan.system}.")
-    if reason := kind.why_lacking(lacking):
+    if reason := kind.why_unavailable(lacking):
         raise PlanError(f"The {plan.on} environment cannot inject {name}: {reason}.")
     if missing and missing[0] in INTERFACES:
         raise PlanError(f"The {plan.on} environment cannot inject {name}, because it does not control {missing[0]}.")

@@ -77,7 +77,7 @@ class ClientProxy:
         self.cluster = cluster
         self.disturbances: list[Disturbance] = []
         self.connections: list[Connection] = []
-        self._recently_called: deque[str] = deque(maxlen=RECENT_REQUESTS)
+        self._recent_nodes: deque[str] = deque(maxlen=RECENT_REQUESTS)
         self._request_count = 0
         self._success_count = 0
 
@@ -101,7 +101,7 @@ class ClientProxy:
         proxy = cls(_ProxiedCluster(cluster, seen))
         async with AsyncExitStack() as stack:
             for node in members.nodes:
-                if node.name in cluster.uncalled:
+                if node.name in cluster.backend_nodes:
                     seen.nodes += (node,)
                     continue
                 ports = {}
@@ -113,9 +113,9 @@ class ClientProxy:
             yield proxy
 
     @property
-    def called_nodes(self) -> set[str]:
-        """The nodes that clients call now: not a former primary, nor a standby that they have tried and left."""
-        recent = set(self._recently_called)
+    def client_facing_nodes(self) -> set[str]:
+        """The client-facing nodes at present: not a former primary, nor a standby that they have tried and left."""
+        recent = set(self._recent_nodes)
         return recent.intersection(connection.node for connection in self.connections) or recent
 
     def on_event(self, op: Op) -> None:
@@ -133,7 +133,7 @@ class ClientProxy:
             " or that a server names"
         )
 
-    async def pass_on(
+    async def forward(
         self, connection: Connection, direction: Direction, source: asyncio.StreamReader, sink: asyncio.StreamWriter
     ) -> None:
         """Deliver the messages of one direction until it ends."""
@@ -141,7 +141,7 @@ class ClientProxy:
             while message := await source.read(MESSAGE_BYTES_MAX):
                 if direction == "request":
                     self._request_count += 1
-                    self._recently_called.append(connection.node)
+                    self._recent_nodes.append(connection.node)
                 for disturbance in list(self.disturbances):
                     if not connection.is_broken:
                         await disturbance.on_message(connection, direction)
@@ -219,8 +219,8 @@ class _Listener:
         proxy.connections.append(connection)
         try:
             await asyncio.gather(
-                proxy.pass_on(connection, "request", from_client, to_server),
-                proxy.pass_on(connection, "answer", from_server, to_client),
+                proxy.forward(connection, "request", from_client, to_server),
+                proxy.forward(connection, "answer", from_server, to_client),
             )
         except asyncio.CancelledError:
             connection.reset()
@@ -231,11 +231,11 @@ class _Listener:
 
 
 class _ProxiedCluster(Cluster):
-    """What clients need to know of a cluster, with the proxy's addresses."""
+    """The clients' view of a cluster, with the proxy's addresses."""
 
     def __init__(self, cluster: Cluster, members: Members) -> None:
         self.nodes = cluster.nodes
-        self.uncalled = cluster.uncalled
+        self.backend_nodes = cluster.backend_nodes
         self.aliases = cluster.aliases
         self.key_prefix = cluster.key_prefix
         self.members: Members = members
@@ -266,7 +266,7 @@ def _locate(cluster: Cluster, node: Node, port_name: str) -> Callable[[], tuple[
 
 
 def _reset(writer: asyncio.StreamWriter) -> None:
-    linger_for_no_time = struct.pack("ii", 1, 0)
+    zero_linger = struct.pack("ii", 1, 0)
     with suppress(OSError):  # it is closed already
-        writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger_for_no_time)
+        writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, zero_linger)
     writer.transport.abort()

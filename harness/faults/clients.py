@@ -30,14 +30,14 @@ SAMPLED_TARGETS: Final = ("random", "one", "minority", "minority-third", "majori
 
 
 class ClientFault:
-    """What these faults share. It implements `ChoosesTargets` and `Disturbance`.
+    """The base class of the client faults. It implements `ChoosesTargets` and `Disturbance`.
 
     Attributes:
         count: How many messages or connections it has affected.
-        counted: What that count means, as in "answers lost".
+        count_label: The label of that count, as in "answers lost".
     """
 
-    counted = ""
+    count_label = ""
 
     def __init__(self, context: FaultContext) -> None:
         assert isinstance(context.cluster.proxy, ClientProxy)
@@ -53,12 +53,12 @@ class ClientFault:
     def choose_targets(self) -> Nodes:
         """Sample a random target from the nodes that clients call."""
         target = self._context.target
-        nodes = self._context.cluster.called
+        nodes = self._context.cluster.client_facing_nodes
         if self._context.plan.has_roles and target not in (*SAMPLED_TARGETS, "none"):
             # A leader or a follower is behind the application, where no client is.
             target = ",".join(name for name in target.split(",") if name in nodes) or "all"
         if target in SAMPLED_TARGETS:
-            nodes = tuple(node for node in nodes if node in self._proxy.called_nodes) or nodes
+            nodes = tuple(node for node in nodes if node in self._proxy.client_facing_nodes) or nodes
         targets = resolve(target, nodes, self.view.leader, self._random, self.view.roles)
         if not targets:
             raise NotNow(f"the cluster has no {target}")
@@ -79,33 +79,37 @@ class ClientFault:
         why_not_reached = self._proxy.describe_bypass()
         if not why_not_reached and not self.count:
             why_not_reached = f"no client exchanged a message with {' '.join(nodes)} meanwhile"
-        text = why_not_reached or f"{self.counted}: {self.count:,}"
+        text = why_not_reached or f"{self.count_label}: {self.count:,}"
         return Evidence(text, proven=True, figures={"reached": not why_not_reached})
 
     async def on_message(self, connection: Connection, direction: Direction) -> None:
-        if self._is_healed.is_set() or connection.node not in self._nodes or not self._suits(connection, direction):
+        if (
+            self._is_healed.is_set()
+            or connection.node not in self._nodes
+            or not self._applies_to(connection, direction)
+        ):
             return
         is_first = self.count == 0  # so that even a short fault affects something
         if is_first or self._random.random() < self._share:
             self.count += 1
-            await self._hit(connection)
+            await self._disturb(connection)
 
     def _list_connections(self) -> list[Connection]:
         return [connection for connection in self._proxy.connections if connection.node in self._nodes]
 
-    def _suits(self, connection: Connection, direction: Direction) -> bool:
+    def _applies_to(self, connection: Connection, direction: Direction) -> bool:
         """Whether it applies to this message."""
         return True
 
     def _describe(self) -> str:
         raise NotImplementedError
 
-    async def _hit(self, connection: Connection) -> None:
+    async def _disturb(self, connection: Connection) -> None:
         raise NotImplementedError
 
 
 class _Loss(ClientFault):
-    async def _hit(self, connection: Connection) -> None:
+    async def _disturb(self, connection: Connection) -> None:
         connection.is_broken = True
         if self._random.random() >= SILENT_SHARE:
             connection.reset()
@@ -114,9 +118,9 @@ class _Loss(ClientFault):
 class LostRequest(_Loss):
     """Drops requests, so that the server never sees them."""
 
-    counted = "requests lost"
+    count_label = "requests lost"
 
-    def _suits(self, connection: Connection, direction: Direction) -> bool:
+    def _applies_to(self, connection: Connection, direction: Direction) -> bool:
         return direction == "request"
 
     def _describe(self) -> str:
@@ -126,9 +130,9 @@ class LostRequest(_Loss):
 class LostResponse(_Loss):
     """Drops what a server sends in reply to a request, which it has therefore received."""
 
-    counted = "answers lost"
+    count_label = "answers lost"
 
-    def _suits(self, connection: Connection, direction: Direction) -> bool:
+    def _applies_to(self, connection: Connection, direction: Direction) -> bool:
         return direction == "answer" and connection.awaits_response
 
     def _describe(self) -> str:
@@ -138,7 +142,7 @@ class LostResponse(_Loss):
 class ClientDelay(ClientFault):
     """Holds messages back, at most until it is healed. A request is delivered even if its client has given up."""
 
-    counted = "requests and answers delayed"
+    count_label = "requests and answers delayed"
 
     def __init__(self, context: FaultContext) -> None:
         super().__init__(context)
@@ -147,7 +151,7 @@ class ClientDelay(ClientFault):
     def _describe(self) -> str:
         return f"the proxy delays {self._share:.0%} of the messages by up to {self._delay_s_max:.2f} s"
 
-    async def _hit(self, connection: Connection) -> None:
+    async def _disturb(self, connection: Connection) -> None:
         with suppress(TimeoutError):
             async with asyncio.timeout(self._random.uniform(0, self._delay_s_max)):
                 await self._is_healed.wait()
@@ -156,7 +160,7 @@ class ClientDelay(ClientFault):
 class ClientReset(ClientFault):
     """Resets every open connection, busy or idle, and then more of them as messages pass."""
 
-    counted = "connections reset"
+    count_label = "connections reset"
 
     async def inject(self, nodes: Nodes) -> Evidence:
         evidence = await super().inject(nodes)
@@ -168,7 +172,7 @@ class ClientReset(ClientFault):
     def _describe(self) -> str:
         return f"the proxy resets all connections, and then one at {self._share:.0%} of the messages"
 
-    async def _hit(self, connection: Connection) -> None:
+    async def _disturb(self, connection: Connection) -> None:
         connection.reset()
 
 
@@ -193,7 +197,7 @@ LOST_REQUEST: Final = _client_fault(
     ("misses some requests of clients", "miss some requests of clients"),
     "A load balancer or a firewall has forgotten a connection.",
 )
-LOST_ANSWER: Final = _client_fault(
+LOST_RESPONSE: Final = _client_fault(
     "drop responses after the server has processed the request",
     LostResponse,
     ("processes requests, but some responses are lost", "process requests, but some responses are lost"),

@@ -95,13 +95,13 @@ class DriftSample:
     """Two readings of a clock's offset.
 
     Attributes:
-        least_ms, most_ms: Bounds on the time between the readings, which themselves take time.
+        min_ms, max_ms: Bounds on the time between the readings, which themselves take time.
     """
 
     first_ns: int
     last_ns: int
-    least_ms: float
-    most_ms: float
+    min_ms: float
+    max_ms: float
 
     @property
     def gained_ms(self) -> float:
@@ -110,12 +110,12 @@ class DriftSample:
 
     def fits(self, ppm: int) -> bool:
         """Whether the clock drifted measurably, and by an amount consistent with `ppm`."""
-        expected_ms = (self.least_ms * ppm / 1_000_000, self.most_ms * ppm / 1_000_000)
+        expected_ms = (self.min_ms * ppm / 1_000_000, self.max_ms * ppm / 1_000_000)
         has_drifted = abs(self.gained_ms) > TOLERANCE_MS
         return has_drifted and min(expected_ms) - TOLERANCE_MS <= self.gained_ms <= max(expected_ms) + TOLERANCE_MS
 
 
-class WrongRate:
+class ClockDrift:
     """Wall clocks that run fast or slow, or freeze."""
 
     def __init__(self, context: FaultContext, *, freezes: bool) -> None:
@@ -136,7 +136,7 @@ class WrongRate:
 
         gains = []
         for sample in samples:
-            gains.append(f"gained {sample.gained_ms:+.0f} ms in {sample.least_ms:.0f} to {sample.most_ms:.0f} ms")
+            gains.append(f"gained {sample.gained_ms:+.0f} ms in {sample.min_ms:.0f} to {sample.max_ms:.0f} ms")
         comparison = "all other clocks moved alike" if others_drift_too else "the other clocks did not move like that"
         rate = "stand still" if self._freezes else f"{ppm:+d} ppm"
         samples_by_node = dict(zip([*nodes, *others], [*samples, *other_samples], strict=True))
@@ -172,8 +172,8 @@ class WrongRate:
         return DriftSample(
             first_ns=first_ns,
             last_ns=last_ns,
-            least_ms=(slept_s - first_read_s) * 1000,
-            most_ms=(loop.time() - began_s) * 1000,
+            min_ms=(slept_s - first_read_s) * 1000,
+            max_ms=(loop.time() - began_s) * 1000,
         )
 
     def _sample_ppm(self) -> int:
@@ -292,7 +292,7 @@ CLOCK_SKEW: Final = _clock_fault(
 CLOCK_DRIFT: Final = _clock_fault(
     "make wall clocks run fast or slow",
     needs={"clocks", "rates"},
-    make=partial(WrongRate, freezes=False),
+    make=partial(ClockDrift, freezes=False),
     verbs=Verbs(start=("has a drifting clock", "have drifting clocks"), end=CLOCK_IS_RESET),
     real_event="A clock runs fast or slow.",
     differs="The drift is far larger than that of real hardware, so that it matters within seconds.",
@@ -300,7 +300,7 @@ CLOCK_DRIFT: Final = _clock_fault(
 CLOCK_FREEZE: Final = _clock_fault(
     "freeze wall clocks",
     needs={"clocks", "rates"},
-    make=partial(WrongRate, freezes=True),
+    make=partial(ClockDrift, freezes=True),
     verbs=Verbs(start=("has its clock stopped", "have their clocks stopped"), end=CLOCK_IS_RESET),
     real_event="The clock source of a virtual machine gets stuck.",
     differs="Only the server's processes see it, and kernel timers keep running.",

@@ -28,7 +28,7 @@ from splitbrain.history.functions import may_write
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.interfaces.protocols import Cluster, Files, ObservesNodes
 from splitbrain.plan.script import (
-    FILE_CALLS,
+    FILE_SYSCALLS,
     SERVING,
     FileOperation,
     PlannedFault,
@@ -59,7 +59,7 @@ class CrashPoint:
 
     Attributes:
         armed_ns: The time in the history from which calls count; None once the fault has happened.
-        hits_all: Whether the fault affects all nodes.
+        targets_all: Whether the fault affects all nodes.
         held: The nodes that are held at its call.
         firing: Locked while a node waits for the fault.
         is_taken: Whether the nemesis has begun to inject the fault.
@@ -69,7 +69,7 @@ class CrashPoint:
 
     trigger: Trigger
     armed_ns: int | None
-    hits_all: bool
+    targets_all: bool
     held: set[str] = field(default_factory=set)
     firing: asyncio.Lock = field(default_factory=asyncio.Lock)
     is_taken: bool = False
@@ -82,7 +82,7 @@ class CrashPoint:
 
 
 class CrashPoints:
-    """Fires the triggers that wait for a file call of a real server.
+    """Fires the triggers that wait for a file system call of a real server.
 
     Args:
         announce: Passes an event to the generator.
@@ -110,10 +110,10 @@ class CrashPoints:
         self._leader = leader
         self._points: dict[int, CrashPoint] = {}
         for index, fault in enumerate(faults):
-            if fault.after is not None and fault.after.is_file_call:
+            if fault.after is not None and fault.after.is_file_syscall:
                 target, _ = split_target(fault.target)
                 armed_ns = round(fault.at_s * 1e9)
-                self._points[index] = CrashPoint(trigger=fault.after, armed_ns=armed_ns, hits_all=target == "all")
+                self._points[index] = CrashPoint(trigger=fault.after, armed_ns=armed_ns, targets_all=target == "all")
         self._injecting: CrashPoint | None = None
         self._resting_until_ns = 0
         self._pausing_until_ns = 0
@@ -288,7 +288,7 @@ class CrashPoints:
 
     async def _wait_for_other_nodes(self, point: CrashPoint) -> None:
         """If the fault affects all nodes at once, give the others up to GATHER_S to reach the same call."""
-        if not point.hits_all or point.trigger.node or point.trigger.delay_s or point.needs_cause:
+        if not point.targets_all or point.trigger.node or point.trigger.delay_s or point.needs_cause:
             return
         end_ns = self._ns_from_now(GATHER_S)
         while self._is_armed(point) and self._now_ns() < end_ns:
@@ -308,11 +308,11 @@ FileCallCounts = Counter[tuple[str, str, str]]
 async def counting_file_calls(
     cluster: Cluster, phases: NodePhases, operations: list[FileOperation]
 ) -> AsyncIterator[None]:
-    """Count the file calls of all servers during the block. Then append them to `operations`, rarest first."""
+    """Count the file system calls of all servers during the block. Then append them to `operations`, rarest first."""
     counts: FileCallCounts = Counter()
 
     def count_simulated(node: str, event: str, path: str) -> None:
-        if event in FILE_CALLS:
+        if event in FILE_SYSCALLS:
             counts[event, mask_numbers(path), phases.find(node)] += 1
 
     if cluster.files is None:

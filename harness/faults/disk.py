@@ -35,7 +35,7 @@ DAMAGES: Final = {"truncate": 4096, "bitflip": 8}
 """The ways to damage a file, each with the largest number of bytes that it affects."""
 ERRORS: Final = ("EIO", "ENOSPC")
 TRACED: Final = ("error", "lying-fsync")
-NEEDS: Final = frozenset({"processes", "disks", "breakages"})
+NEEDS: Final = frozenset({"processes", "disks", "disk-failures"})
 UNUSED: Final = "no server uses a file in its data directory"
 
 
@@ -48,17 +48,17 @@ async def is_unused(disks: Disks, nodes: Nodes) -> bool:
 
 
 class BrokenDisk:
-    """Breaks the whole disk of a node. `breakage` says how, as `BreaksDisks.break_disk` takes it."""
+    """Breaks the whole disk of a node. `failure_mode` says how, as `BreaksDisks.break_disk` takes it."""
 
-    def __init__(self, context: FaultContext, breakage: str) -> None:
-        self._breakage = breakage
+    def __init__(self, context: FaultContext, failure_mode: str) -> None:
+        self._failure_mode = failure_mode
         self._disks = context.interface(BreaksDisks)
         self._processes = context.interface(Processes)
 
     async def inject(self, nodes: Nodes) -> Evidence:
         if await is_unused(self._disks, nodes):
             return Evidence(UNUSED, proven=False)
-        results = await on_each_node(nodes, lambda node: self._disks.break_disk(node, self._breakage))
+        results = await on_each_node(nodes, lambda node: self._disks.break_disk(node, self._failure_mode))
         return Evidence(describe_nodes(nodes, results), proven=True)
 
     async def heal(self, nodes: Nodes) -> Evidence:
@@ -92,7 +92,7 @@ class Corruption:
         self._disks = context.interface(BreaksDisks)
         self._processes = context.interface(Processes)
         self._random = context.random
-        self.may_hit = frozenset(nodes_to_damage(context.cluster.nodes, context.plan.seed))
+        self.eligible_nodes = frozenset(nodes_to_damage(context.cluster.nodes, context.plan.seed))
 
     async def inject(self, nodes: Nodes) -> Evidence:
         used_files = await on_each_node(nodes, self._find_used_files)  # before the kill, which closes the files
@@ -141,16 +141,16 @@ def nodes_to_damage(nodes: Sequence[str], seed: int) -> tuple[str, ...]:
 
 
 def _disk_fault(
-    summary: str, breakage: str, damage: Damage, real_event: str, differs: str, *, voids_guarantees: bool = False
+    summary: str, failure_mode: str, damage: Damage, real_event: str, differs: str, *, voids_guarantees: bool = False
 ) -> FaultKind:
     return FaultKind(
         summary,
         needs=NEEDS,
         family="disk",
         records_changes=True,
-        make=partial(BrokenDisk, breakage=breakage),
+        make=partial(BrokenDisk, failure_mode=failure_mode),
         holds=True,
-        uses={f"disk {breakage}", TRACER} if breakage in TRACED else {f"disk {breakage}"},
+        uses={f"disk {failure_mode}", TRACER} if failure_mode in TRACED else {f"disk {failure_mode}"},
         damage=damage,
         voids_guarantees=voids_guarantees,
         real_event=real_event,

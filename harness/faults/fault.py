@@ -32,7 +32,7 @@ from splitbrain.plan.script import PlannedFault
 from splitbrain.randomness.streams import Random
 from splitbrain.verdicts.fault_facts import Damage, Effect, Family, FaultFacts, Verbs
 
-Answer = TypeVar("Answer")
+ActionResult = TypeVar("Answer")
 Interface = TypeVar("Interface")
 Nodes = Sequence[str]
 INTERFACES: Final = ("net", "processes", "disks", "clocks")
@@ -42,7 +42,7 @@ REPEATING_TASK_NAME: Final = "repeated fault"
 
 @dataclass(frozen=True)
 class Evidence:
-    """What was measured after a fault was injected or healed.
+    """The measurements taken after a fault was injected or healed.
 
     Attributes:
         text: The measurement as text.
@@ -103,10 +103,10 @@ class ChecksNodes(Protocol):
 
 
 @runtime_checkable
-class SparesNodes(Protocol):
+class RestrictsTargets(Protocol):
     """A fault that may only target some nodes, whatever its target is."""
 
-    may_hit: frozenset[str]
+    eligible_nodes: frozenset[str]
 
 
 @dataclass(frozen=True)
@@ -137,7 +137,7 @@ class FaultContext:
         """Return the nodes that the target stands for now. A group or a role covers only eligible nodes."""
         nodes = self.cluster.nodes
         if self.plan.services and not set(self.target.split(",")).intersection(nodes):
-            nodes = self.plan.hit_nodes()
+            nodes = self.plan.fault_targets()
         return resolve(self.target, nodes, view.leader, self.random, view.roles)
 
     def interface(self, protocol: type[Interface]) -> Interface:
@@ -168,7 +168,7 @@ class FaultKind:
             node, and link faults with the same slot never overlap. "" if the fault conflicts with no other.
         target: A fixed target that overrides the plan's; "" for none.
         has_shape: Whether the plan's `partition` decides which links it blocks.
-        hits_programs: Whether it can target one program of a node, if the target names one.
+        targets_programs: Whether it can target one program of a node, if the target names one.
         uses: The parts of a capability that it uses, if some machines lack just those: "memory limit", or "disk " and
             a breakage, as in "disk full".
         is_instant: Whether it is a plain kill, power loss or partition, which the simulation can inject inside the very
@@ -195,7 +195,7 @@ class FaultKind:
     holds: bool = False
     slot: str = ""
     target: str = ""
-    hits_programs: bool = False
+    targets_programs: bool = False
     uses: Set[str] = frozenset()
     is_instant: bool = False
     is_phase: bool = False
@@ -222,7 +222,7 @@ class FaultKind:
 
     @property
     def facts(self) -> FaultFacts:
-        """What a run stores about this type."""
+        """The facts about this type that a run stores."""
         return FaultFacts(
             summary=self.summary,
             effect=self.effect,
@@ -234,8 +234,8 @@ class FaultKind:
             family=self.family,
         )
 
-    def why_lacking(self, lacking: Mapping[str, str]) -> str:
-        """Return the reason in an environment's `lacking` that rules this type out; "" if none does."""
+    def why_unavailable(self, lacking: Mapping[str, str]) -> str:
+        """Return the reason in an environment's `find_unavailable` that rules this type out; "" if none does."""
         requirements = [*sorted(self.needs), *sorted(self.uses)]
         if self.loses_unsynced:
             requirements.append(POWER_OFF)
@@ -279,7 +279,7 @@ class FaultKind:
         """Whether it only makes the links, clocks, disks or machines worse, so that hunts overlay other faults."""
         if self.is_own:
             return False  # the user wants to see what it does by itself
-        worsens_machine = self.effect == "other" and not self.needs.isdisjoint({"breakages", "limits"})
+        worsens_machine = self.effect == "other" and not self.needs.isdisjoint({"disk-failures", "limits"})
         return self.effect in ("degrades", "shifts clocks") or worsens_machine or self.damage == "permanent"
 
     @property
@@ -301,7 +301,7 @@ async def cancel_repeating_faults() -> None:
     await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def on_each_node(nodes: Nodes, action: Callable[[str], Awaitable[Answer]]) -> list[Answer]:
+async def on_each_node(nodes: Nodes, action: Callable[[str], Awaitable[ActionResult]]) -> list[ActionResult]:
     """Call `action` for all nodes concurrently, and return the results in node order."""
     calls = [action(node) for node in nodes]
     return list(await asyncio.gather(*calls))

@@ -36,15 +36,15 @@ from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.history.functions import may_write
 from splitbrain.history.op import LEADER_SEEN, NEMESIS, Op, encode_canonical
 from splitbrain.history.profile import INFERRED
-from splitbrain.interfaces.protocols import Cluster, Cut, ObservesNodes, ReadsFilters, Traffic
+from splitbrain.interfaces.protocols import Cluster, Link, ObservesNodes, ReadsFilters, Traffic
 from splitbrain.verdicts.fault_facts import find_facts
 
 FindClusterStatus = Callable[[], Awaitable[ClusterStatus]]
 """Queries the cluster's leader and status."""
-Links = Mapping[Cut, Traffic]
+Links = Mapping[Link, Traffic]
 
 POLL_S: Final = 0.05
-CALM_POLL_S: Final = 0.15
+STEADY_POLL_S: Final = 0.15
 """The pause between two traffic samples while no new leader is expected. Each one starts a program on every node."""
 POLL_S_MAX: Final = 0.5
 LEARN_S: Final = 2.0
@@ -62,13 +62,13 @@ PARTNER_SHARE: Final = 0.25
 """A follower has at least this fraction of the packets of the busiest one. A node with fewer only gossips."""
 WRITES_MIN: Final = 5
 """How many writes in a row one node must acknowledge to count as the leader."""
-ANSWERS_S: Final = 1.0
+RESPONSES_S: Final = 1.0
 """How long to rely on traffic alone at first. Acknowledgements may mislead: a client may use only one node."""
-KEPT_SHARE: Final = 0.76
+LEADER_SHARE_MIN: Final = 0.76
 SHARES_MIN: Final = 8
 """A guess is withdrawn if its mean fraction of packets over this many later fault-free samples is too low."""
-OWNER_HITS_MIN: Final = 10
-"""How often an additional client of a key must end up at that key's node. Fewer may be chance."""
+OWNER_MATCHES_MIN: Final = 10
+"""How often an additional client of a key must reach that key's node. Fewer matches may be coincidence."""
 NO_TRAFFIC: Final = Traffic(packets=0, bytes=0)
 
 
@@ -76,7 +76,7 @@ class Leaders:
     """Tracks the leader of one cluster.
 
     Args:
-        ask: Queries the system for its leader.
+        query_status: Queries the system for its leader.
         elected: A regular expression for the log line of a new leader; "" to ignore the logs.
 
     Attributes:
@@ -84,18 +84,18 @@ class Leaders:
         known_by: The source of that knowledge (see the module docstring); "" until something is known.
     """
 
-    def __init__(self, cluster: Cluster, ask: FindClusterStatus, elected: str = "") -> None:
+    def __init__(self, cluster: Cluster, query_status: FindClusterStatus, elected: str = "") -> None:
         self.leader: str | None = None
         self.known_by = ""
         self._cluster = cluster
-        self._ask = ask
+        self._query_status = query_status
         self._election_pattern = elected
         self._logged_leader: str | None = None
         self._announce: Callable[[Op], None] | None = None  # set while `follow` is active
         self._latest: ClusterStatus | None = None  # the result of the last poll
         self._shards = Shards()
         self._announced_shards: dict[str, int] = {}  # leader → its shard
-        self._hit: dict[str, Set[str]] = {}  # fault → its nodes
+        self._targets_by_fault: dict[str, Set[str]] = {}  # fault → its nodes
 
         # For inferring the leader.
         self._samples: deque[tuple[float, Links]] = deque()  # (time, total traffic so far), oldest first
@@ -129,14 +129,14 @@ class Leaders:
             self._note(self._logged_leader, "log")
         else:
             first = await self._query_nodes()
-            can_ask = first.is_known or self._shards.all_lead
-            if not can_ask:
+            can_query = first.is_known or self._shards.all_lead
+            if not can_query:
                 await self._measure_traffic()  # this installs the counters, which must not race with a partition
-            if first.shards or not (can_ask and is_optional):
+            if first.shards or not (can_query and is_optional):
                 self._announce = announce
                 self._latest = ClusterStatus(first.leader, shards=first.shards)
                 self._note_status(first)
-                polling = asyncio.create_task(self._poll(can_ask=can_ask), name="follow the leader")
+                polling = asyncio.create_task(self._poll(can_query=can_query), name="follow the leader")
         try:
             yield
         finally:
@@ -153,15 +153,15 @@ class Leaders:
             return
         if may_write(op):
             self._acknowledgers.append(op.node)
-            if not self._hit and self.known_by in ("", *INFERRED):
+            if not self._targets_by_fault and self.known_by in ("", *INFERRED):
                 self._owners.note_write(op)
         elif op.process == NEMESIS and isinstance(op.value, dict):
             self._fault_changes += 1
             if op.f.startswith("start-"):
                 self._expects_leader = True
-                self._hit[op.value.get("fault", "")] = set(op.value.get("nodes", ()))
+                self._targets_by_fault[op.value.get("fault", "")] = set(op.value.get("nodes", ()))
             else:
-                self._hit.pop(op.value.get("fault", ""), None)
+                self._targets_by_fault.pop(op.value.get("fault", ""), None)
             # What was measured before this fault began or ended says nothing about the leader after it.
             self._samples.clear()
             self._acknowledgers.clear()
@@ -173,12 +173,12 @@ class Leaders:
 
     async def _query_nodes(self) -> ClusterStatus:
         """Query the system. If each node reports its own role, distinguish shards from deposed leaders."""
-        status = await self._ask()
+        status = await self._query_status()
         if not status.answers and len(self._shards.leaders) < 2:
             return status
-        hit = {node for nodes in self._hit.values() for node in nodes}
+        targeted = {node for nodes in self._targets_by_fault.values() for node in nodes}
         is_calm = self._announce is not None and not self._fault_changes  # faults are seen only while following
-        self._shards.update(status.answers, hit, is_calm=is_calm)
+        self._shards.update(status.answers, targeted, is_calm=is_calm)
         if self._shards.all_lead:
             return ClusterStatus(None, is_known=False)
         shards = self._shards.describe()
@@ -196,10 +196,10 @@ class Leaders:
             self._note(status.leader, "status")
             return
         leaders = {node: shard for shard, node in self._shards.leaders.items()}
-        newcomers = [node for node in leaders if node not in self._announced_shards]
-        if newcomers:
+        new_leaders = [node for node in leaders if node not in self._announced_shards]
+        if new_leaders:
             self._announced_shards = leaders
-            self._record({"node": newcomers[-1], "known_by": "status", "leaders": leaders})
+            self._record({"node": new_leaders[-1], "known_by": "status", "leaders": leaders})
 
     def _note(self, leader: str | None, known_by: str) -> None:
         """Announce a new leader, or that faults take turns from now on. `leader` is None if none was seen."""
@@ -221,31 +221,31 @@ class Leaders:
             self._logged_leader = node
             self._note(node, "log")
 
-    async def _poll(self, *, can_ask: bool) -> None:
+    async def _poll(self, *, can_query: bool) -> None:
         loop = asyncio.get_running_loop()
         began_s = loop.time()
         while True:
-            asked_s = loop.time()
+            polled_s = loop.time()
             with suppress(InfrastructureError):  # a node that cannot be reached is reported by the fault that needs it
-                if can_ask:
+                if can_query:
                     self._latest = await self._query_nodes()
                     self._note_status(self._latest)
                 else:
-                    await self._infer(may_use_answers=asked_s - began_s >= ANSWERS_S)
+                    await self._infer(may_use_responses=polled_s - began_s >= RESPONSES_S)
                     self._latest = ClusterStatus(self.leader)
             if self.leader is None and loop.time() - began_s >= LEARN_S:
                 self._note(None, "turns")
-            if self.known_by == "turns" and not can_ask:
+            if self.known_by == "turns" and not can_query:
                 return  # under faults, a system without a leader would seem to have one
-            pause_s = POLL_S if can_ask or self._expects_leader else CALM_POLL_S
+            pause_s = POLL_S if can_query or self._expects_leader else STEADY_POLL_S
             # Poll less often if polling is slow, so that it does not starve the servers.
-            poll_took_s = loop.time() - asked_s
+            poll_took_s = loop.time() - polled_s
             await asyncio.sleep(min(POLL_S_MAX, max(pause_s, 2 * poll_took_s)))
 
-    async def _infer(self, *, may_use_answers: bool) -> None:
+    async def _infer(self, *, may_use_responses: bool) -> None:
         """Guess the leader from traffic or from acknowledgements. Once either has shown a leader, use only that."""
         # An application takes part in most traffic and acknowledges every write, but is not the leader.
-        if self._cluster.uncalled or self._owners.are_apart or self._is_guess_refuted():
+        if self._cluster.backend_nodes or self._owners.are_sharded or self._is_guess_refuted():
             self._note(None, "turns")
             return
         only_writer = None
@@ -255,21 +255,21 @@ class Leaders:
             links = await self._measure_traffic()
             hub = choose_hub(links, self.leader, only_writer)
             is_serving = len(self._acknowledgers) == WRITES_MIN
-            if self.leader is not None and links and is_serving and not self._hit:
+            if self.leader is not None and links and is_serving and not self._targets_by_fault:
                 self._shares.append(_measure_share(links, self.leader))
             # The first guess waits for several requests, since a single one makes a star around any node.
-            is_clear = (is_serving or may_use_answers) and self._reaches_most_nodes(hub, links)
+            is_clear = (is_serving or may_use_responses) and self._reaches_most_nodes(hub, links)
             if self.leader is not None or is_clear:
                 self._note(hub, "traffic")
-        stands_out = self.leader is not None or len(self._owners.nodes) < 2
-        if self.known_by != "traffic" and may_use_answers and stands_out:
+        is_distinct = self.leader is not None or len(self._owners.nodes) < 2
+        if self.known_by != "traffic" and may_use_responses and is_distinct:
             self._note(only_writer, "answers")
 
     def _is_guess_refuted(self) -> bool:
-        return len(self._shares) >= SHARES_MIN and fmean(self._shares) < KEPT_SHARE
+        return len(self._shares) >= SHARES_MIN and fmean(self._shares) < LEADER_SHARE_MIN
 
     def _reaches_most_nodes(self, hub: str | None, links: Links) -> bool:
-        """Whether a hub and the nodes that it is busy with are a majority. The leader of one shard has fewer."""
+        """Whether a hub and its active peers form a majority. The leader of one shard has fewer."""
         packets: Counter[str] = Counter()
         for link, traffic in links.items():
             if hub in link:
@@ -291,7 +291,7 @@ class Leaders:
         now_s = asyncio.get_running_loop().time()
         earlier_samples = list(reversed(self._samples))
         if self.leader is None:
-            earlier_samples.reverse()  # a first guess rests on all that is known
+            earlier_samples.reverse()  # a first guess uses all samples
         self._samples.append((now_s, totals))
         while len(self._samples) > 1 and now_s - self._samples[0][0] > WINDOW_S:
             self._samples.popleft()
@@ -321,27 +321,27 @@ class KeyOwners:
         self.nodes: set[str] = set()
         self._first_writes: dict[bytes, Op] = {}  # by key
         self._owners: list[str] = []  # the node of each write that went where another client's had gone; no repeats
-        self._hits: set[tuple[bytes, int | str]] = set()  # the key and the process of these writes
+        self._matches: set[tuple[bytes, int | str]] = set()  # the key and the process of these writes
         self._is_shared = False
 
     @property
-    def are_apart(self) -> bool:
+    def are_sharded(self) -> bool:
         """Whether several nodes take writes concurrently, and each key has its own node, whichever client writes."""
         has_returned = len(self._owners) > len(set(self._owners))  # n1, n2 may be an election; n1, n2, n1 is none
-        return has_returned and len(self._hits) >= OWNER_HITS_MIN and not self._is_shared
+        return has_returned and len(self._matches) >= OWNER_MATCHES_MIN and not self._is_shared
 
     def note_write(self, write: Op) -> None:
         if write.node is None:
             return
         self.nodes.add(write.node)
-        if write.key is None or self._is_shared or self.are_apart:
+        if write.key is None or self._is_shared or self.are_sharded:
             return
         key = encode_canonical(write.key)
         first = self._first_writes.setdefault(key, write)
         if first.node != write.node:
             self._is_shared = True
         elif first.process != write.process:
-            self._hits.add((key, write.process))
+            self._matches.add((key, write.process))
             if self._owners[-1:] != [write.node]:
                 self._owners.append(write.node)
 

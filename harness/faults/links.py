@@ -17,7 +17,7 @@ from typing import Final, Protocol, runtime_checkable
 from msgspec.structs import asdict
 
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow, sample_log_uniform
-from splitbrain.interfaces.protocols import ClogsLinks, Cut, LinkShape, Net, ShapesLinks
+from splitbrain.interfaces.protocols import ClogsLinks, Link, LinkShape, Net, ShapesLinks
 from splitbrain.verdicts.fault_facts import Verbs
 
 RoundTrips = Sequence[float | None]
@@ -45,7 +45,7 @@ BURST_DELAYS: Final = 1.5
 PROBE_TRIES: Final = 4
 VISIBLE_SHARE: Final = 0.5
 """The fraction of the requested delay that must show in the median."""
-CALM_MS: Final = 5.0
+LATENCY_TOLERANCE_MS: Final = 5.0
 """By how much the median of an undisturbed link may vary."""
 SWIZZLE_PAUSE_S: Final = (0.05, 0.6)
 """Range of the time between two steps of a swizzle."""
@@ -74,8 +74,8 @@ class ShapedLinks:
         self._nodes = context.cluster.nodes
         self._net = context.interface(ShapesLinks)
         # What was measured before the fault, on the links that are probed.
-        self._before: dict[Cut, RoundTrips] = {}
-        self._duplicates_before: dict[Cut, int] = {}  # empty unless the fault duplicates or reorders packets
+        self._before: dict[Link, RoundTrips] = {}
+        self._duplicates_before: dict[Link, int] = {}  # empty unless the fault duplicates or reorders packets
 
     async def inject(self, nodes: Nodes) -> Evidence:
         links = links_of(nodes, self._nodes)
@@ -102,8 +102,8 @@ class ShapedLinks:
         open_links = await find_open_links(self._net, links_of(nodes, self._nodes))
         after = await self._measure(open_links[:PROBED_LINKS])
         order_text, order_matches = await self._measure_order(LinkShape())
-        all_calm = all(is_calm(self._before.get(link, [0.0]), after[link]) for link in after)
-        return Evidence(f"{format_round_trips(after)}{order_text}", proven=order_matches and all_calm)
+        all_undisturbed = all(is_undisturbed(self._before.get(link, [0.0]), after[link]) for link in after)
+        return Evidence(f"{format_round_trips(after)}{order_text}", proven=order_matches and all_undisturbed)
 
     def _sample_shape(self) -> LinkShape:
         """Sample a shape of this type, from the fields that the environment supports."""
@@ -136,17 +136,17 @@ class ShapedLinks:
         value = sample_log_uniform(self._random, RANGES[name])
         return float(f"{value:.2g}")
 
-    def _all_match(self, shape: LinkShape, during: Mapping[Cut, RoundTrips]) -> bool:
+    def _all_match(self, shape: LinkShape, during: Mapping[Link, RoundTrips]) -> bool:
         return all(matches_shape(shape, self._before[link], during[link]) for link in during)
 
-    async def _measure(self, links: Iterable[Cut], count: int = PROBES) -> dict[Cut, RoundTrips]:
+    async def _measure(self, links: Iterable[Link], count: int = PROBES) -> dict[Link, RoundTrips]:
         links = list(links)
         trips = await asyncio.gather(*(self._net.round_trip_ms(*link, count) for link in links))
         return dict(zip(links, trips, strict=True))
 
-    async def _measure_until_visible(self, shape: LinkShape) -> dict[Cut, RoundTrips]:
+    async def _measure_until_visible(self, shape: LinkShape) -> dict[Link, RoundTrips]:
         """Measure in batches, and stop as soon as the shape shows, because every lost probe takes seconds."""
-        trips: dict[Cut, RoundTrips] = {link: [] for link in self._before}
+        trips: dict[Link, RoundTrips] = {link: [] for link in self._before}
         for _ in range(PROBES // PROBES_PER_BATCH):
             batch = await self._measure(trips, PROBES_PER_BATCH)
             for link, new_trips in batch.items():
@@ -164,29 +164,29 @@ class ShapedLinks:
             duplicates = 0
             overtakers = 0
             for _ in range(BURSTS_MAX):
-                new_duplicates, new_overtakers = await self._send_burst(link, shape)
+                new_duplicates, new_reordered = await self._send_burst(link, shape)
                 sent += PROBES
                 duplicates += new_duplicates
-                overtakers += new_overtakers
+                overtakers += new_reordered
                 lacks_duplicates = shape.duplicate and not duplicates
-                lacks_overtakers = shape.reorder and not overtakers
-                if not lacks_duplicates and not lacks_overtakers:
+                lacks_reordering = shape.reorder and not overtakers
+                if not lacks_duplicates and not lacks_reordering:
                     break
             # Duplicates that the shape doesn't ask for are acceptable only if the link had some before the fault.
             has_stray_duplicates = duplicates and not shape.duplicate and not duplicates_before
-            if lacks_duplicates or lacks_overtakers or has_stray_duplicates:
+            if lacks_duplicates or lacks_reordering or has_stray_duplicates:
                 matches = False
             source, destination = link
             text += f"; {source}→{destination} of {sent} probes {duplicates} came again, {overtakers} overtook"
         return text, matches
 
-    async def _send_burst(self, link: Cut, shape: LinkShape) -> tuple[int, int]:
+    async def _send_burst(self, link: Link, shape: LinkShape) -> tuple[int, int]:
         """Send a burst of probes. Returns how many responses were duplicates, and how many were reordered."""
         if not isinstance(self._net, ProbesOrder):
             return 0, 0
-        answers = await self._net.echoes(*link, PROBES, BURST_DELAYS * shape.delay_ms)
-        duplicates = len(answers) - len(set(answers))
-        return duplicates, count_overtaking(answers)
+        responses = await self._net.echoes(*link, PROBES, BURST_DELAYS * shape.delay_ms)
+        duplicates = len(responses) - len(set(responses))
+        return duplicates, count_reordered(responses)
 
 
 class Clog:
@@ -196,7 +196,7 @@ class Clog:
         self._nodes = context.cluster.nodes
         self._random = context.random
         self._net = context.interface(ClogsLinks)
-        self._probed_links: Sequence[Cut] = ()
+        self._probed_links: Sequence[Link] = ()
 
     async def inject(self, nodes: Nodes) -> Evidence:
         await self._choose_probed_links(nodes)
@@ -249,14 +249,14 @@ class Swizzle(Clog):
         return [await any_probe_arrives(self._net, link) for link in self._probed_links]
 
 
-async def find_open_links(net: Net, links: Sequence[Cut]) -> list[Cut]:
+async def find_open_links(net: Net, links: Sequence[Link]) -> list[Link]:
     """Return the links over which traffic passes both ways. `links` must contain both directions of each.
 
     Raises:
         NotNow: There is none: another fault blocks them all, or an end of each has no power.
     """
-    answers = await asyncio.gather(*(any_probe_arrives(net, link) for link in links))
-    passes = dict(zip(links, answers, strict=True))
+    responses = await asyncio.gather(*(any_probe_arrives(net, link) for link in links))
+    passes = dict(zip(links, responses, strict=True))
     open_links = []
     for source, destination in links:
         if passes[source, destination] and passes[destination, source]:
@@ -267,7 +267,7 @@ async def find_open_links(net: Net, links: Sequence[Cut]) -> list[Cut]:
     return open_links
 
 
-async def any_probe_arrives(net: Net, link: Cut) -> bool:
+async def any_probe_arrives(net: Net, link: Link) -> bool:
     """Probe a link several times, since a lossy link may drop some probes."""
     for _ in range(PROBE_TRIES):
         if await net.reaches(*link):
@@ -275,7 +275,7 @@ async def any_probe_arrives(net: Net, link: Cut) -> bool:
     return False
 
 
-def links_of(nodes: Nodes, all_nodes: Nodes) -> list[Cut]:
+def links_of(nodes: Nodes, all_nodes: Nodes) -> list[Link]:
     """Return the links between these nodes and all others, in both directions, each once."""
     links = []
     for node in nodes:
@@ -289,7 +289,7 @@ def matches_shape(shape: LinkShape, before: RoundTrips, during: RoundTrips) -> b
     """Whether the round trips over a link are consistent with a shape.
 
     Args:
-        shape: What was applied to both directions.
+        shape: The shape that was applied in both directions.
         before, during: Round-trip times in milliseconds without and with the fault; None for a lost probe.
     """
     lost = sum(trip is None for trip in during)
@@ -307,15 +307,15 @@ def matches_shape(shape: LinkShape, before: RoundTrips, during: RoundTrips) -> b
         return bool(lost) or bool(answered and shape.duplicate)
 
     # If many packets overtake others, few are delayed. Then the slowest shows the delay, and the median does not.
-    many_overtake = shape.reorder >= VISIBLE_SHARE / 2
-    typical_ms = max(answered) if many_overtake else median(answered)
-    least_increase_ms = VISIBLE_SHARE * 2 * added_one_way_ms - 2 * shape.jitter_ms
-    return typical_ms - _median(before) >= least_increase_ms
+    many_are_reordered = shape.reorder >= VISIBLE_SHARE / 2
+    typical_ms = max(answered) if many_are_reordered else median(answered)
+    min_increase_ms = VISIBLE_SHARE * 2 * added_one_way_ms - 2 * shape.jitter_ms
+    return typical_ms - _median(before) >= min_increase_ms
 
 
-def is_calm(before: RoundTrips, after: RoundTrips) -> bool:
+def is_undisturbed(before: RoundTrips, after: RoundTrips) -> bool:
     """Whether a link has recovered: no probe is lost, and the median is close to what it was."""
-    return None not in after and _median(after) <= _median(before) * 2 + CALM_MS
+    return None not in after and _median(after) <= _median(before) * 2 + LATENCY_TOLERANCE_MS
 
 
 def _median(trips: RoundTrips) -> float:
@@ -323,13 +323,13 @@ def _median(trips: RoundTrips) -> float:
     return median(answered) if answered else 0.0
 
 
-def count_overtaking(answers: Sequence[int]) -> int:
+def count_reordered(responses: Sequence[int]) -> int:
     """Count the responses that arrived before the response to an earlier probe. Duplicates are ignored.
 
-    >>> count_overtaking([1, 3, 2, 2, 4])
+    >>> count_reordered([1, 3, 2, 2, 4])
     1
     """
-    arrivals = list(dict.fromkeys(answers))
+    arrivals = list(dict.fromkeys(responses))
     count = 0
     for index, number in enumerate(arrivals):
         if any(later < number for later in arrivals[index + 1 :]):
@@ -337,7 +337,7 @@ def count_overtaking(answers: Sequence[int]) -> int:
     return count
 
 
-def format_round_trips(measured: Mapping[Cut, RoundTrips]) -> str:
+def format_round_trips(measured: Mapping[Link, RoundTrips]) -> str:
     """Format the median of each link, and how many of its probes were lost."""
     texts = []
     for (source, destination), trips in measured.items():

@@ -137,7 +137,7 @@ CPU: Final = FaultKind(
     records_changes=True,
     make=SlowCpu,
     slot="cpu",
-    hits_programs=True,
+    targets_programs=True,
     real_event="Other processes compete for the CPU, or a container reaches its quota.",
     differs="Only the servers are slowed, not the kernel's work for them.",
 )
@@ -148,7 +148,7 @@ MEMORY: Final = FaultKind(
     records_changes=True,
     make=MemoryLimit,
     holds=True,
-    hits_programs=True,
+    targets_programs=True,
     uses={"memory limit"},
     damage="while active",
     real_event="A container reaches its memory limit.",

@@ -1,6 +1,6 @@
 """The nemesis of a run: injects and heals the faults of a list, and prevents conflicts between them.
 
-Each fault has a runner with a random stream of its own, so what one of them samples does not depend on the others.
+Each fault has a runner with its own random stream, so what one of them samples does not depend on the others.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from splitbrain.harness.faults.leaders import FindClusterStatus
 from splitbrain.harness.faults.partition import Partition
 from splitbrain.harness.faults.phases import NodePhases
 from splitbrain.harness.faults.runner import FaultRunner
-from splitbrain.harness.faults.targets import NO_ROLES, VOTER, ClusterView, needs_leader, resolve_cuts
+from splitbrain.harness.faults.targets import NO_ROLES, VOTER, ClusterView, needs_leader, resolve_links
 from splitbrain.history.circumstances import LEADER, LEASE_HOLDER, OLD_LEADER, ClusterStatus, Shard
 from splitbrain.history.faults import NOTHING_TO_HEAL
 from splitbrain.history.holders import LOCK_HOLDER
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.interfaces.protocols import Cluster, RunsPrograms, TearsWrites
 from splitbrain.plan import Plan
-from splitbrain.plan.script import THERE, PlannedFault, split_target
+from splitbrain.plan.script import SAME_NODE, PlannedFault, split_target
 from splitbrain.randomness.streams import Streams
 
 FindLockHolder = Callable[[], str | None]
@@ -42,15 +42,15 @@ HEAD_START_S: Final = 0.02
 class FaultNemesis:
     """Injects and heals planned faults. An operation names one by its index in the list: `{"planned": 3}`.
 
-    The value of a start may have two more fields. "node" is the node that the target `THERE` stands for. "missed" says
-    which cue never came; such a fault is not injected.
+    The value of a start may have two more fields. "node" is the node that the target `SAME_NODE` stands for. "missed"
+    says which awaited event never occurred; such a fault is not injected.
 
     Args:
         head_start_s: How long each fault of a scenario waits before it is injected.
 
     Attributes:
         lock: Held while a fault is injected or healed. A rolling upgrade holds it while it replaces a node.
-        phases: What the faults have made each node do.
+        phases: The phase that the faults have put each node in.
     """
 
     def __init__(
@@ -67,7 +67,7 @@ class FaultNemesis:
         self._plan = plan
         self._faults = list(faults)
         self._cluster = cluster
-        self._targetable_nodes = plan.hit_nodes() if plan.services else cluster.nodes
+        self._targetable_nodes = plan.fault_targets() if plan.services else cluster.nodes
         self._find_cluster_status = find_cluster_status
         self._find_lock_holder = find_lock_holder
         self._head_start_s = head_start_s
@@ -80,7 +80,7 @@ class FaultNemesis:
         self._old_leader: str | None = None
         self._stand_in_index = -1
         self._shard_of_scenario: dict[str, int] = {}
-        self._leader_hits: Counter[int] = Counter()  # by shard
+        self._times_targeted: Counter[int] = Counter()  # by shard
         kinds = [fault.kind for fault in faults] or plan.nemesis  # without a list, `add` brings the faults
         if isinstance(cluster.disks, TearsWrites) and any(find_fault(kind).loses_unsynced for kind in kinds):
             cluster.disks.watch_names()  # only now: the set-up stands for an installation that was made long ago
@@ -95,18 +95,18 @@ class FaultNemesis:
             return await self._start_or_stop(op)
 
     def find_occupied(self) -> frozenset[str]:
-        """Return the nodes whose programs, disks or membership a fault controls now. Nobody else may restart them."""
+        """Return the nodes whose programs, disks or membership a fault controls now. Nothing else may restart them."""
         runners = self._runners.values()
-        return _nodes_hit_by(runner for runner in runners if _occupies_nodes(runner.kind))
+        return _nodes_targeted_by(runner for runner in runners if _occupies_nodes(runner.kind))
 
-    def overdue_ops(self, struck: Iterable[tuple[int, str]]) -> list[Op]:
+    def overdue_ops(self, injected: Iterable[tuple[int, str]]) -> list[Op]:
         """Return operations that record and verify the faults which a trigger injected as the main phase ended.
 
         Args:
-            struck: Each fault's index in the list, and the node that it affected.
+            injected: Each fault's index in the list, and the node that it affected.
         """
         ops = []
-        for index, node in struck:
+        for index, node in injected:
             if index not in self._runners:
                 kind = self._faults[index].kind
                 ops.append(Op(process=NEMESIS, f=f"start-{kind}", value={"planned": index, "node": node}))
@@ -128,7 +128,7 @@ class FaultNemesis:
             await runner.heal_unverified()
 
     async def undo(self) -> None:
-        """After an interrupted run, heal the faults that would outlive it. The ledger reports what fails."""
+        """After an interrupted run, heal the faults that would outlive it. The undo log reports what fails."""
         runners = [runner for runner in self._runners.values() if runner.active is not None and runner.outlives_run]
         if runners:
             with suppress(InfrastructureError):
@@ -159,7 +159,7 @@ class FaultNemesis:
             return op.fail(NOTHING_TO_HEAL)
 
         others = [other for other in self._runners.values() if other is not runner and other.active is not None]
-        frozen_nodes = _nodes_hit_by(other for other in others if "freezes" in other.kind.needs)
+        frozen_nodes = _nodes_targeted_by(other for other in others if "freezes" in other.kind.needs)
         if frozen_nodes:
             return op.fail(f"not-now: {' '.join(sorted(frozen_nodes))} stands still, so no fault can be changed")
 
@@ -176,15 +176,16 @@ class FaultNemesis:
         return replace(completion, value=value)
 
     def _create_runner(self, index: int, trigger_node: str | None) -> FaultRunner:
-        """Create the runner of a fault. `trigger_node` is the node that the target `THERE` stands for, if any."""
+        """Create the runner of a fault. `trigger_node` is the node that the target `SAME_NODE` stands for, if any."""
         fault = self._faults[index]
         kind = find_fault(fault.kind)
         target, program = split_target(kind.target or fault.target)
-        if target == THERE:
-            # In a scenario, THERE is where the previous fault affected. That fault may have been deleted from the list.
+        if target == SAME_NODE:
+            # In a scenario, SAME_NODE is where the previous fault affected. That fault may have been deleted from the
+            # list.
             fallback = LEADER if fault.scenario else "none"
             target = trigger_node or fallback
-        if not kind.hits_programs or not isinstance(self._cluster.processes, RunsPrograms):
+        if not kind.targets_programs or not isinstance(self._cluster.processes, RunsPrograms):
             program = ""
         context = FaultContext(
             kind=fault.kind,
@@ -205,13 +206,13 @@ class FaultNemesis:
             # The fault that causes its phase does not protect the node, as a stop otherwise would.
             others = [other for other in others if other.context.kind != planned.after.phase]
 
-        # Rivals are faults that change the same setting. Two of them may share the network only if their links are
+        # Faults conflict if they change the same setting. Two of them may share the network only if their links are
         # known to differ.
         slot = runner.kind.slot
-        rivals = [other for other in others if slot and other.kind.slot == slot]
-        has_exact_cuts = isinstance(runner.fault, Partition) and runner.fault.exact_cuts is not None
-        if rivals and runner.kind.sets_links and not has_exact_cuts:
-            return op.fail(f"in-force: {rivals[0].name} is not healed yet")
+        conflicting = [other for other in others if slot and other.kind.slot == slot]
+        has_exact_links = isinstance(runner.fault, Partition) and runner.fault.exact_links is not None
+        if conflicting and runner.kind.sets_links and not has_exact_links:
+            return op.fail(f"in-force: {conflicting[0].name} is not healed yet")
         if self._head_start_s and planned.scenario:
             await asyncio.sleep(self._head_start_s)
 
@@ -230,11 +231,11 @@ class FaultNemesis:
             leader = self._choose_leader(runner, cluster_status, others)
             self._note_leader(leader)
             roles = self._find_roles(self._list_others(leader), cluster_status.lease_holder, others)
-        view = _build_view(self._cluster, others, leader=leader, roles=roles, taken=_nodes_hit_by(rivals))
-        if has_exact_cuts:
-            rival = _find_rival_on_same_link(runner, rivals, view)
-            if rival is not None:
-                return op.fail(f"in-force: {rival.name} is not healed yet")
+        view = _build_view(self._cluster, others, leader=leader, roles=roles, taken=_nodes_targeted_by(conflicting))
+        if has_exact_links:
+            conflict = _find_conflicting_fault(runner, conflicting, view)
+            if conflict is not None:
+                return op.fail(f"in-force: {conflict.name} is not healed yet")
 
         # Inject, and begin to count how often the servers run into the fault.
         encounters = build_encounters(self._cluster, runner.kind.needs, self._find_bystanders(runner))
@@ -251,11 +252,11 @@ class FaultNemesis:
 
         if not cluster_status.is_known:
             return completion
-        self._leader_hits.update(
+        self._times_targeted.update(
             shard.number for shard in cluster_status.shards if shard.leader in completion.value["nodes"]
         )
-        roles_hit = [cluster_status.role(node, roles.get(OLD_LEADER)) for node in completion.value["nodes"]]
-        value = {**completion.value, "roles": roles_hit, "phase": cluster_status.phase(healed_ago_s)}
+        target_roles = [cluster_status.role(node, roles.get(OLD_LEADER)) for node in completion.value["nodes"]]
+        value = {**completion.value, "roles": target_roles, "phase": cluster_status.phase(healed_ago_s)}
         return replace(completion, value=value)
 
     def _find_bystanders(self, runner: FaultRunner) -> set[str]:
@@ -282,11 +283,12 @@ class FaultNemesis:
     async def _find_cluster_status_before(self, fault: PlannedFault) -> ClusterStatus:
         """Query the cluster just before choosing targets, so that the status is still current at the injection.
 
-        At a crash point, a server is held in a file call and cannot wait. So skip the query if the target allows it.
+        At a crash point, a server is held in a file system call and cannot wait. So skip the query if the target allows
+        it.
         """
-        is_crash_point = self._cluster.files is not None and fault.after is not None and fault.after.is_file_call
+        is_crash_point = self._cluster.files is not None and fault.after is not None and fault.after.is_file_syscall
         target, _ = split_target(fault.target)
-        if is_crash_point and target in (THERE, "all"):
+        if is_crash_point and target in (SAME_NODE, "all"):
             return ClusterStatus(leader=None, is_known=False)
         return await self._find_cluster_status()
 
@@ -301,7 +303,7 @@ class FaultNemesis:
         if runner.context.target == LEADER or not others:
             self._stand_in_index += 1
         # An application has no leader, so the services behind it stand in.
-        behind = self._cluster.uncalled - self._cluster.unlinked
+        behind = self._cluster.backend_nodes - self._cluster.unlinked
         nodes = [node for node in self._targetable_nodes if node in behind] or self._targetable_nodes
         return nodes[self._stand_in_index % len(nodes)]
 
@@ -313,7 +315,7 @@ class FaultNemesis:
         # Short runs would all begin with the same shard, if the fault's seed did not decide among equals.
         shuffled = sorted(shards, key=lambda shard: shard.number)
         Streams(fault.draw).stream("shards").shuffle(shuffled)
-        chosen = min(shuffled, key=lambda shard: (shard.leader is None, self._leader_hits[shard.number]))
+        chosen = min(shuffled, key=lambda shard: (shard.leader is None, self._times_targeted[shard.number]))
         if fault.scenario:
             self._shard_of_scenario[fault.scenario] = chosen.number
         return chosen
@@ -340,8 +342,10 @@ class FaultNemesis:
     ) -> Mapping[str, str]:
         """Return the node of each role other than leader. A role that no node has is omitted."""
         # A node with slow links or a wrong clock still votes.
-        hit_nodes = _nodes_hit_by(other for other in others if other.kind.holds or not other.kind.is_condition)
-        healthy_followers = [node for node in followers if node not in hit_nodes]
+        affected_nodes = _nodes_targeted_by(
+            other for other in others if other.kind.holds or not other.kind.is_condition
+        )
+        healthy_followers = [node for node in followers if node not in affected_nodes]
         roles = {
             OLD_LEADER: self._old_leader,
             VOTER: healthy_followers[0] if healthy_followers else None,
@@ -352,9 +356,9 @@ class FaultNemesis:
 
 
 def _with_crash_point(completion: Op, runner: FaultRunner, trigger_node: str | None) -> Op:
-    """If the fault waited for a file call, say so in its completion, and in `runner.active` for when it is healed."""
+    """Record the fault's crash point, if any, in its completion, and in `runner.active` for when it is healed."""
     trigger = runner.context.planned.after
-    if trigger is None or not trigger.is_file_call:
+    if trigger is None or not trigger.is_file_syscall:
         return completion
     assert runner.active is not None
     crash_point = trigger.describe()
@@ -370,7 +374,7 @@ def _occupies_nodes(kind: FaultKind) -> bool:
     return not kind.facts.hits_network and kind.effect not in ("shifts clocks", "disturbs clients")
 
 
-def _nodes_hit_by(runners: Iterable[FaultRunner]) -> frozenset[str]:
+def _nodes_targeted_by(runners: Iterable[FaultRunner]) -> frozenset[str]:
     nodes: set[str] = set()
     for runner in runners:
         if runner.active is not None:
@@ -387,28 +391,28 @@ def _build_view(
     taken: frozenset[str] = frozenset(),
 ) -> ClusterView:
     """Collect what a fault has to know about the cluster and the other active faults."""
-    held = _nodes_hit_by(other for other in others if other.kind.holds)
-    offline = _nodes_hit_by(other for other in others if other.kind.loses_unsynced)
+    held = _nodes_targeted_by(other for other in others if other.kind.holds)
+    offline = _nodes_targeted_by(other for other in others if other.kind.loses_unsynced)
     if held:
         offline |= cluster.offline
     offline |= cluster.unlinked
     return ClusterView(leader=leader, held=held, offline=offline, roles=roles, taken=taken)
 
 
-def _find_rival_on_same_link(
-    runner: FaultRunner, rivals: Sequence[FaultRunner], view: ClusterView
+def _find_conflicting_fault(
+    runner: FaultRunner, conflicting: Sequence[FaultRunner], view: ClusterView
 ) -> FaultRunner | None:
     """Return an active fault on a link that this partition will block. A fault with unknown links counts too."""
-    assert isinstance(runner.fault, Partition) and runner.fault.exact_cuts is not None
-    cuts = resolve_cuts(runner.fault.exact_cuts, runner.fault.nodes, view)
+    assert isinstance(runner.fault, Partition) and runner.fault.exact_links is not None
+    cuts = resolve_links(runner.fault.exact_links, runner.fault.nodes, view)
     if isinstance(cuts, str):  # no node has this role: the fault itself will raise `NotNow`
         return None
     links = {frozenset(cut) for cut in cuts}  # without direction
-    for rival in rivals:
-        if not isinstance(rival.fault, Partition) or not rival.fault.cuts:
-            return rival
-        if any(frozenset(cut) in links for cut in rival.fault.cuts):
-            return rival
+    for conflict in conflicting:
+        if not isinstance(conflict.fault, Partition) or not conflict.fault.cuts:
+            return conflict
+        if any(frozenset(cut) in links for cut in conflict.fault.cuts):
+            return conflict
     return None
 
 

@@ -29,20 +29,20 @@ def list_not_tested(environment: Environment, options: Mapping[str, Any], kinds:
     offered = set(environment.faults)
     if "disks" in offered:
         offered.add(POWER_OFF)
-    lacking = environment.lacking(options) if isinstance(environment, Tunable) else {}
+    lacking = environment.find_unavailable(options) if isinstance(environment, Tunable) else {}
     sentences = []
     replaced = {NEED_OF_EFFECT.get(find_facts(kind).effect) for kind in kinds}
-    out_of_reach = []
+    untestable = []
     for need in BUGS:
         if need in replaced:
             continue
         if need not in lacking and need not in offered and environment_traits(environment.name).attaches:
-            out_of_reach.append(BUGS[need][0].lower() + BUGS[need][1:].removesuffix(","))
+            untestable.append(BUGS[need][0].lower() + BUGS[need][1:].removesuffix(","))
         elif need in lacking or need not in offered:
             reason = lacking.get(need, f"{environment.name} has no such fault; use --on local as root, or --on docker")
             sentences.append(describe_not_tested(need, reason))
-    if out_of_reach:
-        sentences.append(f"Only servers that splitbrain starts (--server) can show {'; '.join(out_of_reach)}.")
+    if untestable:
+        sentences.append(f"Only servers that splitbrain starts (--server) can show {'; '.join(untestable)}.")
     return sentences
 
 

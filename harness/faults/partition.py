@@ -18,9 +18,9 @@ from typing import Final
 
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow, repeat_until_healed
-from splitbrain.harness.faults.shapes import Shape, sample_shape, shape_from_cuts
-from splitbrain.harness.faults.targets import ClusterView, resolve_cuts
-from splitbrain.interfaces.protocols import Cut, CutsPorts, Net, ReadsFilters
+from splitbrain.harness.faults.shapes import Shape, sample_shape, shape_from_links
+from splitbrain.harness.faults.targets import ClusterView, resolve_links
+from splitbrain.interfaces.protocols import CutsPorts, Link, Net, ReadsFilters
 from splitbrain.verdicts.fault_facts import Verbs
 
 HEAL_RETRIES: Final = 5
@@ -37,7 +37,7 @@ class Partition:
     Attributes:
         nodes: All nodes of the cluster.
         cuts: The links that it blocks, as (source, destination).
-        exact_cuts: The links in the plan, if it lists them. Either end may be a role, such as "leader".
+        exact_links: The links in the plan, if it lists them. Either end may be a role, such as "leader".
         probing: Probes the partition in the background, if it is the first of its type.
         after_probes: Called when those probes are over.
     """
@@ -45,15 +45,15 @@ class Partition:
     def __init__(self, context: FaultContext, net: Net | None = None, *, between_servers: bool = False) -> None:
         self.view = ClusterView()
         self.nodes = context.cluster.nodes
-        self.cuts: tuple[Cut, ...] = ()
-        self.exact_cuts = context.planned.cuts
+        self.cuts: tuple[Link, ...] = ()
+        self.exact_links = context.planned.cuts
         self._net = net or context.interface(Net)
         self._context = context
         self._between_servers = between_servers
         self._detail = ""
         self.probing: asyncio.Task[None] | None = None
         self.after_probes: Callable[[], Awaitable[None]] | None = None
-        self._leaking: list[Cut] = []
+        self._leaking: list[Link] = []
 
     def choose_targets(self) -> Nodes:
         """Choose which links to block now; returns the isolated nodes."""
@@ -97,7 +97,7 @@ class Partition:
         healed = await self._probe_healed(links)
         return Evidence(healed.text, proven=healed.proven, figures=figures)
 
-    async def _verify_by_filters(self, filters: ReadsFilters, links: Sequence[Cut]) -> Evidence:
+    async def _verify_by_filters(self, filters: ReadsFilters, links: Sequence[Link]) -> Evidence:
         """Read the kernel's rules back. If no partition of this type has been probed yet, also start probes."""
         blocked = await filters.read_cuts({destination for _, destination in links})
         passing = [link for link in links if link not in blocked]
@@ -108,10 +108,10 @@ class Partition:
         text = f"the packet filters block {len(links)} links ({_format_links(links[:2])}…)"
         return Evidence(text, proven=True, detail=self._detail)
 
-    async def _probe_partition(self, links: Sequence[Cut]) -> None:
+    async def _probe_partition(self, links: Sequence[Link]) -> None:
         """Note each link that carries traffic as soon as it does: the partition may end before silence is certain."""
 
-        async def probe(link: Cut) -> None:
+        async def probe(link: Link) -> None:
             with suppress(InfrastructureError):  # another fault has taken the node away meanwhile
                 if await self._net.reaches(*link):
                     self._leaking.append(link)
@@ -131,7 +131,7 @@ class Partition:
         self._context.probed.add(self._context.kind)
         return {}
 
-    async def _probe_healed(self, links: Sequence[Cut]) -> Evidence:
+    async def _probe_healed(self, links: Sequence[Link]) -> Evidence:
         _, silent = await self._probe(links)
         for _ in range(HEAL_RETRIES):  # a lossy link, which is another fault, may have dropped the first probe
             _, silent = await self._probe(silent)
@@ -142,14 +142,14 @@ class Partition:
     def _choose_shape(self) -> Shape:
         context = self._context
         view = self.view
-        if self.exact_cuts is not None:
-            cuts = resolve_cuts(self.exact_cuts, self.nodes, view)
+        if self.exact_links is not None:
+            cuts = resolve_links(self.exact_links, self.nodes, view)
             if isinstance(cuts, str):
                 raise NotNow(f"the cluster has no {cuts}")
-            return shape_from_cuts(cuts, self.nodes)
+            return shape_from_links(cuts, self.nodes)
         shape = context.planned.partition
         is_random = context.target == "random"
-        if context.plan.services and len(context.plan.hit_nodes()) < len(self.nodes):
+        if context.plan.services and len(context.plan.fault_targets()) < len(self.nodes):
             is_random = False  # the shape would choose among all nodes, and faults may target only some
         if shape == "auto":
             shape = "random-halves" if is_random else "isolate"
@@ -160,19 +160,19 @@ class Partition:
             raise NotNow(f"the cluster has no {context.target}")
         return sample_shape(shape, self.nodes, targets, context.random)
 
-    def _links_with_power(self) -> list[Cut]:
+    def _links_with_power(self) -> list[Link]:
         """Return the blocked links that a probe can say something about."""
         unreachable = self.view.offline
         if self._between_servers:
             unreachable |= self.view.held
         return [link for link in self.cuts if unreachable.isdisjoint(link)]
 
-    async def _probe(self, links: Sequence[Cut]) -> tuple[list[Cut], list[Cut]]:
+    async def _probe(self, links: Sequence[Link]) -> tuple[list[Link], list[Link]]:
         """Probe all links concurrently. Returns those on which traffic arrives, and those that stay silent."""
-        answers = await asyncio.gather(*(self._net.reaches(*link) for link in links))
+        responses = await asyncio.gather(*(self._net.reaches(*link) for link in links))
         passing = []
         silent = []
-        for link, has_arrived in zip(links, answers, strict=True):
+        for link, has_arrived in zip(links, responses, strict=True):
             if has_arrived:
                 passing.append(link)
             else:
@@ -180,7 +180,7 @@ class Partition:
         return passing, silent
 
 
-def _format_links(links: Sequence[Cut]) -> str:
+def _format_links(links: Sequence[Link]) -> str:
     return ", ".join(f"{source}→{destination}" for source, destination in links)
 
 
@@ -190,7 +190,7 @@ class ResetNet:
     def __init__(self, context: FaultContext) -> None:
         self._net = context.interface(CutsPorts)
 
-    async def cut(self, cuts: Iterable[Cut]) -> None:
+    async def cut(self, cuts: Iterable[Link]) -> None:
         await self._net.resets(cuts)
 
     async def heal(self) -> None:
@@ -210,7 +210,7 @@ class PortNet:
         cluster = context.cluster
         self._port = cluster.faulty_port or cluster.address(cluster.nodes[0])[1]  # an address is (host, port)
 
-    async def cut(self, cuts: Iterable[Cut]) -> None:
+    async def cut(self, cuts: Iterable[Link]) -> None:
         await self._net.cut_port(cuts, self._port, reset=self._random.random() < 0.5)
 
     async def heal(self) -> None:
@@ -221,7 +221,7 @@ class PortNet:
         return await self._net.connects(source, destination, self._port) == "open"
 
 
-CONNECTS_AGAIN: Final = ("can connect again", "can connect again")
+RECONNECTS: Final = ("can connect again", "can connect again")
 PARTITION: Final = FaultKind(
     "partition the network, in one or both directions",
     needs={"net"},
@@ -244,7 +244,7 @@ RESET: Final = FaultKind(
     has_shape=True,
     effect="cuts",
     noun="connection reset",
-    verbs=Verbs(start=("has connections reset", "have connections reset"), end=CONNECTS_AGAIN),
+    verbs=Verbs(start=("has connections reset", "have connections reset"), end=RECONNECTS),
     real_event="A firewall or a proxy has lost its state, and resets connections.",
     differs="Clients still reach every node.",
 )
@@ -256,7 +256,7 @@ PORT: Final = FaultKind(
     slot="cut",
     has_shape=True,
     effect="cuts",
-    verbs=Verbs(start=("has its server's port blocked", "have their servers' ports blocked"), end=CONNECTS_AGAIN),
+    verbs=Verbs(start=("has its server's port blocked", "have their servers' ports blocked"), end=RECONNECTS),
     real_event="A wrong firewall rule blocks one port.",
     differs="Clients still reach every node.",
 )

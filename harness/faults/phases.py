@@ -1,4 +1,4 @@
-"""Tracks the phase of each node, as far as the harness caused it. Crash points and file call counts depend on it.
+"""Tracks the phases that the harness causes on each node. Crash points and file system call counts depend on them.
 
     start       its server was restarted, and has not served a client yet
     catch-up    it is back from a fault that let it lag (`PlannedFault.writes`)
@@ -6,7 +6,7 @@
     join        it was added to the cluster without data; no crash point can wait for this
     serving     none of these
 
-The nemesis announces when a phase begins, before it causes it. So no file call of the phase is missed.
+The nemesis announces when a phase begins, before it causes it. So no file system call of the phase is missed.
 
 Limitations: no server reports when it has started or caught up, so these phases end after a few seconds. What a
 server does on its own schedule, such as a snapshot, counts as serving.
@@ -35,7 +35,7 @@ REQUEST_S: Final = 0.1
 
 
 @dataclass
-class _Stay:
+class _PhaseSpan:
     """A node's phase, and when it ends on the event loop's clock."""
 
     phase: str
@@ -48,29 +48,29 @@ class NodePhases:
     Attributes:
         listeners: Each is awaited with a node that has entered a phase, before the nemesis causes that phase.
         crashed_in: The phases in which a server has been crashed.
-        strikes: How often a trigger of the simulation has fired, ahead of the nemesis.
+        direct_injections: How often a trigger of the simulation has fired, ahead of the nemesis.
     """
 
     def __init__(self, faults: Sequence[PlannedFault] = ()) -> None:
         self.listeners: list[Callable[[str], Awaitable[None]]] = []
         self.crashed_in: set[str] = set()
-        self.strikes = 0
+        self.direct_injections = 0
         self._awaited = {fault.after.phase for fault in faults if fault.after is not None}
-        self._answering: set[str] = set()
-        self._stays: dict[str, _Stay] = {}
+        self._responding: set[str] = set()
+        self._spans: dict[str, _PhaseSpan] = {}
         self._held: asyncio.Future[str] | None = None  # set while `perform` may be interrupted
 
     def find(self, node: str) -> str:
         """Return the phase that a node is in now."""
-        stay = self._stays.get(node)
-        if stay is None or asyncio.get_running_loop().time() >= stay.end_s:
+        span = self._spans.get(node)
+        if span is None or asyncio.get_running_loop().time() >= span.end_s:
             return SERVING
-        return stay.phase
+        return span.phase
 
     async def enter(self, nodes: Nodes, phase: str) -> None:
         """Put nodes into a phase, which lasts until `leave`. Returns when the listeners are ready for it."""
         for node in nodes:
-            self._stays[node] = _Stay(phase)
+            self._spans[node] = _PhaseSpan(phase)
         for listener in self.listeners:
             await on_each_node(nodes, listener)
 
@@ -78,20 +78,20 @@ class NodePhases:
         """End a phase on those of the nodes that are still in it."""
         for node in nodes:
             if self.find(node) == phase:
-                self._stays.pop(node, None)
+                self._spans.pop(node, None)
 
-    def note_return(self, nodes: Iterable[str]) -> None:
+    def note_rejoin(self, nodes: Iterable[str]) -> None:
         """Begin to count the time of those nodes that have just been made to start, to catch up or to join."""
         for node in nodes:
             phase = self.find(node)
-            if phase in (START, CATCH_UP, JOIN) and self._stays[node].end_s == math.inf:
-                limit_s = START_S_MAX if phase == START and node in self._answering else RETURN_S
-                self._stays[node].end_s = asyncio.get_running_loop().time() + limit_s
+            if phase in (START, CATCH_UP, JOIN) and self._spans[node].end_s == math.inf:
+                limit_s = START_S_MAX if phase == START and node in self._responding else RETURN_S
+                self._spans[node].end_s = asyncio.get_running_loop().time() + limit_s
 
     def on_event(self, op: Op) -> None:
         """End the start of a node when it serves a client."""
         if op.type == "ok" and op.process != NEMESIS and op.node is not None:
-            self._answering.add(op.node)
+            self._responding.add(op.node)
             self.leave([op.node], START)
 
     async def perform(

@@ -107,7 +107,7 @@ class PowerFailure(Silenced):
         processes = context.interface(Processes)
         self._disks = context.interface(Disks)
         self._random = context.random
-        self._is_at_crash_point = context.planned.after is not None and context.planned.after.is_file_call
+        self._is_at_crash_point = context.planned.after is not None and context.planned.after.is_file_syscall
         self._seed = 0
         super().__init__(processes, silence=self._power_off, resume=processes.start, state="stopped")
 
@@ -229,7 +229,7 @@ def _pause(context: FaultContext) -> Silenced:
     return Silenced(processes, silence=processes.pause, resume=processes.resume, state="paused")
 
 
-_process_fault = partial(FaultKind, records_changes=True, needs={"processes"}, holds=True, hits_programs=True)
+_process_fault = partial(FaultKind, records_changes=True, needs={"processes"}, holds=True, targets_programs=True)
 
 KILL: Final = _process_fault(
     "kill servers (SIGKILL), and restart them later",

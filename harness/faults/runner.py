@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.base.errors import InfrastructureError
-from splitbrain.base.ledger import MANUAL, Change, LedgerEntry
+from splitbrain.base.undo_log import MANUAL, Change, UndoEntry
 from splitbrain.harness.faults.fault import (
     ChecksNodes,
     ChoosesTargets,
@@ -20,7 +20,7 @@ from splitbrain.harness.faults.fault import (
     FaultKind,
     Nodes,
     NotNow,
-    SparesNodes,
+    RestrictsTargets,
 )
 from splitbrain.harness.faults.phases import JOIN, NodePhases
 from splitbrain.harness.faults.targets import ClusterView
@@ -39,7 +39,7 @@ class FaultRunner:
         active: The active fault, as recorded in the history; None if it is not active.
         phases: Notified when the fault makes its nodes start, catch up, or do other work.
         outlives_run: Whether the fault changes something that the run does not tear down.
-        change: The ledger entry of such a fault, unless it records its own changes.
+        change: The undo log entry of such a fault, unless it records its own changes.
         has_failed_to_heal: Whether an attempt to heal such a fault has failed.
     """
 
@@ -115,9 +115,9 @@ class FaultRunner:
 
     def _record_change(self, nodes: Nodes) -> None:
         cluster = self.context.cluster
-        if cluster.ledger is not None and cluster.outlives_run and not self.kind.records_changes:
+        if cluster.undo_log is not None and cluster.outlives_run and not self.kind.records_changes:
             name = f"the fault {self.context.kind} on {' '.join(nodes)} ({self.kind.summary})"
-            self.change = cluster.ledger.add(LedgerEntry(MANUAL, name, "check these nodes, and repair them manually"))
+            self.change = cluster.undo_log.add(UndoEntry(MANUAL, name, "check these nodes, and repair them manually"))
 
     def _deactivate(self, *, is_undone: bool) -> None:
         self.active = None
@@ -142,7 +142,7 @@ class FaultRunner:
             self.phases.crashed_in.update(self.phases.find(node) for node in nodes)
         if self.kind.effect == "restarts":
             await self.phases.enter(nodes, START)
-            self.phases.note_return(nodes)
+            self.phases.note_rejoin(nodes)
         return await self.fault.inject(nodes)
 
     async def _heal_on(self, nodes: Nodes) -> Evidence:
@@ -157,9 +157,9 @@ class FaultRunner:
         behind = [node for node in nodes if has_lagged or self.phases.find(node) == CATCH_UP]
         await self.phases.enter(behind, CATCH_UP)
         await self.phases.enter([node for node in nodes if node not in behind], START)
-        strikes_before = self.phases.strikes
+        injections_before = self.phases.direct_injections
         evidence = await self._heal_and_leave(nodes)
-        if not evidence.proven and self.phases.strikes > strikes_before:
+        if not evidence.proven and self.phases.direct_injections > injections_before:
             return Evidence(f"started, and ran into a crash point: {evidence.text}", proven=True)
         return evidence
 
@@ -167,7 +167,7 @@ class FaultRunner:
         try:
             return await self.fault.heal(nodes)
         finally:
-            self.phases.note_return(nodes)
+            self.phases.note_rejoin(nodes)
 
     def _choose_targets(self, view: ClusterView) -> Nodes:
         if isinstance(self.fault, ChoosesTargets):
@@ -177,10 +177,10 @@ class FaultRunner:
         targets = context.choose_nodes(view)
         if not targets:
             raise NotNow(f"the cluster has no {context.target}")
-        if isinstance(self.fault, SparesNodes):
-            targets = tuple(node for node in targets if node in self.fault.may_hit)
+        if isinstance(self.fault, RestrictsTargets):
+            targets = tuple(node for node in targets if node in self.fault.eligible_nodes)
             if not targets:
-                raise NotNow(f"this fault may only hit {' '.join(sorted(self.fault.may_hit))}")
+                raise NotNow(f"this fault may only hit {' '.join(sorted(self.fault.eligible_nodes))}")
         unavailable = view.taken
         if self.kind.needs_process:
             unavailable |= view.held

@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from itertools import combinations, product
 from typing import Final
 
-from splitbrain.interfaces.protocols import Cut
+from splitbrain.interfaces.protocols import Link
 from splitbrain.randomness.streams import Random
 
 SHAPES: Final = (
@@ -36,7 +36,7 @@ class Shape:
 
     nodes: tuple[str, ...]
     detail: str
-    cuts: tuple[Cut, ...]
+    cuts: tuple[Link, ...]
 
 
 def sample_shape(kind: str, nodes: Sequence[str], targets: Sequence[str], random: Random) -> Shape:
@@ -68,7 +68,7 @@ def sample_shape(kind: str, nodes: Sequence[str], targets: Sequence[str], random
             return _split_in_two(nodes, targets)
         if kind == "one-way":
             kind = "deaf" if random.random() < 0.5 else "mute"
-        return _cut_one_way(nodes, targets, deaf=kind == "deaf")
+        return _block_one_way(nodes, targets, deaf=kind == "deaf")
 
     # The other shapes arrange all nodes, with the targets first.
     others = [node for node in nodes if node not in targets]
@@ -85,7 +85,7 @@ def sample_shape(kind: str, nodes: Sequence[str], targets: Sequence[str], random
     return _split_in_two(nodes, order[: len(nodes) // 2])
 
 
-def shape_from_cuts(cuts: Iterable[Cut], nodes: Sequence[str]) -> Shape:
+def shape_from_links(cuts: Iterable[Link], nodes: Sequence[str]) -> Shape:
     """Return the partition that consists of exactly these blocked links. Its nodes are the sources of the links."""
     cuts = tuple(cuts)
     sources = {source for source, _ in cuts}
@@ -99,7 +99,7 @@ def shape_from_cuts(cuts: Iterable[Cut], nodes: Sequence[str]) -> Shape:
 def _split_in_two(nodes: Sequence[str], side: Sequence[str]) -> Shape:
     left = [node for node in nodes if node in side]
     right = [node for node in nodes if node not in side]
-    return Shape(nodes=tuple(left), detail=_format_groups([left, right]), cuts=_cut_both_ways(left, right))
+    return Shape(nodes=tuple(left), detail=_format_groups([left, right]), cuts=_block_both_ways(left, right))
 
 
 def _split_into_blocks(nodes: Sequence[str], order: Sequence[str], count: int) -> Shape:
@@ -108,13 +108,13 @@ def _split_into_blocks(nodes: Sequence[str], order: Sequence[str], count: int) -
     for index in range(count):
         members = order[index::count]
         blocks.append([node for node in nodes if node in members])
-    cuts: list[Cut] = []
+    cuts: list[Link] = []
     for left, right in combinations(blocks, 2):
-        cuts += _cut_both_ways(left, right)
+        cuts += _block_both_ways(left, right)
     return Shape(nodes=tuple(blocks[0]), detail=_format_groups(blocks), cuts=tuple(cuts))
 
 
-def _cut_one_way(nodes: Sequence[str], targets: Sequence[str], *, deaf: bool) -> Shape:
+def _block_one_way(nodes: Sequence[str], targets: Sequence[str], *, deaf: bool) -> Shape:
     """Block the links to the targets if they are to be `deaf`, and else the links from them."""
     targets = tuple(node for node in nodes if node in targets)  # in cluster order
     others = [node for node in nodes if node not in targets]
@@ -130,7 +130,7 @@ def _build_bridge(nodes: Sequence[str], middle: str, others: Sequence[str]) -> S
     left = [node for node in nodes if node in others[:half]]
     right = [node for node in nodes if node in others[half:]]
     detail = f"{_format_groups([left, right])}, both see {middle}"
-    return Shape(nodes=(middle,), detail=detail, cuts=_cut_both_ways(left, right))
+    return Shape(nodes=(middle,), detail=detail, cuts=_block_both_ways(left, right))
 
 
 def _build_majorities_ring(nodes: Sequence[str], order: Sequence[str]) -> Shape:
@@ -138,18 +138,18 @@ def _build_majorities_ring(nodes: Sequence[str], order: Sequence[str]) -> Shape:
     count = len(order)
     # With five nodes, the reach is 1: each node sees itself and two neighbours, which is three of five.
     reach = max(1, (count // 2 + 1) // 2)
-    cuts: list[Cut] = []
+    cuts: list[Link] = []
     if count == 3:
         # In a ring of three, all nodes are neighbours. So open the ring into a chain.
-        cuts += _cut_both_ways([order[0]], [order[2]])
+        cuts += _block_both_ways([order[0]], [order[2]])
     for first, second in combinations(range(count), 2):
         distance = min(second - first, count - (second - first))
         if distance > reach:
-            cuts += _cut_both_ways([order[first]], [order[second]])
+            cuts += _block_both_ways([order[first]], [order[second]])
     return Shape(nodes=tuple(nodes), detail=f"ring of majorities {' '.join(order)}", cuts=tuple(cuts))
 
 
-def _cut_both_ways(left: Sequence[str], right: Sequence[str]) -> tuple[Cut, ...]:
+def _block_both_ways(left: Sequence[str], right: Sequence[str]) -> tuple[Link, ...]:
     cuts = []
     for left_node, right_node in product(left, right):
         cuts += [(left_node, right_node), (right_node, left_node)]

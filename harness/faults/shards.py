@@ -10,7 +10,7 @@ So an isolated leader and its successor are not mistaken for two shards.
 
 >>> shards = Shards()
 >>> shards.update({"n1": "n1", "n2": "n2", "n3": "n1", "n4": "n2"})
->>> shards.update({"n1": "n1", "n2": "n2", "n3": "n1", "n4": "n4"}, hit={"n2"})
+>>> shards.update({"n1": "n1", "n2": "n2", "n3": "n1", "n4": "n4"}, targeted={"n2"})
 >>> shards.leaders
 {1: 'n1', 2: 'n4'}
 
@@ -48,12 +48,12 @@ class Shards:
         """Whether several nodes claim to be leaders and none has ever denied it. The cluster is then leaderless."""
         return len(self.leaders) > 1 and not self._has_followers
 
-    def update(self, answers: Mapping[str, str], hit: Set[str] = frozenset(), *, is_calm: bool = False) -> None:
+    def update(self, answers: Mapping[str, str], targeted: Set[str] = frozenset(), *, is_calm: bool = False) -> None:
         """Update the shards from one poll of the nodes.
 
         Args:
             answers: As `ClusterStatus.answers`.
-            hit: The nodes that a fault affects now.
+            targeted: The nodes that a fault affects now.
             is_calm: Whether there has been no fault yet.
         """
         claiming = [node for node, leader in answers.items() if leader == node]
@@ -75,7 +75,7 @@ class Shards:
             if not self.leaders or (may_add_shard and node not in self._heard):
                 self._appoint(node, next(self._numbers))
             else:
-                self._find_predecessor(node, hit)
+                self._find_predecessor(node, targeted)
         self._heard.update(answers)
         for node in following:
             self._note_follower(node, answers[node])
@@ -97,9 +97,9 @@ class Shards:
     def _claims(self, node: str) -> bool:
         return self._answers.get(node) == node
 
-    def _find_predecessor(self, node: str, hit: Set[str]) -> None:
+    def _find_predecessor(self, node: str, targeted: Set[str]) -> None:
         """Give a shard to a node that claims to be a leader, unless it has been deposed without noticing."""
-        candidates = self._list_likeliest_shards(node, hit)
+        candidates = self._list_likeliest_shards(node, targeted)
         if not candidates:
             return
 
@@ -113,15 +113,15 @@ class Shards:
             shard = next(self._numbers)  # the predecessor is a guess, so nothing may link the two
         self._appoint(node, shard)
 
-    def _list_likeliest_shards(self, node: str, hit: Set[str]) -> list[int]:
+    def _list_likeliest_shards(self, node: str, targeted: Set[str]) -> list[int]:
         """List the shards that a new leader has most likely taken over."""
         own_shard = self._shard_of.get(node)
         possible = [own_shard] if own_shard in self.leaders else list(self.leaders)
         vacant = [shard for shard in possible if not self._claims(self.leaders[shard])]
         if node in self.replaced:
             # A successor that is silent without a fault may only be slow.
-            return [shard for shard in vacant if self.leaders[shard] in {*self._answers, *hit}]
-        under_fault = [shard for shard in possible if self.leaders[shard] in hit]
+            return [shard for shard in vacant if self.leaders[shard] in {*self._answers, *targeted}]
+        under_fault = [shard for shard in possible if self.leaders[shard] in targeted]
         vacant_under_fault = [shard for shard in vacant if shard in under_fault]
         return vacant_under_fault or under_fault or vacant or possible
 

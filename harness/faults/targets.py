@@ -21,15 +21,15 @@ from msgspec.structs import replace
 from splitbrain.base.errors import PlanError, suggest_name
 from splitbrain.history.circumstances import LEASE_HOLDER, OLD_LEADER
 from splitbrain.history.holders import LOCK_HOLDER
-from splitbrain.interfaces.protocols import Cut
+from splitbrain.interfaces.protocols import Link
 from splitbrain.plan.plan import Plan
-from splitbrain.plan.script import THERE, PlannedFault, split_target
+from splitbrain.plan.script import SAME_NODE, PlannedFault, split_target
 from splitbrain.randomness.streams import Random
 
 
 @dataclass(frozen=True)
 class ClusterView:
-    """What a nemesis knows about the cluster before it acts.
+    """The nemesis's view of the cluster before it acts.
 
     Attributes:
         leader: The current leader; None if there is none, or if it does not matter.
@@ -88,7 +88,7 @@ def expand_service_targets(fault: PlannedFault, plan: Plan) -> PlannedFault:
         fault = replace(fault, after=replace(fault.after, node=_find_trigger_node(fault.after.node, plan)))
     if not fault.cuts:
         return fault
-    cuts: list[Cut] = []
+    cuts: list[Link] = []
     for source, destination in fault.cuts:
         cuts += product(expand_service(source, plan), expand_service(destination, plan))
     return replace(fault, cuts=tuple(cuts))
@@ -124,7 +124,7 @@ def _expand_target(target: str, plan: Plan) -> str:
     names, program = split_target(target)
     nodes = ",".join(node for name in names.split(",") for node in expand_service(name, plan))
     for name in nodes.split(",") if plan.services else ():
-        if name not in (*NAMED, THERE, "") and not _names_one_node(name, plan.node_names()):
+        if name not in (*NAMED, SAME_NODE, "") and not _names_one_node(name, plan.node_names()):
             advice = suggest_name(name, [*NAMED, *_list_names(plan)])
             raise PlanError(f"Target {target!r}: there is no service, node or group {name!r}.{advice}")
     if nodes == names:
@@ -158,7 +158,7 @@ def _names_one_node(name: str, nodes: Sequence[str]) -> bool:
     return match is not None and int(match[1]) < len(nodes)
 
 
-def resolve_cuts(cuts: Iterable[Cut], nodes: Sequence[str], view: ClusterView) -> tuple[Cut, ...] | str:
+def resolve_links(cuts: Iterable[Link], nodes: Sequence[str], view: ClusterView) -> tuple[Link, ...] | str:
     """Replace the roles in `cuts` with the nodes that hold them now.
 
     Args:

@@ -326,11 +326,11 @@ def measure_faults(history: History, windows: Sequence[FaultWindow]) -> list[dic
     earliest_ends_ns = np.minimum.accumulate(ends_ns[::-1])[::-1]
     sorted_ends_ns = np.sort(ends_ns)
 
-    def measure_s_to_success(moment_ns: int) -> float | None:
-        first_after = int(np.searchsorted(starts_ns, moment_ns))
+    def measure_s_to_success(time_ns: int) -> float | None:
+        first_after = int(np.searchsorted(starts_ns, time_ns))
         if first_after == len(starts_ns):
             return None
-        return _measure_busy_s(busy_periods, moment_ns, int(earliest_ends_ns[first_after]))
+        return _measure_busy_s(busy_periods, time_ns, int(earliest_ends_ns[first_after]))
 
     per_fault = []
     for window in windows:

@@ -19,7 +19,7 @@ from splitbrain.base.words import format_count
 from splitbrain.checkers import models
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.history import Header, History, Operations
-from splitbrain.history.functions import READING_STEPS, READS, WRITES, list_steps
+from splitbrain.history.functions import READING_MICRO_OPS, READS, WRITES, list_micro_ops
 from splitbrain.history.op import MISMATCH
 from splitbrain.history.operations import OK
 from splitbrain.history.responses import MALFORMED
@@ -30,12 +30,12 @@ _READING: Final = frozenset({*READS, "txn"})
 _WRITING: Final = frozenset({*WRITES, "txn"})
 ERRORS_QUOTED: Final = 3
 ERROR_LENGTH_MAX: Final = 100
-FIX_ERRORS: Final = "Remove the cause of the errors."
+FIX_ERRORS: Final = "If the errors are unexpected, fix the client or the setup."
 
 
 @dataclass
 class Activity:
-    """What the operations of a history tried and achieved.
+    """Counts of the attempted and successful operations of a history.
 
     Attributes:
         initial: The state of an object before its first operation.
@@ -98,9 +98,9 @@ class Activity:
     def _take(self, f: str, status: int, argument: Any, result: Any) -> None:
         """Note an operation that has ended as OK, FAIL or INFO."""
         if f == "txn":
-            step_functions = [step[0] for step in list_steps(argument)]
-            is_read = any(function in READING_STEPS for function in step_functions)
-            is_write = any(function not in READING_STEPS for function in step_functions)
+            step_functions = [step[0] for step in list_micro_ops(argument)]
+            is_read = any(function in READING_MICRO_OPS for function in step_functions)
+            is_write = any(function not in READING_MICRO_OPS for function in step_functions)
         else:
             is_read = f in READS
             is_write = f in WRITES
@@ -122,7 +122,7 @@ class Activity:
         """Whether a read returned anything but an empty or initial value."""
         values = [result]
         if f in ("txn", "poll"):
-            values = [step[-1] for step in list_steps(result)]
+            values = [step[-1] for step in list_micro_ops(result)]
         return any(value not in (None, self.initial, [], {}, "") for value in values)
 
     def find_gaps(self) -> Iterator[CoverageGap]:
@@ -148,7 +148,7 @@ def count_errors(history: History) -> Counter[str]:
     return Counter(str(error) for error in errors if error)
 
 
-def find_commonest(errors: Counter[str]) -> tuple[ErrorCount, ...]:
+def find_most_common(errors: Counter[str]) -> tuple[ErrorCount, ...]:
     """Find the ERRORS_QUOTED commonest errors. The mismatch of a compare-and-set is not counted."""
     shortened = Counter[str]()
     for error, count in errors.items():
@@ -184,7 +184,7 @@ class Coverage:
         activity = Activity.of(history)
         gaps = list(activity.find_gaps())
         if gaps:
-            errors = find_commonest(count_errors(history))
+            errors = find_most_common(count_errors(history))
             return Verdict(
                 checker=self.info.name,
                 answer="unknown",

@@ -32,8 +32,8 @@ from splitbrain.harness.health.exits import describe_exit_status
 from splitbrain.harness.health.recorded_run import (
     ADVICE_RERUN,
     FINAL_READ_FUNCTIONS,
-    HOPS,
-    PATIENCE_S,
+    NODE_SWITCHES,
+    OUTAGE_S_MAX,
     CoverageRequirement,
     Need,
     RecordedRun,
@@ -58,11 +58,11 @@ PLAIN_FUNCTIONS: Final = ("add", "append", "enqueue", "increment", "read", "writ
 """Operations that a healthy system has no reason to reject, unlike a compare-and-set or a transaction."""
 DOWN_SHARE_MAX: Final = 0.9
 """How much of the time before the final reads a cluster may be down, in outages of `OUTAGE_S` or more."""
-COMEBACKS_MIN: Final = 3
-"""It may be down for longer if it came back so often, and served `SUCCESSES_MIN` operations each time."""
+RECOVERIES_MIN: Final = 3
+"""It may be down for longer if it recovered this many times, and served `SUCCESSES_MIN` operations each time."""
 DOWN_LAST_SHARE_MAX: Final = 0.5
-"""The largest fraction of that time for an outage that lasts until the end and exceeds `PATIENCE_S`."""
-UNPROVEN_SHARE_MAX: Final = 0.1
+"""The largest fraction of that time for an outage that lasts until the end and exceeds `OUTAGE_S_MAX`."""
+UNVERIFIED_SHARE_MAX: Final = 0.1
 """The fraction of faults that may lack evidence: overlapping faults can hide each other's."""
 ADVICE_MILDER_FAULTS: Final = "Try a shorter --fault-duration, a longer --interval, or another --target."
 ADVICE_LONGER_FAULTS: Final = "Raise --fault-duration, and check that the servers use what the fault breaks."
@@ -95,10 +95,10 @@ def _need_enough_successes(run: RecordedRun) -> Iterator[CoverageGap]:
     if successes >= SUCCESSES_MIN:
         yield from _find_rare_successes(run)
         return
-    tried = int(np.count_nonzero(main & run.need_a_server))
+    tried = int(np.count_nonzero(main & run.server_operations))
     share = f"{successes} of {tried:,} operations" if successes < tried else format_count(successes, "operation")
     detail = f"Only {share} succeeded before the final reads; a run needs {SUCCESSES_MIN}."
-    if np.any(main & ~run.need_a_server):
+    if np.any(main & ~run.server_operations):
         detail += " Consumer operations are not counted."
     has_tried_enough = tried >= 2 * SUCCESSES_MIN
     advice = "Raise --time-limit or --rate." if run.plan.operations is None else "List more operations."
@@ -135,7 +135,7 @@ def _need_fitting_answers(run: RecordedRun) -> Iterator[CoverageGap]:
 
 
 def _need_service(run: RecordedRun) -> Iterator[CoverageGap]:
-    """A cluster that was down for most of the main phase had no chance to break a guarantee."""
+    """A cluster that was down for most of the main phase had no chance to violate a guarantee."""
     operations = run.operations
     main = (operations.invoke_ns >= 0) & ~run.final
     if not np.any(main) or not np.any(run.served):
@@ -159,19 +159,20 @@ def _need_service(run: RecordedRun) -> Iterator[CoverageGap]:
     down_s = float(outages_s[is_outage].sum())
     # Pause i ends with success i. So outages at 1 and 4 among 9 successes are followed by [3, 5] successes.
     successes_after_outages = np.diff(np.flatnonzero(is_outage), append=len(successes_ns))
-    comebacks = np.count_nonzero(successes_after_outages >= SUCCESSES_MIN)
+    recovery_count = np.count_nonzero(successes_after_outages >= SUCCESSES_MIN)
 
     of_the_phase = f"of the {length_s:.1f} s before the final reads"
     advice = ADVICE_MILDER_FAULTS if run.faults else FIX_ERRORS
     last_pause_s = pauses_s[-1]
-    # A crash at a file call strikes whether the cluster serves or not, so the cluster's time counts from the last one.
+    # A crash at a file system call fires whether the cluster serves or not, so the cluster's time counts from the last
+    # one.
     crashes_ns = [fault.start_ns for fault in run.faults if fault.crash_point]
-    left_alone_s = (end_ns - max(crashes_ns, default=begin_ns)) / 1e9
-    patience_s = max(PATIENCE_S, DOWN_LAST_SHARE_MAX * length_s)
+    fault_free_s = (end_ns - max(crashes_ns, default=begin_ns)) / 1e9
+    patience_s = max(OUTAGE_S_MAX, DOWN_LAST_SHARE_MAX * length_s)
     last_outage = f"No operation succeeded in the last {last_pause_s:.1f} {of_the_phase}."
-    if min(last_pause_s, left_alone_s) >= patience_s:
+    if min(last_pause_s, fault_free_s) >= patience_s:
         yield CoverageGap(last_outage, advice)
-    elif down_s > DOWN_SHARE_MAX * length_s and comebacks < COMEBACKS_MIN:
+    elif down_s > DOWN_SHARE_MAX * length_s and recovery_count < RECOVERIES_MIN:
         yield CoverageGap(f"The cluster was unavailable for {down_s:.1f} {of_the_phase}.", advice)
     elif last_pause_s >= patience_s:
         yield CoverageGap(last_outage, is_tolerated=True)
@@ -182,22 +183,22 @@ def _need_service(run: RecordedRun) -> Iterator[CoverageGap]:
 
 
 def _measure_idle_s(
-    invokes_ns: npt.NDArray[np.int64], responses_ns: npt.NDArray[np.int64], moments_ns: npt.NDArray[np.int64]
+    invokes_ns: npt.NDArray[np.int64], responses_ns: npt.NDArray[np.int64], times_ns: npt.NDArray[np.int64]
 ) -> npt.NDArray[np.float64]:
     """For each time, measure the seconds until a client next waits for the cluster; 0 if one does, or none will.
 
     Args:
         invokes_ns, responses_ns: Shape (operations,). The response is -1 if the operation never ended.
-        moments_ns: Shape (moments,), like the result.
+        times_ns: Shape (times,), like the result.
     """
     invokes_ns = np.sort(invokes_ns)
     responses_ns = np.sort(responses_ns[responses_ns >= 0])
-    begun_counts = np.searchsorted(invokes_ns, moments_ns, side="right")
-    ended_counts = np.searchsorted(responses_ns, moments_ns, side="right")
+    begun_counts = np.searchsorted(invokes_ns, times_ns, side="right")
+    ended_counts = np.searchsorted(responses_ns, times_ns, side="right")
     is_idle = (begun_counts == ended_counts) & (begun_counts < len(invokes_ns))
     next_invokes_ns = invokes_ns[begun_counts[is_idle]]
-    idle_s = np.zeros(len(moments_ns))
-    idle_s[is_idle] = (next_invokes_ns - moments_ns[is_idle]) / 1e9
+    idle_s = np.zeros(len(times_ns))
+    idle_s[is_idle] = (next_invokes_ns - times_ns[is_idle]) / 1e9
     return idle_s
 
 
@@ -211,7 +212,7 @@ def _find_outage_of_a_majority(run: RecordedRun, end_ns: int) -> Iterator[Covera
         stop_ns = min(fault.stop_ns or end_ns, end_ns)
         mild_ns += stop_ns - fault.start_ns
     mild_s = mild_ns / 1e9
-    if mild_s >= PATIENCE_S and not any(_has_served_during(fault, run) for fault in mild_faults):
+    if mild_s >= OUTAGE_S_MAX and not any(_has_served_during(fault, run) for fault in mild_faults):
         detail = f"No operation succeeded in {mild_s:.1f} s of faults that left a majority of the nodes alone."
         if run.shard_count or run.is_leaderless:  # it may need a node of every shard, or every node
             yield CoverageGap(detail, is_tolerated=True)
@@ -222,9 +223,9 @@ def _find_outage_of_a_majority(run: RecordedRun, end_ns: int) -> Iterator[Covera
 def _spares_a_majority(fault: FaultWindow, run: RecordedRun) -> bool:
     """Whether a connected majority was unaffected by this fault and by all concurrent ones."""
     simultaneous = [other for other in run.faults if other.overlaps(fault.start_index, get_stop_index(fault))]
-    hit_nodes = {node for other in simultaneous for node in other.nodes}
+    affected_nodes = {node for other in simultaneous for node in other.nodes}
     has_many_sides = any(len(other.sides) > 2 for other in simultaneous)
-    return 2 * len(hit_nodes) < run.plan.nodes and not has_many_sides
+    return 2 * len(affected_nodes) < run.plan.nodes and not has_many_sides
 
 
 def _has_served_during(fault: FaultWindow, run: RecordedRun) -> bool:
@@ -251,7 +252,7 @@ def _find_ineffective_kinds(run: RecordedRun, kinds: Sequence[str]) -> Iterator[
             errors = [op.error for op in run.history.fault_events if op.f == f"start-{kind}" and op.error]
             why = f" ({errors[-1]})" if errors else ""
             yield CoverageGap(f"No {noun} was injected{why}.", "Raise --time-limit, or try another --target.")
-        elif all(fault.hit_nothing for fault in same_kind):
+        elif all(fault.had_no_live_target for fault in same_kind):
             yield CoverageGap(f"Every {noun} targeted a server that had already exited.", "Try another --target.")
         elif missed and not any(fault.reached for fault in same_kind):
             measured = "".join(missed[-1].evidence[-1:])
@@ -259,11 +260,11 @@ def _find_ineffective_kinds(run: RecordedRun, kinds: Sequence[str]) -> Iterator[
 
 
 def _may_leave_out_kinds(run: RecordedRun) -> bool:
-    """Scenarios sample their faults at random, and a file call may never come. One fault that took effect is enough."""
+    """Scenarios are sampled, and a crash point may never be reached. One fault that took effect is enough."""
     plan = run.plan
     faults = plan.faults or ()
     has_scenarios = bool(plan.scenarios) or any(fault.scenario for fault in faults)
-    has_only_crash_points = bool(faults) and all(fault.after and fault.after.is_file_call for fault in faults)
+    has_only_crash_points = bool(faults) and all(fault.after and fault.after.is_file_syscall for fault in faults)
     return (has_scenarios or has_only_crash_points) and any(fault.had_effect for fault in run.faults)
 
 
@@ -278,7 +279,7 @@ def _need_every_kind_of_fault(run: RecordedRun) -> Iterator[CoverageGap]:
 
 def _need_proven_faults(run: RecordedRun) -> Iterator[CoverageGap]:
     """A few faults may lack evidence, if they were healed and another fault of their type has evidence."""
-    faults = [fault for fault in run.faults if not fault.hit_nothing]
+    faults = [fault for fault in run.faults if not fault.had_no_live_target]
     proven_kinds = {fault.kind for fault in faults if fault.injected_proven}
     # A kill is healed by starting the server, and a damaged server is right to reject that.
     healable = [fault for fault in faults if not fault.facts.crashes or run.may_stay_down.isdisjoint(fault.nodes)]
@@ -289,7 +290,7 @@ def _need_proven_faults(run: RecordedRun) -> Iterator[CoverageGap]:
     for (verb, event), unproven in unproven_by_event.items():
         if not unproven:
             continue
-        are_few = len(unproven) <= UNPROVEN_SHARE_MAX * len(faults)
+        are_few = len(unproven) <= UNVERIFIED_SHARE_MAX * len(faults)
         are_harmless = all(fault.kind in proven_kinds and fault.stop_index is not None for fault in unproven)
         if are_few and are_harmless:
             continue
@@ -362,18 +363,18 @@ def _describe_faults(run: RecordedRun) -> str:
     if effective < len(run.faults):
         faults = f"{effective:,} of {faults}"
     during = format_count(run.during_faults, "operation")
-    if _list_kinds_without_proof(run):
+    if _list_unverified_kinds(run):
         return f"{during} ran during {faults}."
     return f"{faults} took effect; {during} ran during faults."
 
 
-def _list_kinds_without_proof(run: RecordedRun) -> list[str]:
+def _list_unverified_kinds(run: RecordedRun) -> list[str]:
     values = [op.value for op in run.history.fault_events if isinstance(op.value, dict)]
     return sorted({str(value.get("kind")) for value in values if value.get(WITHOUT_PROOF)})
 
 
 def _note_faults_without_proof(run: RecordedRun) -> Iterator[CoverageGap]:
-    for kind in _list_kinds_without_proof(run):
+    for kind in _list_unverified_kinds(run):
         detail = f"The fault {kind} was not verified; only its command succeeded. Add a `prove` command."
         yield CoverageGap(detail, is_tolerated=True, caveat=f"the fault {kind} was not verified")
 
@@ -419,8 +420,8 @@ def _find_planned_faults_not_run(run: RecordedRun) -> Iterator[CoverageGap]:
     kinds = ", ".join(format_count(count, name_fault(kind, stored)) for kind, count in skipped.items())
     detail = f"{format_count(skipped.total(), 'planned fault')} did not run: {kinds}"
     if reasons:
-        [(commonest_reason, _)] = Counter(reasons).most_common(1)
-        detail += f" ({commonest_reason})"
+        [(most_common_reason, _)] = Counter(reasons).most_common(1)
+        detail += f" ({most_common_reason})"
     yield CoverageGap(f"{detail}.", is_tolerated=True)
 
 
@@ -430,7 +431,7 @@ def _find_planned_faults_not_run(run: RecordedRun) -> Iterator[CoverageGap]:
 def _need_several_nodes(run: RecordedRun) -> Iterator[CoverageGap]:
     """Nodes that replicate nothing would pass, if the clients heard from only one of them."""
     plan = run.plan
-    nodes = len(plan.called_nodes())
+    nodes = len(plan.client_facing_nodes())
     if nodes == 1 or len(run.answering) > 1 or not np.any(run.served):
         return
     if not run.answering:
@@ -453,7 +454,7 @@ def _need_several_nodes(run: RecordedRun) -> Iterator[CoverageGap]:
 
 
 def _describe_nodes(run: RecordedRun) -> str:
-    nodes = len(run.plan.called_nodes())
+    nodes = len(run.plan.client_facing_nodes())
     answering = run.answering
     if nodes == 1 or not answering:
         return ""
@@ -504,22 +505,22 @@ def _describe_leaders(run: RecordedRun) -> str:
 
 
 def _need_hops(run: RecordedRun) -> Iterator[CoverageGap]:
-    """Session guarantees are tested only by *hops*: reads that go to another node than the session used before."""
+    """Session guarantees are tested only by reads that go to a different node than the session used before."""
     checked = [name for name in OF_SESSIONS if name in run.checked]
     if not checked or TRANSACTIONS in run.checked or not np.any(run.served):  # "causal" is also an isolation level
         return
     caveat = "no reads from replicas were tested"
-    if len(run.plan.called_nodes()) == 1:
+    if len(run.plan.client_facing_nodes()) == 1:
         detail = "Clients use a single address, so no session was seen to move between replicas."
         yield CoverageGap(detail, is_tolerated=True, caveat=caveat if run.plan.check else "", guarantees=tuple(checked))
         return
-    # Any hop tests the other session guarantees.
-    untested = tuple(name for name in checked if not (run.hops[name] if name in HOPS else run.hops.total()))
+    # Any node switch tests the other session guarantees.
+    untested = tuple(name for name in checked if not (run.hops[name] if name in NODE_SWITCHES else run.hops.total()))
     if not untested:
         return
     detail = "No session moved to another replica before a read."
-    if run.hops.total():  # only one of HOPS is untested
-        detail = f"No session moved to another replica between a {HOPS[untested[0]]} and a read."
+    if run.hops.total():  # only one of NODE_SWITCHES is untested
+        detail = f"No session moved to another replica between a {NODE_SWITCHES[untested[0]]} and a read."
         caveat = f"{untested[0]} was not tested"
     checks_more = bool(run.checked - {*checked, "durability"})
     if checks_more or _reads_in_one_place(run):
@@ -531,7 +532,7 @@ def _need_hops(run: RecordedRun) -> Iterator[CoverageGap]:
 def _reads_in_one_place(run: RecordedRun) -> bool:
     """Whether the user's clients read a key from its leader or its shard, whichever node they are told to use.
 
-    Their sessions cannot hop, and neither can those of the application that they stand for.
+    Their sessions cannot switch nodes, and neither can those of the application that they stand for.
     """
     options = run.plan.options
     if not options.get("client"):
@@ -546,10 +547,10 @@ def _reads_in_one_place(run: RecordedRun) -> bool:
     return any(events[invoke].node not in (None, events[completion].node) for invoke, completion in pairs)
 
 
-def _describe_hops(guarantee: str, run: RecordedRun) -> str:
-    if guarantee not in run.checked or len(run.plan.called_nodes()) == 1 or not run.hops[guarantee]:
+def _describe_node_switches(guarantee: str, run: RecordedRun) -> str:
+    if guarantee not in run.checked or len(run.plan.client_facing_nodes()) == 1 or not run.hops[guarantee]:
         return ""
-    reads = f"Checked {format_count(run.hops[guarantee], 'read')} after a {HOPS[guarantee]}"
+    reads = f"Checked {format_count(run.hops[guarantee], 'read')} after a {NODE_SWITCHES[guarantee]}"
     if not run.answering or (run.servers is not None and run.servers.are_nodes_assumed):
         return f"{reads}. The client does not report whether another replica responded."
     return f"{reads} on another node."
@@ -647,7 +648,7 @@ REQUIREMENTS: Final[Mapping[str, CoverageRequirement]] = {
     "nodes": CoverageRequirement((_need_several_nodes,), _describe_nodes),
     "sessions": CoverageRequirement((_need_hops,)),
     **{
-        name: CoverageRequirement((), partial(_describe_hops, name)) for name in HOPS
+        name: CoverageRequirement((), partial(_describe_node_switches, name)) for name in NODE_SWITCHES
     },  # their gaps are those of "sessions"
     "recovery": RECOVERED,
     "replicas": CoverageRequirement((_need_equal_replicas,), _describe_audits),

@@ -14,7 +14,7 @@ from typing import Final
 from splitbrain.base.words import format_count
 from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.protocol import CheckerInfo
-from splitbrain.checkers.core.verdict_facts import with_facts
+from splitbrain.checkers.core.verdict_facts import with_checker_info
 from splitbrain.harness.health.exemptions import (
     GRACE_S,
     SERVER_EXIT,
@@ -101,7 +101,7 @@ def check_servers(
         summary=summary if nodes else "The cluster was not ready in time.",
         counts={"anomalies": len(anomalies)},
     )
-    return with_facts(with_anomalies(verdict, anomalies), INFO)
+    return with_checker_info(with_anomalies(verdict, anomalies), INFO)
 
 
 def find_damaged_nodes(servers: Servers | None, faults: Sequence[FaultWindow]) -> frozenset[str]:
@@ -129,9 +129,9 @@ def describe_exit(server_exit: ServerExit, crash: FaultWindow | None = None) -> 
         description += f" That start followed {describe_crash(crash, server_exit.node)}"
     last_lines = keep_tail(server_exit.last_lines)
     # If it failed immediately, most of the last lines are those of the process that crashed.
-    has_failed_at_once = crash is not None and server_exit.noticed_s - server_exit.started_s < GRACE_S
+    has_failed_immediately = crash is not None and server_exit.noticed_s - server_exit.started_s < GRACE_S
     is_traceback = "Traceback" in last_lines or 'File "' in last_lines
-    if server_exit.reason not in last_lines or (server_exit.reason and has_failed_at_once and not is_traceback):
+    if server_exit.reason not in last_lines or (server_exit.reason and has_failed_immediately and not is_traceback):
         return f"{description} Its log says: {server_exit.reason}"
     return f"{description} Last lines: {last_lines}"
 
@@ -157,7 +157,9 @@ def find_crash_before(
     if server_exit.was_stopping:
         return None
     crashes = [fault for fault in faults if fault.facts.crashes and server_exit.node in fault.nodes]
-    earlier = [fault for fault in crashes if fault.start_ns / 1e9 < server_exit.started_s and not fault.hit_nothing]
+    earlier = [
+        fault for fault in crashes if fault.start_ns / 1e9 < server_exit.started_s and not fault.had_no_live_target
+    ]
     if not earlier:
         return None
     crash = earlier[-1]

@@ -14,7 +14,7 @@ from typing import Final
 
 from splitbrain.base.words import format_count, join_words
 from splitbrain.checkers.core.protocol import CheckerInfo
-from splitbrain.checkers.core.verdict_facts import with_facts
+from splitbrain.checkers.core.verdict_facts import with_checker_info
 from splitbrain.history import History
 from splitbrain.history.faults import FaultWindow
 from splitbrain.history.final_responses import find_final_responses
@@ -47,10 +47,10 @@ INFO: Final = CheckerInfo(name="data", guarantees=("durability",), kinds=(LOST_D
 
 def check_data_exists(history: History, faults: Sequence[FaultWindow], node_count: int) -> Verdict | None:
     """Return a violation if the cluster says that what it has acknowledged does not exist; else None."""
-    answers = find_final_responses(history.events)
-    if answers.serving or any(fault.stop_ns is None for fault in faults):
+    responses = find_final_responses(history.events)
+    if responses.serving or any(fault.stop_ns is None for fault in faults):
         return None
-    last_rejections = {node: rejections[-1] for node, rejections in answers.rejections.items()}
+    last_rejections = {node: rejections[-1] for node, rejections in responses.rejections.items()}
     denials = {node: rejection for node, rejection in last_rejections.items() if DOES_NOT_EXIST.search(rejection.error)}
     if 2 * len(denials) <= node_count:
         return None
@@ -81,4 +81,4 @@ def check_data_exists(history: History, faults: Sequence[FaultWindow], node_coun
         # Without the data no read can be right, also where durability is not guaranteed by name.
         guarantees={"linearizability": "invalid", "durability": "invalid"},
     )
-    return with_facts(verdict, INFO)
+    return with_checker_info(verdict, INFO)

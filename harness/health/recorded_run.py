@@ -26,19 +26,19 @@ from splitbrain.history.final_responses import (
 from splitbrain.history.functions import CONSUMER_FUNCTIONS
 from splitbrain.history.op import FINAL_READS, Op
 from splitbrain.history.operations import NEVER, OK
-from splitbrain.history.profile import list_sightings, read_shard_leaders
+from splitbrain.history.profile import list_leader_observations, read_shard_leaders
 from splitbrain.history.responses import MALFORMED
 from splitbrain.history.servers import ProbeResult, ServerExit, Servers
 from splitbrain.history.upgrades import NodeUpgrade, find_upgrades
 from splitbrain.plan import Plan
 from splitbrain.verdicts.result import CoverageGap
 
-PATIENCE_S: Final = 10.0
+OUTAGE_S_MAX: Final = 10.0
 """How long an outage may last at the end of a run, or during faults that spare a majority."""
 FINAL_READ_FUNCTIONS: Final = ("read", "txn", "contains", "drain")
 """Operations that must succeed among the final reads. Others may be rejected, as when a queue is empty."""
 ADVICE_RERUN: Final = "Rerun the test and let it finish."
-HOPS: Final = {"read-your-writes": "write", "monotonic-reads": "read"}
+NODE_SWITCHES: Final = {"read-your-writes": "write", "monotonic-reads": "read"}
 """A read tests such a guarantee across replicas if it follows this operation of its session on another node."""
 UNKNOWN_NODE: Final = 0
 """The code in `Operations.node` of an operation whose client does not report which node responded."""
@@ -49,7 +49,7 @@ Rows = npt.NDArray[np.bool_]
 
 @dataclass(frozen=True)
 class RecordedRun:
-    """What was recorded for a run, and what was expected of it.
+    """A run's recorded data and its plan.
 
     Attributes:
         servers: The harness's observations of the servers; None if that is missing or damaged.
@@ -117,11 +117,11 @@ class RecordedRun:
         return self.operations.invoke > marker
 
     @cached_property
-    def final_answers(self) -> FinalResponses:
+    def final_read_results(self) -> FinalResponses:
         return find_final_responses(self.history.events)
 
     @cached_property
-    def need_a_server(self) -> Rows:
+    def server_operations(self) -> Rows:
         """The operations that cannot succeed without a server."""
         consumer_codes = [code for code, f in enumerate(self.operations.fs) if f in CONSUMER_FUNCTIONS]
         return ~np.isin(self.operations.f, consumer_codes)
@@ -129,7 +129,7 @@ class RecordedRun:
     @cached_property
     def served(self) -> Rows:
         """The operations that succeeded and needed a server."""
-        served: Rows = (self.operations.status == OK) & self.need_a_server
+        served: Rows = (self.operations.status == OK) & self.server_operations
         return served
 
     @cached_property
@@ -145,7 +145,7 @@ class RecordedRun:
 
     @cached_property
     def sightings(self) -> list[Op]:
-        return list_sightings(self.history.fault_events)
+        return list_leader_observations(self.history.fault_events)
 
     @cached_property
     def shard_count(self) -> int:
@@ -182,8 +182,8 @@ class RecordedRun:
 
     @cached_property
     def hops(self) -> Counter[str]:
-        """For each of `HOPS`, how many reads tested it. The final reads do not count: no replica lags by then."""
-        return _count_hops(self.operations, self.served & ~self.final)
+        """For each of `NODE_SWITCHES`, how many reads tested it. Final reads do not count: no replica lags then."""
+        return _count_node_switches(self.operations, self.served & ~self.final)
 
     def count_leaders(self, *sources: str) -> int:
         """Count the `LEADER_SEEN` events with one of these sources, which are keys of `profile.KNOWN_BY`."""
@@ -226,23 +226,23 @@ def get_stop_index(fault: FaultWindow) -> int:
     return NEVER if fault.stop_index is None else fault.stop_index
 
 
-def _count_hops(operations: Operations, selected: Rows) -> Counter[str]:
+def _count_node_switches(operations: Operations, selected: Rows) -> Counter[str]:
     hops = Counter[str]()
     last_write_node: dict[tuple[int, int], int] = {}  # by (session, key)
     last_read_node: dict[tuple[int, int], int] = {}
     columns = (operations.session, operations.key, operations.f, operations.node)
     for session, key, f, node in zip(*(column[selected].tolist() for column in columns), strict=True):
         if operations.fs[f] == "read":
-            hops["read-your-writes"] += _is_hop(last_write_node.get((session, key)), node)
-            hops["monotonic-reads"] += _is_hop(last_read_node.get((session, key)), node)
+            hops["read-your-writes"] += _is_node_switch(last_write_node.get((session, key)), node)
+            hops["monotonic-reads"] += _is_node_switch(last_read_node.get((session, key)), node)
             last_read_node[session, key] = node
         else:
             last_write_node[session, key] = node
     return hops
 
 
-def _is_hop(previous_node: int | None, node: int) -> bool:
-    """Where a system does not report which node responded, every read after an earlier operation counts as a hop."""
+def _is_node_switch(previous_node: int | None, node: int) -> bool:
+    """Where a system does not report which node responded, every read after an earlier operation counts as a switch."""
     if previous_node is None:
         return False
     return node != previous_node or node == UNKNOWN_NODE

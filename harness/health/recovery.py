@@ -1,6 +1,6 @@
 """Decides whether a cluster recovered, from what its probes recorded (`harness/runs/recovery.py`).
 
-One table, `_rule_on`, applies to every required probe that never passed:
+One table, `_classify_probe`, applies to every required probe that never passed:
 
     an exemption makes it expected                                     a note
     an exemption makes it unclear, or it was abandoned early           a gap: the run is untested
@@ -24,7 +24,7 @@ import numpy as np
 from splitbrain.base.words import join_words
 from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.protocol import CheckerInfo
-from splitbrain.checkers.core.verdict_facts import with_facts
+from splitbrain.checkers.core.verdict_facts import with_checker_info
 from splitbrain.harness.health.baseline import ACCESSES
 from splitbrain.harness.health.exemptions import SERVER_NOT_BACK, Exemption, find_exit_exemption, find_probe_exemption
 from splitbrain.harness.health.exits import (
@@ -44,7 +44,7 @@ from splitbrain.harness.health.recovery_times import describe_longest, measure_a
 from splitbrain.history.exit_reasons import make_signature
 from splitbrain.history.final_responses import (
     HARMLESS_READS,
-    find_lapsed,
+    find_no_longer_serving,
     find_unproven,
 )
 from splitbrain.history.op import FINAL_READS
@@ -76,13 +76,13 @@ NO_RECOVERY: Final = AnomalyKind(
 )
 CHECKER: Final = CheckerInfo(name="recovery", guarantees=(LIVENESS,), kinds=(NOT_BACK, NO_RECOVERY, TOO_SLOW))
 
-Ruling = Literal["note", "anomaly", "gap"]
+ProbeStatus = Literal["note", "anomaly", "gap"]
 
 
 # ── the table ─────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _rule_on(result: ProbeResult, run: RecordedRun) -> Ruling:
+def _classify_probe(result: ProbeResult, run: RecordedRun) -> ProbeStatus:
     assert run.servers is not None
     if exemption := _find_exemption(result.probe, result.node, run):
         return "note" if exemption.effect == "expected" else "gap"
@@ -106,11 +106,11 @@ def _find_exemption(probe: str, node: str, run: RecordedRun) -> Exemption | None
     return find_probe_exemption(probe, node, run.plan.node_names(), run.faults, run.exits)
 
 
-def _select(run: RecordedRun, *rulings: Ruling) -> list[ProbeResult]:
+def _select(run: RecordedRun, *rulings: ProbeStatus) -> list[ProbeResult]:
     """Select failed probes by their ruling. A node whose crash is a violation is not reported a second time."""
     crashed = _find_crashed(run)
     failed = [result for result in run.probes if result.is_required and not result.has_passed]
-    return [result for result in failed if result.node not in crashed and _rule_on(result, run) in rulings]
+    return [result for result in failed if result.node not in crashed and _classify_probe(result, run) in rulings]
 
 
 def _find_crashed(run: RecordedRun) -> set[str]:
@@ -125,7 +125,7 @@ def _is_absence(result: ProbeResult, run: RecordedRun) -> bool:
         return True
     failed = {other.node for other in run.probes if other.probe == "reads" and not other.has_passed}
     passed = {other.node for other in run.probes if other.probe == "reads" and other.has_passed}
-    return result.probe == "reads" and bool({*passed, *run.final_answers.serving} - failed)
+    return result.probe == "reads" and bool({*passed, *run.final_read_results.serving} - failed)
 
 
 # ── anomalies ─────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -148,7 +148,7 @@ def check_recovery(run: RecordedRun) -> Verdict | None:
     nodes = sorted({anomaly.key for anomaly in anomalies if anomaly.key})
     summary = f"{join_words(nodes) if nodes else 'The cluster'} did not recover in time."
     verdict = Verdict(checker=CHECKER.name, answer="invalid", summary=summary, counts={"anomalies": len(anomalies)})
-    return with_facts(with_anomalies(verdict, anomalies), CHECKER)
+    return with_checker_info(with_anomalies(verdict, anomalies), CHECKER)
 
 
 def _find_late_recoveries(run: RecordedRun, limit: Limit) -> Iterator[Anomaly]:
@@ -185,7 +185,9 @@ def _report_absence(result: ProbeResult, run: RecordedRun) -> Anomaly:
         signature = make_signature(exits[-1].reason)
     else:
         sentence = _describe_failure(result)
-        crashes = [each for each in run.faults if each.facts.crashes and node in each.nodes and not each.hit_nothing]
+        crashes = [
+            each for each in run.faults if each.facts.crashes and node in each.nodes and not each.had_no_live_target
+        ]
         if crashes:
             sentence += f" Its last crash was {describe_crash(crashes[-1], node)}"
         if result.last_lines:
@@ -242,7 +244,7 @@ def _list_expected_failures(run: RecordedRun) -> Iterator[CoverageGap]:
 def list_late_readers(run: RecordedRun) -> list[str]:
     """List the nodes that served none of the final reads, but passed the probe of reads afterwards."""
     passed = [result.node for result in run.probes if result.probe == "reads" and result.has_passed]
-    answers = run.final_answers
+    answers = run.final_read_results
     return [node for node in answers.rejections if node in passed or (CLUSTER in passed and not answers.serving)]
 
 
@@ -250,13 +252,15 @@ def _need_responsive_nodes(run: RecordedRun) -> Iterator[CoverageGap]:
     """This also covers the nodes that no probe has queried, such as followers that serve no reads."""
     late = list_late_readers(run)
     settled = {*late, *run.may_stay_down, *(result.node for result in run.probes if not result.has_passed)}
-    silent = [node for node in _find_silent_nodes(run) if node not in settled]
+    silent = [node for node in _find_unreachable_nodes(run) if node not in settled]
     lapsed = []
-    if run.final_answers.serving:
-        lapsed = [node for node in find_lapsed(run.history.events, run.final_answers) if node not in settled]
+    if run.final_read_results.serving:
+        lapsed = [
+            node for node in find_no_longer_serving(run.history.events, run.final_read_results) if node not in settled
+        ]
     unproven = []
     if run.faults:
-        unproven = [node for node in find_unproven(run.history.events, run.final_answers) if node not in settled]
+        unproven = [node for node in find_unproven(run.history.events, run.final_read_results) if node not in settled]
 
     if silent:
         yield CoverageGap(
@@ -288,7 +292,7 @@ def _note_recovery_after_workload(run: RecordedRun) -> Iterator[CoverageGap]:
 
 
 def _note_untested_limit(run: RecordedRun) -> Iterator[CoverageGap]:
-    """A declared limit can expire while clients wait for lost requests, or after the main phase, when nobody writes."""
+    """A declared limit can expire while clients wait for lost requests, or after the main phase, when writes stop."""
     if run.servers is None or run.servers.recovery.kind != "set" or not run.faults:
         return
     limit_s = run.servers.recovery.seconds
@@ -347,7 +351,7 @@ def _need_final_reads(run: RecordedRun) -> Iterator[CoverageGap]:
         yield CoverageGap(f"{failed_count:,} of {len(tried):,} final reads never succeeded.", ADVICE_LOOK_OR_WAIT)
 
 
-def _find_silent_nodes(run: RecordedRun) -> list[str]:
+def _find_unreachable_nodes(run: RecordedRun) -> list[str]:
     """Find the nodes that received several of the final reads, and let every request time out."""
     operations = run.operations
     events = run.history.events
@@ -359,8 +363,8 @@ def _find_silent_nodes(run: RecordedRun) -> list[str]:
         if node is None:
             continue
         # A read that timed out may be reported as `fail` or as `info`. A poll may fail because nothing happened.
-        may_be_unanswered = operations.status[row] == INFO or operations.fs[operations.f[row]] in HARMLESS_READS
-        if may_be_unanswered and TIMEOUT.search(error):
+        may_be_indeterminate = operations.status[row] == INFO or operations.fs[operations.f[row]] in HARMLESS_READS
+        if may_be_indeterminate and TIMEOUT.search(error):
             timeouts[node] += 1
         else:
             responsive.add(node)
@@ -371,7 +375,7 @@ def _describe_recovery(run: RecordedRun) -> str:
     if _find_crashed(run) or check_recovery(run) is not None:
         return ""
     sentence = "The cluster was healthy at the end."
-    if rejecting := run.final_answers.rejections:
+    if rejecting := run.final_read_results.rejections:
         sentence = f"The cluster served at the end, but not at {', '.join(rejecting)}."
     elif run.faults and not _has_passed("writes", run):
         sentence = "The cluster served at the end; the recovery of writes was not tested."

@@ -30,7 +30,7 @@ UNOBSERVED_S_MAX: Final = 1.0
 
 
 class _Measurement(NamedTuple):
-    """What the history shows of one recovery. The fields are those of a `FaultRecovery`."""
+    """One recovery, as measured from the history. The fields are those of a `FaultRecovery`."""
 
     seconds: float
     was_seen: bool
@@ -144,7 +144,7 @@ def _prove_degraded_s(series: Sequence[Series], healed_s: float, until_s: float,
     attempts = [attempt for window in windows for attempt in window]
     serving = {attempt.node for attempt in attempts if attempt.is_served}
     asked = {attempt.node for attempt in attempts}
-    may_miss_leader = plan is not None and None not in asked and not asked.issuperset(plan.called_nodes())
+    may_miss_leader = plan is not None and None not in asked and not asked.issuperset(plan.client_facing_nodes())
     if not serving and may_miss_leader and not find_serving_nodes(series):
         return 0.0
 

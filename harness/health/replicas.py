@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from splitbrain.base.words import format_count, join_words
 from splitbrain.checkers.core.examples import EXAMPLES_MAX
 from splitbrain.checkers.core.protocol import CheckerInfo
-from splitbrain.checkers.core.verdict_facts import with_facts
+from splitbrain.checkers.core.verdict_facts import with_checker_info
 from splitbrain.harness.health.exemptions import may_stay_down, to_ns
 from splitbrain.history import History
 from splitbrain.history.audits import Audit, Difference
@@ -186,7 +186,7 @@ def _report_divergence(audit: Audit, final: Audit | None, history: str) -> Verdi
 def _build_verdict(audit: Audit, summary: str, anomalies: Sequence[Anomaly], counts: dict[str, int]) -> Verdict:
     proven = tuple(replace(anomaly, proven_ns=to_ns(audit.ended_s)) for anomaly in anomalies)
     verdict = Verdict(checker=INFO.name, answer="invalid", summary=summary, anomalies=proven, counts=counts)
-    return with_facts(verdict, INFO)
+    return with_checker_info(verdict, INFO)
 
 
 def _describe_lag(audit: Audit, node: str) -> str:

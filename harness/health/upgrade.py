@@ -20,7 +20,7 @@ from splitbrain.history.final_responses import (
 )
 from splitbrain.verdicts.result import CoverageGap
 
-SHUT_OUT_MIN: Final = 5
+VERSION_FAILURES_MIN: Final = 5
 """How many operations must fail at the nodes of one version before the versions count as incompatible."""
 
 
@@ -49,11 +49,11 @@ def _need_service_with_mixed_versions(run: RecordedRun) -> Iterator[CoverageGap]
     mixed = (operations.invoke_ns > min(starts_ns)) & (operations.response_ns < max(starts_ns))
     if not np.any(run.served & mixed):
         yield CoverageGap("No operation succeeded while the nodes ran different versions.", "Raise --time-limit.")
-    elif _have_nodes_served_side_by_side(run, min(starts_ns)):
-        yield from _find_versions_apart(run)
+    elif _have_versions_served_concurrently(run, min(starts_ns)):
+        yield from _find_isolated_versions(run)
 
 
-def _have_nodes_served_side_by_side(run: RecordedRun, until_ns: int) -> bool:
+def _have_versions_served_concurrently(run: RecordedRun, until_ns: int) -> bool:
     """If only the leader responds, the responses cannot show whether the versions are compatible."""
     if run.only_leader_answers:
         return False
@@ -62,7 +62,7 @@ def _have_nodes_served_side_by_side(run: RecordedRun, until_ns: int) -> bool:
     return served_concurrently([op for op in successes if op.node])
 
 
-def _find_versions_apart(run: RecordedRun) -> Iterator[CoverageGap]:
+def _find_isolated_versions(run: RecordedRun) -> Iterator[CoverageGap]:
     """Versions that cannot talk to each other still serve, on the side that has the leader.
 
     So there must be one stage of the upgrade, between the starts of two nodes, in which both versions serve.
@@ -71,7 +71,7 @@ def _find_versions_apart(run: RecordedRun) -> Iterator[CoverageGap]:
     starts = [(upgrade.started_ns, upgrade.node) for upgrade in run.upgrades.values() if upgrade.started_ns is not None]
     has_node = operations.node != UNKNOWN_NODE
     at_new_version = np.zeros(len(operations), dtype=bool)
-    shut_out_version = ""
+    failing_version = ""
     for (begin_ns, node), (end_ns, _) in pairwise(sorted(starts)):
         at_new_version |= run.select_node(node)
         in_stage = has_node & (operations.invoke_ns > begin_ns) & (operations.invoke_ns < end_ns)
@@ -82,14 +82,14 @@ def _find_versions_apart(run: RecordedRun) -> Iterator[CoverageGap]:
         if len(idle_versions) == 1:
             [version] = idle_versions
             rejection_count = np.count_nonzero(sent_to[version] & _select_undisturbed(run, node))
-            if rejection_count >= SHUT_OUT_MIN:
-                shut_out_version = version
+            if rejection_count >= VERSION_FAILURES_MIN:
+                failing_version = version
 
     detail = "The old and the new version never served requests together"
-    if shut_out_version:
+    if failing_version:
         advice = "Look at the logs: the versions may be incompatible."
         yield CoverageGap(
-            f"{detail}: without any fault, the nodes of the {shut_out_version} version served nothing.", advice
+            f"{detail}: without any fault, the nodes of the {failing_version} version served nothing.", advice
         )
     else:
         yield CoverageGap(f"{detail}.", is_tolerated=True, caveat="the versions were not seen to work together")
@@ -98,7 +98,7 @@ def _find_versions_apart(run: RecordedRun) -> Iterator[CoverageGap]:
 def _select_undisturbed(run: RecordedRun, node: str) -> Rows:
     """The operations that began outside all faults, after this node had come back and before the next one stopped."""
     invoke_ns = run.operations.invoke_ns
-    back_ns = run.upgrades[node].answered_ns
+    back_ns = run.upgrades[node].responded_ns
     if back_ns is None:
         return np.zeros(len(invoke_ns), dtype=bool)
     rows: Rows = invoke_ns > back_ns

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from splitbrain.guarantees.table import Break, GuaranteeTable, stale_reads
+from splitbrain.guarantees.table import AllowedViolation, GuaranteeTable, stale_reads
 from splitbrain.harness.clients.http import JsonStream, open_http, request_json
 from splitbrain.harness.products.faults import failover_fault, product_fault
 from splitbrain.harness.products.key_value import KeyValue, Pauses, Refused
@@ -19,7 +19,7 @@ from splitbrain.interfaces.upgrades import Upgrades
 
 __all__ = [
     "LARGE_VALUE",
-    "Break",
+    "AllowedViolation",
     "Condition",
     "Digest",
     "Elastic",

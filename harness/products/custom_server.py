@@ -47,24 +47,24 @@ HOST_AND_NUMBER: Final = re.compile(r"\{host\}(?::| +(?:-[pP] *|--port[ =])?)(\d
 """A port that a command gives as a number, as in `{host}:8008` or `-h {host} -p 26379`."""
 DEFAULT_PORT: Final = 7000
 PORT_MAX: Final = 65535
-LEADER_COMMAND_S: Final = 3.0
-STRAGGLER_S: Final = 0.5
+LEADER_COMMAND_TIMEOUT_S: Final = 3.0
+STRAGGLER_WAIT_S: Final = 0.5
 """Once most nodes have responded to the leader command, the others get this long. A paused node would take seconds."""
 NO_LEADER: Final = "none"
 """The leader command of a system without a leader."""
 ROLE: Final = re.compile(r"""\W*(?:(?:role|mode|state|(?:is.?)?leader)\W*[:=]\W*)?([a-z]+)\W*""", re.IGNORECASE)
 """Matches an output such as `yes`, `role:master` or `{"isLeader": true}`."""
-LEADING: Final = ("yes", "true", "t", "leader", "master", "primary")
-FOLLOWING: Final = ("no", "false", "f", "follower", "candidate", "replica", "slave", "secondary", "standby")
-READY_COMMAND_S: Final = 10.0
-INIT_COMMAND_S: Final = 30.0
+LEADER_WORDS: Final = ("yes", "true", "t", "leader", "master", "primary")
+FOLLOWER_WORDS: Final = ("no", "false", "f", "follower", "candidate", "replica", "slave", "secondary", "standby")
+READY_COMMAND_TIMEOUT_S: Final = 10.0
+INIT_COMMAND_TIMEOUT_S: Final = 30.0
 """A longer `--start-limit` extends these two."""
-FIRST_NODE_S: Final = 10.0
+FIRST_NODE_WAIT_S: Final = 10.0
 """How long the other nodes wait for a first node that starts differently, if that does not listen."""
 INIT_LINES: Final = 5
 """How many lines of a failed init command are quoted."""
 COMMAND_OPTIONS: Final = ("server", "upgrade_server", "init_command", "ready_command", "leader_command")
-CANNOT_RUN: Final = (126, 127)
+CANNOT_RUN_STATUSES: Final = (126, 127)
 """Exit statuses of a shell that cannot find or execute a program."""
 
 
@@ -89,18 +89,18 @@ def _fill_in_for(command: str, node: Node, members: Members) -> str:
     return fill_placeholders(insert_values(command), node, members.nodes)
 
 
-def read_answer(output: str, node: str, names: Mapping[str, Sequence[str]]) -> str | None:
+def parse_leader_output(output: str, node: str, names: Mapping[str, Sequence[str]]) -> str | None:
     """Return the leader that a leader command reports; "" for "this node is not the leader"; else None.
 
-    >>> read_answer("role:master", "n2", {}), read_answer("no", "n2", {}), read_answer("no leader", "n2", {})
-    ('n2', '', None)
+    >>> [parse_leader_output(output, "n2", {}) for output in ("role:master", "no", "no leader")]
+    ['n2', '', None]
     """
     role = ROLE.fullmatch(output)
     word = role[1].lower() if role else ""
     named_node = find_named_node(output, names)
-    if named_node is None and word in LEADING:
+    if named_node is None and word in LEADER_WORDS:
         return node
-    if named_node is None and word in FOLLOWING:
+    if named_node is None and word in FOLLOWER_WORDS:
         return ""
     return named_node
 
@@ -149,7 +149,7 @@ class CustomServer(System):
             "server_port",
             0,
             "port of each server (0: 7000, or on compose the lowest exposed port)",
-            most=PORT_MAX,
+            maximum=PORT_MAX,
         ),
         Option("init_command", "", "forms the cluster: runs once, when every port is open; placeholders as for n1"),
         Option("ready_command", "", "succeeds once a node is ready; empty: when its port is open"),
@@ -182,7 +182,7 @@ class CustomServer(System):
         needs_image = any(option.name == "image" for option in environment.options)
         if needs_image and not settings.get("image"):
             raise PlanError("Specify the image that your server runs in: --image IMAGE, such as python:3.12.")
-        ports = _number_ports(int(settings["server_port"]) or DEFAULT_PORT, settings)
+        ports = _assign_ports(int(settings["server_port"]) or DEFAULT_PORT, settings)
         for name in COMMAND_OPTIONS:
             reject_typos(format_flag(name), settings[name])
             reject_unknown_ports(format_flag(name), insert_values(settings[name]), ports)
@@ -193,9 +193,9 @@ class CustomServer(System):
         system._fault_commands = plan.list_fault_commands()
         local_commands = [settings[f"{name}_command"] for name in ("leader", "init", "ready")] + system._fault_commands
         system.extra_ports = [int(port) for port in HOST_AND_NUMBER.findall(" ".join(local_commands))]
-        system.has_shards = bool(settings["leader_command"])  # the responses will show
+        system.has_shards = bool(settings["leader_command"])  # the responses determine whether it does
         system.only_leader_answers = bool(settings["only_leader_answers"])
-        # Outside a container, a server that is not given our directory may have one of its own.
+        # Outside a container, a server that is not given our directory may use its own.
         system.may_hold_old_data = not needs_image and "{data}" not in insert_values(settings["server"])
         if not needs_image and not environment.is_remote:
             system._current_directory = str(Path.cwd())
@@ -260,11 +260,13 @@ class CustomServer(System):
     async def form(self, cluster: Members, options: Mapping[str, Any]) -> None:
         """Run the init command once, with the placeholders of the first node."""
         command = _fill_in_for(self.settings["init_command"], cluster.nodes[0], cluster)
-        succeeded, output = await _run("--init-command", command, self._extend(INIT_COMMAND_S), lines=INIT_LINES)
+        succeeded, output = await _run(
+            "--init-command", command, self._extend_timeout(INIT_COMMAND_TIMEOUT_S), lines=INIT_LINES
+        )
         if not succeeded:
             raise SetupError(f"--init-command failed: {output}")
 
-    def _extend(self, timeout_s: float) -> float:
+    def _extend_timeout(self, timeout_s: float) -> float:
         return max(timeout_s, self.lifecycle.start_s or 0.0)
 
     async def cluster_status(self, cluster: Cluster) -> ClusterStatus:
@@ -272,7 +274,7 @@ class CustomServer(System):
         if not self.settings["leader_command"]:
             return ClusterStatus(None, is_known=False)
         answers, _ = await self._query_leaders(cluster)
-        return ClusterStatus.from_answers(answers, len(cluster.nodes))
+        return ClusterStatus.from_reported_leaders(answers, len(cluster.nodes))
 
     async def _query_leaders(self, cluster: Cluster) -> tuple[dict[str, str], str]:
         """Run the leader command for each node, or once if it has no placeholders.
@@ -285,7 +287,7 @@ class CustomServer(System):
             return {node.name: node.name for node in members.nodes}, ""
         commands = {node.name: _fill_in_for(self.settings["leader_command"], node, members) for node in members.nodes}
         tasks = {
-            command: asyncio.create_task(_run("--leader-command", command, LEADER_COMMAND_S))
+            command: asyncio.create_task(_run("--leader-command", command, LEADER_COMMAND_TIMEOUT_S))
             for command in dict.fromkeys(commands.values())
         }
         names = _list_names(members, cluster.aliases)
@@ -294,15 +296,15 @@ class CustomServer(System):
         pending = set(tasks.values())
         try:
             while pending and not _has_majority(answers, len(commands)):
-                timeout_s = STRAGGLER_S if 2 * len(answers) > len(commands) else None
+                timeout_s = STRAGGLER_WAIT_S if 2 * len(answers) > len(commands) else None
                 done, pending = await asyncio.wait(pending, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
                 if not done:
                     break
                 for node in [node for node, command in commands.items() if tasks[command] in done]:
                     succeeded, output = tasks[commands[node]].result()
-                    answer = read_answer(output, node, names) if succeeded else None
-                    if answer is not None:
-                        answers[node] = answer
+                    leader = parse_leader_output(output, node, names) if succeeded else None
+                    if leader is not None:
+                        answers[node] = leader
         finally:
             for task in tasks.values():
                 task.cancel()
@@ -310,17 +312,17 @@ class CustomServer(System):
         return {node: answers[node] for node in commands if node in answers}, output
 
     async def find_version(self, cluster: Cluster, node: str) -> str | None:
-        """Commands report no version, so this says only whether the node is ready."""
+        """Commands report no version, so this reports only whether the node is ready."""
         return "" if await self.is_node_ready(cluster, node) else None
 
     async def is_node_ready(self, cluster: Cluster, node: str) -> bool:
         members = self.members_of(cluster)
-        return node in cluster.uncalled or not await self._why_not_ready(members[node], members)
+        return node in cluster.backend_nodes or not await self._why_not_ready(members[node], members)
 
-    async def find_missing(self, cluster: Cluster) -> str:
+    async def explain_not_ready(self, cluster: Cluster) -> str:
         """The cluster is ready once every node is, and the leader command, if there is one, names a leader."""
         members = self.members_of(cluster)
-        nodes = [members[name] for name in cluster.called]  # only these can tell if the services behind them are ready
+        nodes = [members[name] for name in cluster.client_facing_nodes]  # they reflect their backends' readiness
         reasons = await asyncio.gather(*(self._why_not_ready(node, members) for node in nodes))
         by_node = zip(nodes, reasons, strict=True)
         missing = "; ".join(f"{node.name}: {reason}" for node, reason in by_node if reason)
@@ -337,7 +339,7 @@ class CustomServer(System):
         """Explain why a node is not ready; "" if it is."""
         if self.settings["ready_command"]:
             command = _fill_in_for(self.settings["ready_command"], node, members)
-            timeout_s = READY_COMMAND_S if members.formed else self._extend(READY_COMMAND_S)
+            timeout_s = READY_COMMAND_TIMEOUT_S if members.formed else self._extend_timeout(READY_COMMAND_TIMEOUT_S)
             is_ready, output = await _run("--ready-command", command, timeout_s)
             return "" if is_ready else f"--ready-command failed: {output}"
         if await is_listening(node.host, node.ports["client"]):
@@ -345,17 +347,17 @@ class CustomServer(System):
         return f"nothing listens at {format_address(node.host, node.ports['client'])}"
 
 
-def _number_ports(client_port: int, settings: Mapping[str, Any]) -> dict[str, int]:
-    """Give the ports that the servers' commands name the numbers next to the clients' port."""
+def _assign_ports(client_port: int, settings: Mapping[str, Any]) -> dict[str, int]:
+    """Number the named ports of the server commands consecutively, starting at the client port."""
     names = list_port_names(insert_values(f"{settings['server']} {settings['upgrade_server']}"))
     step = 1 if client_port + len(names) <= PORT_MAX else -1
     return {name: client_port + step * offset for offset, name in enumerate(["client", *names])}
 
 
 async def _wait_until_listening(node: Node) -> None:
-    """Wait until one of a node's ports is open, or for `FIRST_NODE_S`."""
+    """Wait until one of a node's ports is open, or for `FIRST_NODE_WAIT_S`."""
     with suppress(TimeoutError):
-        async with asyncio.timeout(FIRST_NODE_S):
+        async with asyncio.timeout(FIRST_NODE_WAIT_S):
             for port in cycle(node.ports.values()):
                 if await is_listening(node.host, port):
                     return
@@ -385,32 +387,32 @@ class _ShellResult(NamedTuple):
 
 
 async def _run(option: str, command: str, timeout_s: float, lines: int = 1) -> _ShellResult:
-    """Run a shell command. The result's output is its last `lines`, or else says how it failed."""
+    """Run a shell command. The result's output is its last `lines`, or else how it failed."""
     result = await _run_in_group(["sh", "-c", command], timeout_s)
     status = result.returncode
     output = result.stdout
     if status != 0:
         output = output.rstrip() + b"\n" + result.stderr
     last_lines = output.decode(errors="replace").strip().splitlines()[-lines:]
-    quote = " / ".join(last_lines)
-    if status in CANNOT_RUN:
-        raise SetupError(f"{option} cannot be run on this machine: {quote}.")
+    excerpt = " / ".join(last_lines)
+    if status in CANNOT_RUN_STATUSES:
+        raise SetupError(f"{option} cannot be run on this machine: {excerpt}.")
     if status < 0:  # it was killed
         problem = f"no answer within {timeout_s:g} s"
-        if quote:
-            problem += f": {quote}"
+        if excerpt:
+            problem += f": {excerpt}"
         return _ShellResult(succeeded=False, output=problem)
-    return _ShellResult(succeeded=status == 0, output=quote or f"no output, exit status {status}")
+    return _ShellResult(succeeded=status == 0, output=excerpt or f"no output, exit status {status}")
 
 
-async def _run_in_group(words: Sequence[str], timeout_s: float) -> subprocess.CompletedProcess[bytes]:
+async def _run_in_group(argv: Sequence[str], timeout_s: float) -> subprocess.CompletedProcess[bytes]:
     """Run a program in a process group that is killed after the timeout, on cancellation, or if this process dies."""
     try:
         process = subprocess.Popen(  # noqa: ASYNC220, S603 - starting takes no time; the command is the user's
-            words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, process_group=0
+            argv, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, process_group=0
         )
     except OSError as error:
-        raise InfrastructureError(f"the program {words[0]} cannot be started: {error.strerror}.") from error
+        raise InfrastructureError(f"the program {argv[0]} cannot be started: {error.strerror}.") from error
     watchdog = commands.start_watchdog('kill -s KILL -- "-$1"', str(process.pid))
     reading = asyncio.get_running_loop().run_in_executor(None, _read_and_close, process, timeout_s)
     try:
@@ -422,11 +424,11 @@ async def _run_in_group(words: Sequence[str], timeout_s: float) -> subprocess.Co
         process.wait()
         if isinstance(error, subprocess.TimeoutExpired):
             return subprocess.CompletedProcess(
-                words, returncode=-signal.SIGKILL, stdout=error.stdout or b"", stderr=error.stderr or b""
+                argv, returncode=-signal.SIGKILL, stdout=error.stdout or b"", stderr=error.stderr or b""
             )
         raise
     commands.cancel_watchdog(watchdog)
-    return subprocess.CompletedProcess(words, returncode=process.returncode, stdout=stdout, stderr=stderr)
+    return subprocess.CompletedProcess(argv, returncode=process.returncode, stdout=stdout, stderr=stderr)
 
 
 def _read_and_close(process: subprocess.Popen[bytes], timeout_s: float) -> tuple[bytes, bytes]:

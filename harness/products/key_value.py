@@ -1,13 +1,13 @@
 """Key-value stores: `get` and `put` suffice for the workloads register, append, set, session, counter and ids.
 
-    def connect(self, node, options, deadline_s):
+    def connect(self, node, options, timeout_s):
         return Store(...)       # get(key) → (text, version), put(key, text, version=None) → new version, close()
 
 `put` with a version writes only if the key still has it, and returns None otherwise. Compare-and-set, appends, adds and
 increments are built from these two. A store with `commit(versions, texts)`, which writes several keys if none of the
 given ones has changed, can also run the workload txn; the product then adds "txn" to its operations. Additional methods
-are optional: `get_latest`, which updates read from if `get` may be stale; `transact`, which runs the steps of a
-transaction; `increment(key, number)`, which returns the new number; `delete(key)`, which returns whether the key
+are optional: `get_latest`, which updates read from if `get` may be stale; `transact`, which runs the micro-operations
+of a transaction; `increment(key, number)`, which returns the new number; `delete(key)`, which returns whether the key
 existed, and for which the product adds "delete" to its operations; and the attribute `served_by`, if a node other than
 the contacted one executes an operation.
 
@@ -36,7 +36,7 @@ from splitbrain.interfaces.system import SLOW_REQUEST, System
 MARGIN_S: Final = 0.1
 """The client gives up this long before the interpreter does, so that it can still distinguish `fail` from `info`."""
 RECONNECT_PAUSE_S: Final = 0.05
-"""The least time between two attempts to connect to a node that is down. Each costs more than a request."""
+"""The minimum time between two attempts to connect to a node that is down. Each costs more than a request."""
 ERROR_MAX: Final = 200
 SLOW_EVERY: Final = 8
 """A client pauses at every nth opportunity."""
@@ -45,20 +45,20 @@ ALL_KEYS: Final = ("\0", "\U0010ffff")
 
 
 class Refused(Exception):  # noqa: N818 (it is a result, not a failure)
-    """Raised by a `Store` for a definite failure: the operation did not happen and never will. It ends `fail`."""
+    """Raised by a `Store` for a definite failure (`fail`): the operation did not happen and never will."""
 
 
 class Pauses:
     """Decides how long a client pauses between two steps of an operation, so that other clients can interleave."""
 
-    def __init__(self, options: Mapping[str, Any], deadline_s: float) -> None:
-        self._pause_s = min(options.get("slow_request_ms", 0) / 1000, deadline_s / 2)
-        self._chances = 0
+    def __init__(self, options: Mapping[str, Any], timeout_s: float) -> None:
+        self._pause_s = min(options.get("slow_request_ms", 0) / 1000, timeout_s / 2)
+        self._calls = 0
 
     def take_s(self) -> float:
         """Return the length of the next pause, in seconds. Most are 0."""
-        self._chances += 1
-        return self._pause_s if self._chances % SLOW_EVERY == 0 else 0.0
+        self._calls += 1
+        return self._pause_s if self._calls % SLOW_EVERY == 0 else 0.0
 
     def wait(self) -> None:
         """Block for the next pause."""
@@ -95,8 +95,8 @@ class KeyValue(System):
     compares_by_reading = True
     has_versions: bool = True
 
-    def connect(self, node: Any, options: Mapping[str, Any], deadline_s: float) -> Any:
-        """Connect to `node` with the run's `options`, and return a `Store`. Calls should end within `deadline_s`.
+    def connect(self, node: Any, options: Mapping[str, Any], timeout_s: float) -> Any:
+        """Connect to `node` with the run's `options`, and return a `Store`. Calls should end within `timeout_s`.
 
         This may be a coroutine or a plain function. If it raises, the operation that needed the connection fails.
         """
@@ -122,9 +122,9 @@ class KeyValueClient:
         self._members = members
         self._home = home
         self._options = options
-        self._deadline_s = float(options.get("deadline_s", 2.0)) - MARGIN_S
-        self._pauses = Pauses(options, self._deadline_s)
-        self._hops = bool(options.get("hops"))
+        self._timeout_s = float(options.get("deadline_s", 2.0)) - MARGIN_S
+        self._pauses = Pauses(options, self._timeout_s)
+        self._switches_nodes = bool(options.get("hops"))
         self._stores: dict[tuple[str, bool], Any] = {}  # by the arguments of `_connect`
         self._connect_after_s: dict[str, float] = {}  # by each node that was not reached, on the loop's clock
         self._threads = self._make_thread()
@@ -136,8 +136,8 @@ class KeyValueClient:
         store = None
         self._is_writing = False
         try:
-            async with asyncio.timeout(self._deadline_s):
-                store = await self._connect(node, chosen=op.node is not None and self._hops)
+            async with asyncio.timeout(self._timeout_s):
+                store = await self._connect(node, is_node_chosen=op.node is not None and self._switches_nodes)
                 perform = getattr(self, "_" + op.f.replace("-", "_"))
                 completion: Op = await perform(op, store)
             return msgspec.structs.replace(completion, node=getattr(store, "served_by", node))
@@ -169,8 +169,8 @@ class KeyValueClient:
 
     async def _delete(self, op: Op, store: Any) -> Op:
         self._is_writing = True
-        has_existed = await self._call(store.delete, str(op.key))
-        return op.ok(value=has_existed)
+        existed = await self._call(store.delete, str(op.key))
+        return op.ok(value=existed)
 
     async def _cas(self, op: Op, store: Store) -> Op:
         old, new = op.value
@@ -184,7 +184,7 @@ class KeyValueClient:
                 return op.ok(version=self._version(new_version))
 
     async def _append(self, op: Op, store: Store) -> Op:
-        _, version = await self._change(store, op.key, lambda elements: [*(elements or []), op.value])
+        _, version = await self._update(store, op.key, lambda elements: [*(elements or []), op.value])
         return op.ok(version=version)
 
     _add = _append
@@ -193,7 +193,7 @@ class KeyValueClient:
         def remove(elements: Any) -> list[Any]:
             return [element for element in elements or () if element != op.value]
 
-        _, version = await self._change(store, op.key, remove)
+        _, version = await self._update(store, op.key, remove)
         return op.ok(version=version)
 
     async def _contains(self, op: Op, store: Store) -> Op:
@@ -204,13 +204,15 @@ class KeyValueClient:
         if hasattr(store, "increment"):
             self._is_writing = True
             return op.ok(value=await self._call(store.increment, str(op.key), op.value))
-        number, _ = await self._change(store, op.key, lambda number: (number or 0) + op.value)
+        number, _ = await self._update(store, op.key, lambda number: (number or 0) + op.value)
         return op.ok(value=number)
 
     async def _transfer(self, op: Op, store: Any) -> Op:
         self._is_writing = True
-        has_moved = await self._call(store.transfer, str(op.key), op.value["from"], op.value["to"], op.value["amount"])
-        return op.ok() if has_moved else op.fail("insufficient")
+        was_transferred = await self._call(
+            store.transfer, str(op.key), op.value["from"], op.value["to"], op.value["amount"]
+        )
+        return op.ok() if was_transferred else op.fail("insufficient")
 
     async def _txn(self, op: Op, store: Any) -> Op:
         """Read every key, work on the copies, and commit if none of them has changed meanwhile."""
@@ -222,7 +224,7 @@ class KeyValueClient:
             # A deleted key leaves no version in its range, so the scanned rows are compared one by one as well.
             versions = {key: version for key, (_, version) in rows.items()}
             values = {key: _parse(text) for key, (text, _) in rows.items()}
-            steps, changed_keys = run_steps(op.value, values)
+            micro_ops, changed_keys = run_micro_ops(op.value, values)
             texts: dict[str, str | None] = {}
             for key in changed_keys:
                 is_deleted = values[key] is None and hasattr(store, "scan")
@@ -230,19 +232,19 @@ class KeyValueClient:
             await self._pause()
             self._is_writing = bool(texts)
             if await self._call(store.commit, versions, texts, *ranges) is not None:
-                return op.ok(value=steps)
+                return op.ok(value=micro_ops)
             self._is_writing = False
 
     # ── reading and writing ──────────────────────────────────────────────────────────────────────────────────────────
 
-    async def _load_rows(self, store: Any, steps: list[Any]) -> tuple[dict[str, Any], list[_ScannedRange]]:
-        """Read all that a transaction touches. Returns (text, version) by key, and the ranges that were scanned."""
+    async def _load_rows(self, store: Any, micro_ops: list[Any]) -> tuple[dict[str, Any], list[_ScannedRange]]:
+        """Read all keys of a transaction. Returns (text, version) by key, and the ranges that were scanned."""
         rows = {}
-        for f, key, _ in steps:
+        for f, key, _ in micro_ops:
             if f not in SCANS:
                 rows[str(key)] = await self._call(store.get, str(key))
         ranges = []
-        for f, query, _ in steps:
+        for f, query, _ in micro_ops:
             if f in SCANS:
                 first, last = query if f == "rr" else ALL_KEYS
                 scanned = await self._call(store.scan, first, last)
@@ -257,7 +259,7 @@ class KeyValueClient:
         text, version = await self._call(get_latest, str(key))
         return _parse(text), version
 
-    async def _change(self, store: Store, key: Any, change: Callable[[Any], Any]) -> tuple[Any, Version | None]:
+    async def _update(self, store: Store, key: Any, change: Callable[[Any], Any]) -> tuple[Any, Version | None]:
         """Read, apply `change`, and write back. Start over if another client wrote in between."""
         while True:
             old_value, version = await self._load_latest(store, key)
@@ -284,19 +286,19 @@ class KeyValueClient:
 
     # ── connections ──────────────────────────────────────────────────────────────────────────────────────────────────
 
-    async def _connect(self, node: str, *, chosen: bool) -> Any:
-        """Return a cached connection to a node. `chosen` tells the product that a session hops to this node."""
-        if (node, chosen) not in self._stores:
-            options = {**self._options, "node_chosen": chosen}
+    async def _connect(self, node: str, *, is_node_chosen: bool) -> Any:
+        """Return a cached connection to a node. `is_node_chosen` means that a session switches to this node."""
+        if (node, is_node_chosen) not in self._stores:
+            options = {**self._options, "node_chosen": is_node_chosen}
             connect = self._product.connect
             loop = asyncio.get_running_loop()
             if node in self._connect_after_s:
                 await asyncio.sleep(self._connect_after_s[node] - loop.time())
             self._connect_after_s[node] = loop.time() + RECONNECT_PAUSE_S
-            store = await self._call(connect, self._members[node], options, self._deadline_s)
+            store = await self._call(connect, self._members[node], options, self._timeout_s)
             del self._connect_after_s[node]
-            self._stores[node, chosen] = store
-        return self._stores[node, chosen]
+            self._stores[node, is_node_chosen] = store
+        return self._stores[node, is_node_chosen]
 
     async def _call(self, function: Any, *arguments: Any) -> Any:
         return await call(function, *arguments, threads=self._threads)
@@ -321,19 +323,19 @@ class KeyValueClient:
         threads.shutdown(wait=False)
 
 
-def run_steps(steps: list[Any], values: dict[str, Any]) -> tuple[list[Any], set[str]]:
-    """Run the steps of a transaction on copies of the values.
+def run_micro_ops(micro_ops: list[Any], values: dict[str, Any]) -> tuple[list[Any], set[str]]:
+    """Run the micro-operations of a transaction on copies of the values.
 
     Args:
-        steps: As [f, key, argument]: "r" reads, "rr" and "rp" scan, "append" appends, "w" writes.
+        micro_ops: As [f, key, argument]: "r" reads, "rr" and "rp" scan, "append" appends, "w" writes.
         values: By key; changed in place.
 
     Returns:
-        The steps with what the reads returned, and the keys that were written.
+        The micro-operations with their read results, and the keys that were written.
     """
     results = []
     changed = set()
-    for f, key, argument in steps:
+    for f, key, argument in micro_ops:
         name = str(key)
         if f in SCANS:
             results.append([f, key, select_rows((f, key), values)])
@@ -356,7 +358,7 @@ def _parse(text: str | None) -> Any:
 
 
 def parse_or_describe(text: str | None) -> Any:
-    """Parse the text that a read returned. A damaged one becomes a value that nobody wrote, which checkers report."""
+    """Parse a read's text. Corrupt text becomes a value that was never written, which checkers report."""
     try:
         return _parse(text)
     except ValueError:

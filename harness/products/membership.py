@@ -41,22 +41,22 @@ class Elastic(System):
 
     async def remove_node(self, cluster: Cluster, node: str) -> str | None:
         """Remove a member. Returns None, or the reason why it failed."""
-        return await self._ask_leader(cluster, self.remove_member, node)
+        return await self._call_leader(cluster, self.remove_member, node)
 
     async def add_node(self, cluster: Cluster, node: str) -> str | None:
         """Add a node as a new member, and wipe its data: the cluster would reject its old identity."""
-        rejection = await self._ask_leader(cluster, self.add_member, node)
+        rejection = await self._call_leader(cluster, self.add_member, node)
         if rejection is None:
             await self.members_of(cluster)[node].restart(wipe=True)
         return rejection
 
-    async def _ask_leader(self, cluster: Cluster, ask: Callable[[Node, Node], Any], node: str) -> str | None:
+    async def _call_leader(self, cluster: Cluster, request: Callable[[Node, Node], Any], node: str) -> str | None:
         leader = await self.leader(cluster)
         members = self.members_of(cluster)
         if leader is None:
             return "there is no leader"
         try:
-            await call(ask, members[leader], members[node])
+            await call(request, members[leader], members[node])
         except Exception as error:  # whatever a client library raises
             return f"{leader}: {type(error).__name__}: {error}"
         return None

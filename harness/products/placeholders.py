@@ -182,12 +182,12 @@ def reject_typos(flag: str, command: str) -> None:
             if word in _swap_neighbours(name):
                 raise PlanError(f"{flag}: {{{word}}} is not a placeholder. Did you mean {{{name}}}?")
     for word in _find_unquoted(command):
-        advice = "" if word in NAMES else _advise_on(word)
+        advice = "" if word in NAMES else _suggest_placeholder(word)
         if advice:
             raise PlanError(
                 f"{flag}: {{{word}}} is not a placeholder. {advice} To pass it literally, quote it: '{{{word}}}'."
             )
-    _reject_wrong_arguments(flag, QUOTED.sub(_blank_unless_filled, command))
+    _reject_wrong_arguments(flag, QUOTED.sub(_mask_quoted_text, command))
 
 
 def reject_unknown_ports(flag: str, command: str, known: Collection[str]) -> None:
@@ -235,8 +235,8 @@ def _reject_wrong_arguments(flag: str, unquoted: str) -> None:
             raise PlanError(f"{start} is not a placeholder. Did you mean {{{close[0]}:…}}?")
 
 
-def _blank_unless_filled(quoted: re.Match[str]) -> str:
-    """Replace quoted text. If it has a placeholder, one stays, because a list around it needs that."""
+def _mask_quoted_text(quoted: re.Match[str]) -> str:
+    """Mask quoted text. If it contains a placeholder, keep one, because an enclosing list needs it."""
     return "{host} " if any(_find_placeholders(quoted[0])) else " "
 
 
@@ -251,12 +251,12 @@ def _swap_neighbours(name: str) -> set[str]:
     return swapped - {name}
 
 
-def _advise_on(word: str) -> str:
+def _suggest_placeholder(word: str) -> str:
     """Suggest a replacement for a word such as "PORT", "port2" or "data_dir"; "" if it resembles no placeholder."""
     word = word.lower().replace("-", "_")
-    for meant, synonyms in SYNONYMS.items():
+    for intended, synonyms in SYNONYMS.items():
         if word in synonyms.split():
-            return f"Did you mean {meant}?"
+            return f"Did you mean {intended}?"
     if match := ANOTHER_PORT.fullmatch(word):
         name = match[2] or match[3] or "raft"
         return f"For another port, choose a name: {{port:{name}}} is this node's, and {{addresses:{name}}} lists all."

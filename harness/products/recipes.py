@@ -192,7 +192,7 @@ def _create_conda_environment(package: str, prefix: Path, architecture: str) -> 
 
 
 def _archive(package: str, prefix: Path, patterns: Sequence[str], target: Path) -> None:
-    """Write what matches the patterns below `prefix` to a tar, as root's and readable by all."""
+    """Write the matching files below `prefix` to a tar, owned by root and world-readable."""
 
     def as_root(member: tarfile.TarInfo) -> tarfile.TarInfo:
         member.uid = member.gid = 0

@@ -1,10 +1,10 @@
 """SQL databases: a product that implements `open` can run the key-value, transaction and bank workloads.
 
-    def open(self, node, options, deadline_s, writable):
+    def open(self, node, options, timeout_s, writable):
         return psycopg.connect(...)       # a DB-API connection in autocommit mode
 
-Every key is a row of one table: its value as JSON, and a number that grows with each write. What a server rejects
-before a commit was sent did not happen. An error of the commit itself is indeterminate, unless its SQLSTATE belongs to
+Every key is a row of one table: its value as JSON, and a number that grows with each write. An error before the commit
+was sent is a definite failure. An error of the commit itself is indeterminate, unless its SQLSTATE belongs to
 `Sql.rejections`.
 
     --read primary     reads go where writes go
@@ -52,8 +52,8 @@ UNKNOWN: Final = "40003"
 PREPARE_S: Final = 10.0
 READ_REPLICA_S: Final = 2.0
 LEVELS: Final = ("read-committed", "repeatable-read", "serializable")
-SQL_VARIES: Final = {"isolation": LEVELS[::-1], "read": ("auto", "replica")}
-"""What hunts try, the strongest guarantee first."""
+SQL_HUNT_OPTIONS: Final = {"isolation": LEVELS[::-1], "read": ("auto", "replica")}
+"""The option values that hunts try, the strongest guarantee first."""
 READ_OPTION: Final = Option(
     name="read",
     default="auto",
@@ -83,7 +83,7 @@ class Sql(KeyValue):
 
     operations = KeyValue.operations | {"txn", "transfer", "delete", LARGE_VALUE}
     options: tuple[Option, ...] = SQL_OPTIONS
-    varies: Mapping[str, Sequence[Setting]] = SQL_VARIES
+    hunt_options: Mapping[str, Sequence[Setting]] = SQL_HUNT_OPTIONS
     has_versions = False
     only_leader_answers = True
     reads_ranges = True
@@ -95,12 +95,12 @@ class Sql(KeyValue):
         " SET v = rtrim(splitbrain.v, ']') || ', ' || %s || ']', n = splitbrain.n + 1"
     )
 
-    def open(self, node: Node, options: Mapping[str, Any], deadline_s: float, writable: bool) -> Any:
+    def open(self, node: Node, options: Mapping[str, Any], timeout_s: float, writable: bool) -> Any:
         """Open a DB-API connection in autocommit mode.
 
         Args:
             node: The client's own node.
-            deadline_s: How long a call may take.
+            timeout_s: How long a call may take.
             writable: Connect to whichever node takes writes instead.
         """
         raise NotImplementedError
@@ -126,9 +126,9 @@ class Sql(KeyValue):
         with contextlib.closing(self.open(node, options, READ_REPLICA_S, writable=False)) as connection:
             return dict(connection.execute(statement, keys).fetchall())
 
-    def connect(self, node: Node, options: Mapping[str, Any], deadline_s: float) -> SqlStore:
+    def connect(self, node: Node, options: Mapping[str, Any], timeout_s: float) -> SqlStore:
         """Connections are opened when they are needed."""
-        return SqlStore(self, node, options, deadline_s)
+        return SqlStore(self, node, options, timeout_s)
 
 
 class SqlStore:
@@ -138,19 +138,19 @@ class SqlStore:
         served_by: The node that executed the last operation.
     """
 
-    def __init__(self, product: Sql, node: Node, options: Mapping[str, Any], deadline_s: float) -> None:
+    def __init__(self, product: Sql, node: Node, options: Mapping[str, Any], timeout_s: float) -> None:
         self._product = product
         self._node = node
         self._options = options
-        self._deadline_s = deadline_s
+        self._timeout_s = timeout_s
         self._connections: dict[bool, Any] = {}  # by whether they are writable
-        self._pauses = Pauses(options, deadline_s)
+        self._pauses = Pauses(options, timeout_s)
         self.served_by = node.name
         mode = options["read"]
         self._reads_replica = mode == "replica" or (mode == "auto" and bool(options.get("node_chosen")))
 
     def get(self, key: str) -> tuple[str | None, int]:
-        """Read where `--read` says."""
+        """Read from the node that `--read` selects."""
         return self._read(key, writable=not self._reads_replica)
 
     def get_latest(self, key: str) -> tuple[str | None, int]:
@@ -178,12 +178,12 @@ class SqlStore:
         """Delete the row, and return whether there was one."""
         return bool(self._execute(DELETE, (key,)).rowcount)
 
-    def transact(self, steps: Sequence[Any]) -> list[Any]:
-        """Run the steps as one transaction at the chosen isolation level. A read-only one follows `--read`."""
+    def transact(self, micro_ops: Sequence[Any]) -> list[Any]:
+        """Run one transaction at the chosen isolation level. A read-only one follows `--read`."""
         results = []
-        with self._transaction(is_read_only=not any(f in WRITES for f, _, _ in steps)) as connection:
-            for f, key, argument in steps:
-                results.append([f, key, self._run_step(connection, f, key, argument)])
+        with self._transaction(is_read_only=not any(f in WRITES for f, _, _ in micro_ops)) as connection:
+            for f, key, argument in micro_ops:
+                results.append([f, key, self._run_micro_op(connection, f, key, argument)])
                 self._pauses.wait()
         return results
 
@@ -202,11 +202,11 @@ class SqlStore:
             if balances[source] < 0:
                 return False
             for account in sorted(balances):  # in one order, so that two transfers do not deadlock
-                self._run_step(connection, "w", f"{bank}:{account}", balances[account])
+                self._run_micro_op(connection, "w", f"{bank}:{account}", balances[account])
         return True
 
     def _read_balance(self, connection: Any, bank: str, account: str) -> Any:
-        balance = self._run_step(connection, "r", f"{bank}:{account}", None)
+        balance = self._run_micro_op(connection, "r", f"{bank}:{account}", None)
         return OPENING_BALANCE if balance is None else balance
 
     @contextlib.contextmanager
@@ -234,8 +234,8 @@ class SqlStore:
                 connection.close()
         self._connections = {}
 
-    def _run_step(self, connection: Any, f: str, key: Any, argument: Any) -> Any:
-        """Run one step of a transaction, and return the value to record for it."""
+    def _run_micro_op(self, connection: Any, f: str, key: Any, argument: Any) -> Any:
+        """Run one micro-operation of a transaction, and return the value to record for it."""
         if f in SCANS:
             if f == "rr":  # the key is [first, last]
                 cursor = connection.execute(READ_RANGE, key)
@@ -295,7 +295,7 @@ class SqlStore:
     def _connect(self, *, writable: bool) -> Any:
         if writable not in self._connections:
             try:
-                opened = self._product.open(self._node, self._options, self._deadline_s, writable)
+                opened = self._product.open(self._node, self._options, self._timeout_s, writable)
             except Exception as error:  # nothing was sent
                 raise Refused(describe(error)) from error
             self._connections[writable] = opened

@@ -58,14 +58,14 @@ class WatchingClient(KeyValueClient):
             raise Refused(f"status {status}")
 
     async def _take_responses(self, op: Op) -> Op:
-        """Wait for a response, and return it with those that follow at once.
+        """Wait for a response, and return it with those that follow immediately.
 
         The completion names no node: a response may have waited here since before its node was killed.
         """
         responses: list[Any] = []
         try:
             while self._stream is not None and len(responses) < RESPONSES_MAX:
-                wait_s = NEXT_RESPONSE_S if responses else self._deadline_s / 2
+                wait_s = NEXT_RESPONSE_S if responses else self._timeout_s / 2
                 async with asyncio.timeout(wait_s):
                     line = await self._stream.read()
                 responses.append(self.parse_response(line))

@@ -14,7 +14,7 @@ import msgspec
 
 from splitbrain.archive.store import Run
 from splitbrain.base import system_files
-from splitbrain.base.deadline import TimeIsUp, deadline_after
+from splitbrain.base.deadline import DeadlineExceeded, deadline_after
 from splitbrain.base.errors import UsageError
 from splitbrain.history import History
 from splitbrain.plan.plan import build_plan
@@ -106,7 +106,7 @@ def build_counterexample_within(limit_s: float | None, result: Result, history: 
     try:
         with deadline_after(limit_s):
             return build_counterexample(result, _with_deviations(CounterexampleSources(history), result))
-    except TimeIsUp:
+    except DeadlineExceeded:
         return build_counterexample(result, CounterexampleSources())
 
 

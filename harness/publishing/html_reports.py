@@ -49,7 +49,7 @@ LEVELS_BUDGET_S: Final = 5.0
 def render_run_report(run: Run, result: Result, counterexample: Counterexample, stored: RunContents) -> bytes:
     """Render the HTML report of a stored run. `stored` has its history and logs, from `counterexamples.load_stored`."""
     # Logs and messages are shown around the decisive step of the counterexample.
-    decisive_ns = next((moment.time_ns for moment in counterexample.moments if moment.decisive), None) or 0
+    decisive_ns = next((step.time_ns for step in counterexample.moments if step.decisive), None) or 0
     shrunk = _parse_json_object(run.read_optional("shrunk.json"))
     wall_ns = None
     if stored.origin and not _is_simulated(result):
@@ -97,15 +97,17 @@ def write_history_report(
     """Write the HTML report of a history file.
 
     Args:
-        arguments: What follows `splitbrain check` to get this result again.
+        arguments: The arguments of `splitbrain check` that reproduce this result.
         history: None if it does not fit into memory.
 
     Raises:
         StoreError: The HTML report cannot be written.
     """
     commands = (("Check it again", plugin_files.add_to_command(f"splitbrain check {shlex.join(arguments)}")),)
-    trouble = "" if history else "The history does not fit into --memory, so there is nothing to draw."
-    content = Content(result, counterexample, history, trouble, levels=check_levels(result, history), commands=commands)
+    history_error = "" if history else "The history does not fit into --memory, so there is nothing to draw."
+    content = Content(
+        result, counterexample, history, history_error, levels=check_levels(result, history), commands=commands
+    )
     save_report(page, render_html(content).encode(errors="backslashreplace"))
 
 

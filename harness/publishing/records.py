@@ -191,8 +191,8 @@ def variant_of(plan: Plan) -> dict[str, Setting]:
     defaults = msgspec.structs.asdict(Plan())
     variant: dict[str, Setting] = {"system": short_name(plan.system)}
     for name, value in msgspec.structs.asdict(plan).items():
-        is_left_out = name in ("system", "workload", "on", "seed", *DISTINGUISHING_FIELDS)
-        if not is_left_out and isinstance(value, Setting) and value != defaults[name]:
+        is_omitted = name in ("system", "workload", "on", "seed", *DISTINGUISHING_FIELDS)
+        if not is_omitted and isinstance(value, Setting) and value != defaults[name]:
             variant[name] = value
     if plan.scenarios:
         variant["scenarios"] = ",".join(plan.scenarios)

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from splitbrain.archive.store import Run, create_run
-from splitbrain.base.deadline import TimeIsUp, deadline_after
+from splitbrain.base.deadline import DeadlineExceeded, deadline_after
 from splitbrain.base.errors import StoreError
 from splitbrain.harness.publishing import records
 from splitbrain.harness.publishing.counterexamples import (
@@ -169,7 +169,7 @@ def write_result(run: Run, result: Result, limit_s: float | None = None) -> tupl
     stored_result = without_certificates(result)
     try:
         counterexample = _write_files(run, result, stored_result, limit_s)
-    except TimeIsUp:
+    except DeadlineExceeded:
         sys.stderr.write(f"No time was left to write the reports; splitbrain show {run.path} --format files does it.\n")
         counterexample = build_counterexample_without_history(stored_result)
     return stored_result, counterexample

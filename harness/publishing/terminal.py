@@ -2,8 +2,8 @@
 
 - The live panel shows the phase, the events and the checkers' progress.
 - A thread feeds it the last log line of each node.
-- On a real cluster, single keys show the open operations, or end the main phase (`KEY_HELP`).
-- Ctrl-\\, or `kill -QUIT`, prints every open operation and where its client waits, like the thread dump of a Java
+- On a real cluster, single keys show the pending operations, or end the main phase (`KEY_HELP`).
+- Ctrl-\\, or `kill -QUIT`, prints every pending operation and where its client waits, like the thread dump of a Java
   program. The run continues.
 """
 
@@ -46,7 +46,7 @@ def observe_in_terminal(test: Test, directory: Path, *, quiet: bool) -> Iterator
 
     Args:
         directory: The run directory.
-        quiet: Whether to show nothing on standard error, unless Ctrl-\\ asks for the open operations.
+        quiet: Whether to show nothing on standard error, unless Ctrl-\\ asks for the pending operations.
     """
     with ExitStack() as cleanup:
         display = _Display(test, directory, cleanup, quiet=quiet)
@@ -75,7 +75,7 @@ class _Display(Observer):
         header = [f"reproduce  {plugin_files.add_to_command(command)}", f"directory  {self._directory}"]
         self.panel = LivePanel(self._plan, environment.now_ns, header=header, quiet=self._quiet)
         self._cleanup.enter_context(self.panel)
-        dump_on_quit = dumping_open_operations(self.panel.under_way, self._plan.concurrency, self.panel.say)
+        dump_on_quit = dumping_pending_operations(self.panel.pending_operations, self._plan.concurrency, self.panel.say)
         self._cleanup.enter_context(dump_on_quit)
         environment.report_progress = self.panel.news
 
@@ -187,17 +187,17 @@ def _handle_key(key: bytes) -> None:
             os.kill(os.getpid(), signal.SIGQUIT)
 
 
-# ── open operations ──────────────────────────────────────────────────────────────────────────────────────────────────
+# ── pending operations ────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 @contextmanager
-def dumping_open_operations(
+def dumping_pending_operations(
     list_open: Callable[[], Sequence[tuple[int | str, str]]], concurrency: int, say: PrintLine
 ) -> Iterator[None]:
-    """During the block, respond to SIGQUIT with a line for each open client operation.
+    """During the block, respond to SIGQUIT with a line for each pending client operation.
 
     Args:
-        list_open: Returns the open operations as (process, description).
+        list_open: Returns the pending operations as (process, description).
         concurrency: The number of workers. Process p runs on worker p modulo this.
     """
 

@@ -4,7 +4,7 @@
 
 `replicas.py` compares them. This module decides when, and how long a replica gets:
 
-    diverged     it shows later writes, but differs. It gets `CONFIRM_S`, or time for a repair if writes have no order
+    diverged     it shows later writes, but differs. It gets `CONFIRM_S`, or time for a repair if writes are unordered
     behind       as long as a recovery may take, counted from its last progress unless that limit is set
 
 The next scenario waits for an audit, but only `HOLD_S` for a replica that lags. The audit continues until a fault
@@ -67,8 +67,8 @@ HOLD_S: Final = 2.0
 CONFIRM_S: Final = 3.0
 UNSETTLED_S: Final = 10.0
 """How long the final audit continues if it cannot write a mark."""
-PATIENCE_FACTOR: Final = 2
-"""However a replica advances, the final audit ends after this many times its longest wait."""
+TIMEOUT_FACTOR: Final = 2
+"""Regardless of progress, the final audit ends after this many times its longest wait."""
 FIRST_POLL_S: Final = 0.05
 POLL_S_MAX: Final = 0.5
 SURVEY_DELAY_S: Final = 0.3
@@ -76,7 +76,7 @@ DIFFERENCES_MAX: Final = 1000
 
 
 @dataclass(frozen=True)
-class Patience:
+class AuditTimeouts:
     """How many seconds to wait for a replica that has diverged or is behind.
 
     Attributes:
@@ -88,7 +88,7 @@ class Patience:
     follows_progress: bool
 
     @classmethod
-    def of(cls, lifecycle: Lifecycle, *, applies_in_order: bool) -> Patience:
+    def of(cls, lifecycle: Lifecycle, *, applies_in_order: bool) -> AuditTimeouts:
         limit = lifecycle.recovery
         repair_s = limit.seconds if limit.kind == "set" else 2 * limit.seconds
         return cls(
@@ -100,7 +100,7 @@ class Patience:
     @property
     def total_s(self) -> float:
         """The longest that the final audit waits."""
-        return PATIENCE_FACTOR * max(self.diverged_s, self.behind_s)
+        return TIMEOUT_FACTOR * max(self.diverged_s, self.behind_s)
 
 
 @dataclass
@@ -109,7 +109,7 @@ class _Progress:
 
     Attributes:
         began_s, compared_s: When it began, and when it last compared; on the history's clock, as is `advanced_s`.
-        distance, advanced_s: The least distance of the replicas that are behind, and since when they have had it.
+        distance, advanced_s: The smallest lag of the replicas that are behind, and when it was first seen.
     """
 
     began_s: float
@@ -126,7 +126,7 @@ class Auditor:
 
     Args:
         options: The system's options.
-        key_prefix: What the clients put before each key.
+        key_prefix: The prefix of the clients' keys.
 
     Attributes:
         has_ended: Whether the final audit is over.
@@ -151,7 +151,7 @@ class Auditor:
         self._system = system
         self._cluster = cluster
         self._recorder = recorder
-        self._patience = Patience.of(system.lifecycle, applies_in_order=system.applies_in_order)
+        self._timeouts = AuditTimeouts.of(system.lifecycle, applies_in_order=system.applies_in_order)
         self._clients = clients
         self._fault_events: list[Op] = []
         self._diverged_s: dict[Hashable, float] = {}  # for how long each difference has been seen
@@ -206,7 +206,7 @@ class Auditor:
         else:
             self._note(self._final, await self._comparer.repeat())
 
-        audit = self._sum_up(self._final)
+        audit = self._summarize(self._final)
         self.has_ended = self._is_over(self._final)
         if self.has_ended:
             try:
@@ -232,11 +232,11 @@ class Auditor:
         digests = audit.differences[0].answers
         counts = Counter(digests.values())
         # The outlier becomes leader last, since the others might then take over its data.
-        commonest_first = sorted(audit.nodes, key=lambda node: -counts[digests.get(node)])
-        comparison = await self._build_comparer_of_leaders().begin(commonest_first, FINAL_READ_S)
+        most_common_first = sorted(audit.nodes, key=lambda node: -counts[digests.get(node)])
+        comparison = await self._build_comparer_of_leaders().begin(most_common_first, FINAL_READ_S)
         return replace(audit, differences=(*audit.differences, *_select_oldest(comparison.differences)))
 
-    def _find_last_hit(self) -> str | None:
+    def _find_last_target(self) -> str | None:
         return next((fault.nodes[0] for fault in reversed(self._list_faults()) if fault.nodes), None)
 
     # ── when to audit ────────────────────────────────────────────────────────────────────────────────────────────────
@@ -278,8 +278,8 @@ class Auditor:
                 self._auditing.result()
 
     async def _find_replicas(self) -> None:
-        """Learn which nodes respond with a copy of the data, before a fault can take it from them."""
-        while self._changes.example is None:  # noqa: ASYNC110 - the first write comes at once
+        """Find the nodes that hold a copy of the data, before a fault can destroy it."""
+        while self._changes.example is None:  # noqa: ASYNC110 - the first write comes immediately
             await asyncio.sleep(FIRST_POLL_S)
         await asyncio.sleep(SURVEY_DELAY_S)
         try:
@@ -307,8 +307,8 @@ class Auditor:
             return
         progress = self._begin(is_final=False)
         try:
-            if self._moves_leader and (hit := self._find_last_hit()):
-                await self._make_leader(hit)  # the workload's readers then read back what it has
+            if self._moves_leader and (target := self._find_last_target()):
+                await self._make_leader(target)  # the workload's readers then read back what it has
             await self._compare_first(progress)
             pause_s = FIRST_POLL_S
             while not self._is_over(progress):
@@ -319,13 +319,13 @@ class Auditor:
                 if self._now_s() >= progress.began_s + HOLD_S:
                     pause_s = min(2 * pause_s, POLL_S_MAX)
         finally:
-            self._record(self._sum_up(progress))
+            self._record(self._summarize(progress))
             await self._clients.close()
 
     async def _compare_first(self, progress: _Progress) -> None:
         """Compare everything. If a replica is silent, as just after its restart, start over for a while."""
-        last_hit = self._find_last_hit()
-        nodes = sorted(await self._list_members(), key=lambda node: node == last_hit)  # it may stay the leader
+        last_target = self._find_last_target()
+        nodes = sorted(await self._list_members(), key=lambda node: node == last_target)  # it may stay the leader
         read_s = self._read_share * (FINAL_READ_S if progress.is_final else READ_S)
         while True:
             comparison = await self._comparer.begin(nodes, read_s)
@@ -364,7 +364,7 @@ class Auditor:
             }
         if comparison.behind and (progress.distance is None or comparison.distance < progress.distance):
             progress.distance = comparison.distance
-            if self._patience.follows_progress:
+            if self._timeouts.follows_progress:
                 progress.advanced_s = now_s
         progress.compared_s = now_s
         progress.comparison = comparison
@@ -376,23 +376,23 @@ class Auditor:
         return self._now_s() >= progress.began_s + hold_s
 
     def _is_over(self, progress: _Progress) -> bool:
-        audit = self._sum_up(progress)
+        audit = self._summarize(progress)
         if audit.state == "agreed" or audit.is_overdue:
             return True
         if not progress.is_final:
             return False
         took_s = audit.ended_s - audit.began_s
         if audit.state == "diverged":
-            return took_s >= self._patience.total_s
+            return took_s >= self._timeouts.total_s
         # If the run has its finding, or the cluster is known to be unhealthy, waiting would show nothing new.
         is_pointless = self._has_finding() or find_unready(self._fault_events) is not None
         if audit.state == "unsettled" and progress.distance is None:
             return took_s >= UNSETTLED_S
         if is_pointless:
             return took_s >= CONFIRM_S
-        return took_s >= self._patience.total_s
+        return took_s >= self._timeouts.total_s
 
-    def _sum_up(self, progress: _Progress) -> Audit:
+    def _summarize(self, progress: _Progress) -> Audit:
         comparison = progress.comparison
         differences = comparison.differences
         state: AuditState = "unsettled" if differences else "agreed"
@@ -402,11 +402,11 @@ class Auditor:
             state = "diverged"
             differences = list(comparison.diverged.values())
             waited_s = max(self._diverged_s.values())
-            is_overdue = waited_s >= self._patience.diverged_s
+            is_overdue = waited_s >= self._timeouts.diverged_s
         elif differences and comparison.behind:
             state = "behind"
             waited_s = progress.compared_s - progress.advanced_s
-            is_overdue = progress.is_final and waited_s >= self._patience.behind_s
+            is_overdue = progress.is_final and waited_s >= self._timeouts.behind_s
         audit = Audit(
             began_s=round(progress.began_s, 3),
             ended_s=round(self._now_s(), 3),
@@ -431,13 +431,13 @@ class Auditor:
 
 def limit_final_audit_s(lifecycle: Lifecycle, nodes: int) -> float:
     """Return a time within which the final audit ends."""
-    patience = Patience.of(lifecycle, applies_in_order=False)
-    return max(patience.total_s, UNSETTLED_S) + 2 * FINAL_READ_S + nodes * LEAD_S
+    timeouts = AuditTimeouts.of(lifecycle, applies_in_order=False)
+    return max(timeouts.total_s, UNSETTLED_S) + 2 * FINAL_READ_S + nodes * LEAD_S
 
 
 def can_audit(plan: Plan, system: System, workload: Workload, *, is_real: bool) -> bool:
     """Whether a run has replicas that should agree, and a way to read them."""
-    if plan.nodes < 2 or plan.has_roles or not system.lifecycle.converges or not workload.is_audited:
+    if plan.nodes < 2 or plan.has_roles or not system.lifecycle.converges or not workload.compares_replicas:
         return False
     if system.can_read_replicas() or system.can_digest_replicas():
         return True

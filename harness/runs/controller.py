@@ -116,7 +116,7 @@ class Controller:
             finally:
                 await self.test.system.find_clients().close()
                 self._enter_phase("collect logs")
-                timeout_s = deadlines.DEADLINES_S["collect logs"]
+                timeout_s = deadlines.PHASE_TIMEOUTS_S["collect logs"]
                 if self.interrupts.is_abandoned:
                     timeout_s = deadlines.ABANDONED_LOGS_S
                 await collect_logs(self.test, cluster, self.directory, timeout_s)

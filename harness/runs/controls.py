@@ -33,7 +33,7 @@ class Controls:
         stop: Set when the main phase is to end early.
         stop_reason: Why a monitor has set it; "" if none has.
         listeners: Each is called with every event that is announced.
-        file_operations: The servers' file calls in the main phase, rarest first, if the plan traces files.
+        file_operations: The servers' file system calls in the main phase, rarest first, if the plan traces files.
     """
 
     test: Test

@@ -32,7 +32,7 @@ from typing import Final
 
 from splitbrain.base import clock, output
 from splitbrain.plan import Plan
-from splitbrain.workloads.convergence import find_patience_s
+from splitbrain.workloads.convergence import find_convergence_timeout_s
 
 SAFETY_FACTOR: Final = 4.0
 """A run may take this many times as long as expected."""
@@ -65,7 +65,9 @@ def choose_limit_s(plan: Plan, slowness: float = DEFAULT_SLOWNESS) -> float:
         slowness: The CPU time of a run on this machine, as a multiple of `estimate_cost_s`. A caller that has
             measured it gets a tighter limit.
     """
-    wait_s = float(plan.options.get("recovery_limit") or find_patience_s(plan))  # final reads may be repeated
+    wait_s = float(
+        plan.options.get("recovery_limit") or find_convergence_timeout_s(plan)
+    )  # final reads may be repeated
     return max(SHORTEST_LIMIT_S, SAFETY_FACTOR * slowness * estimate_cost_s(plan, wait_s))
 
 

@@ -7,7 +7,7 @@
 `declare_custom_faults` makes each a `FaultKind` that is found by its name, like any other. The commands are always
 those of the run's own plan.
 
-The healing command is written to the ledger before the fault is injected, and removed once it has succeeded and
+The healing command is written to the undo log before the fault is injected, and removed once it has succeeded and
 `prove` fails. So it runs however the run ends, or else in `splitbrain cleanup` or the next run.
 """
 
@@ -28,8 +28,8 @@ import msgspec
 
 from splitbrain.base import clock, commands, output, registry, shutdown
 from splitbrain.base.errors import InfrastructureError, PlanError, suggest_name
-from splitbrain.base.ledger import Change, LedgerEntry, fingerprint_variables
 from splitbrain.base.shell import KILL_SESSION, ShellCommand
+from splitbrain.base.undo_log import Change, UndoEntry, fingerprint_variables
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow
 from splitbrain.harness.faults.schedule.scenarios import SCENARIOS
 from splitbrain.harness.faults.targets import ClusterView, validate
@@ -43,7 +43,7 @@ from splitbrain.verdicts.fault_facts import Effect, Verbs
 
 NAME: Final = re.compile(r"[a-z][a-z0-9]*(-[a-z0-9]+)*")
 POLL_S: Final = 0.02
-PROOF_POLL_S: Final = 0.2
+VERIFY_POLL_S: Final = 0.2
 TIMEOUT_S_MAX: Final = 3600.0
 CANNOT_RUN: Final = (126, 127)
 """The exit statuses of a shell that cannot find or start a program."""
@@ -73,29 +73,31 @@ def declare_custom_faults(plan: Plan) -> None:
     Raises:
         PlanError: A name is malformed or taken, or an effect is unknown.
     """
-    for name, own in plan.list_custom_faults().items():
+    for name, custom in plan.list_custom_faults().items():
         if not NAME.fullmatch(name) or name == "none":
             raise PlanError(f"custom_faults: {name!r} cannot be the name of a fault. Write it like pod-kill.")
         if name in registry.names("faults") or name in SCENARIOS:
             raise PlanError(f"custom_faults: there is a fault {name!r} already. Choose another name.")
-        registry.declare("faults", name, _build_kind(name, own))
+        registry.declare("faults", name, _build_kind(name, custom))
 
 
-def _build_kind(name: str, own: CustomFault) -> FaultKind:
+def _build_kind(name: str, custom: CustomFault) -> FaultKind:
     effects: tuple[Effect, ...] = get_args(Effect)
-    effect = next((effect for effect in effects if effect == own.effect), None)
+    effect = next((effect for effect in effects if effect == custom.effect), None)
     if effect is None:
-        raise PlanError(f"custom_faults.{name}: there is no effect {own.effect!r}.{suggest_name(own.effect, effects)}")
+        raise PlanError(
+            f"custom_faults.{name}: there is no effect {custom.effect!r}.{suggest_name(custom.effect, effects)}"
+        )
     return FaultKind(
-        summary=own.summary or "a custom command from the plan",
+        summary=custom.summary or "a custom command from the plan",
         needs=frozenset(),
         make=CommandFault,
         holds=effect in ("kills", "pauses"),
         slot=f"own {name}",
-        target=own.target,
+        target=custom.target,
         is_own=True,
         records_changes=True,
-        timeout_s=own.timeout_s,
+        timeout_s=custom.timeout_s,
         effect=effect,
         damage="none" if effect in SPARES_SERVERS else "while recovering",
         verbs=VERBS.get(effect),
@@ -104,18 +106,18 @@ def _build_kind(name: str, own: CustomFault) -> FaultKind:
 
 def check_custom_faults(plan: Plan, system: System) -> None:
     """Raise `PlanError` if one of the faults that a plan declares cannot work."""
-    for name, own in plan.list_custom_faults().items():
+    for name, custom in plan.list_custom_faults().items():
         if environment_traits(plan.on).is_simulated:
             raise PlanError(f"The fault {name} runs commands, so it cannot run in the simulation: choose another --on.")
-        if not 0 < own.timeout_s <= TIMEOUT_S_MAX:
+        if not 0 < custom.timeout_s <= TIMEOUT_S_MAX:
             raise PlanError(f"custom_faults.{name}.timeout_s must be above 0 and at most {TIMEOUT_S_MAX:g}.")
-        if not own.inject.strip() or not own.heal.strip():
+        if not custom.inject.strip() or not custom.heal.strip():
             raise PlanError(
                 f'custom_faults.{name} needs `inject` and `heal`. If there is nothing to undo: heal = "true".'
             )
-        if own.target:
-            validate(own.target, plan.node_names())
-        for field, command in own.list_commands().items():
+        if custom.target:
+            validate(custom.target, plan.node_names())
+        for field, command in custom.list_commands().items():
             reject_typos(f"custom_faults.{name}.{field}", command)
             for port in list_port_names(command):
                 if port not in system.ports:
@@ -133,15 +135,15 @@ class CommandFault:
         self.view = ClusterView()
         self._context = context
         self._members = context.cluster.members
-        self._own = context.plan.list_custom_faults()[context.kind]
+        self._custom = context.plan.list_custom_faults()[context.kind]
         self._changes: list[Change] = []
 
     def choose_targets(self) -> Nodes:
         """Return the target nodes; none if the command is the same for all, and the plan specifies no target."""
         context = self._context
         nodes = context.cluster.nodes
-        names_no_node = len(nodes) > 1 and len(self._fill(self._own.inject, nodes)) == 1
-        if names_no_node and not self._own.target:
+        names_no_node = len(nodes) > 1 and len(self._fill(self._custom.inject, nodes)) == 1
+        if names_no_node and not self._custom.target:
             return ()
         target = "one" if context.target == "random" else context.target  # the cluster may not survive more
         targets = replace(context, target=target).choose_nodes(self.view)
@@ -153,15 +155,17 @@ class CommandFault:
         return free
 
     async def inject(self, nodes: Nodes) -> Evidence:
-        own = self._own
-        deadline_s = asyncio.get_running_loop().time() + own.timeout_s
+        custom = self._custom
+        deadline_s = asyncio.get_running_loop().time() + custom.timeout_s
         if failure := await self._record_and_inject(nodes, deadline_s):
             return Evidence(f"`inject` {failure}", proven=False)
-        if not own.prove:
+        if not custom.prove:
             text = "`inject` succeeded; the plan has no `prove`"
             return Evidence(text, proven=True, figures={WITHOUT_PROOF: True})
-        if failure := await _await_proofs(self._fill(own.prove, nodes), deadline_s, lambda status: status == 0):
-            return Evidence(f"`inject` succeeded, but after {own.timeout_s:g} s `prove` {failure}", proven=False)
+        if failure := await _await_verification(
+            self._fill(custom.prove, nodes), deadline_s, lambda status: status == 0
+        ):
+            return Evidence(f"`inject` succeeded, but after {custom.timeout_s:g} s `prove` {failure}", proven=False)
         return Evidence("`inject` and `prove` succeeded", proven=True)
 
     async def heal(self, nodes: Nodes) -> Evidence:
@@ -170,7 +174,7 @@ class CommandFault:
         The commands run on threads, so cancelling the run does not interrupt them.
         """
         await asyncio.gather(*(asyncio.to_thread(change.undo) for change in self._changes))
-        if not self._own.prove:
+        if not self._custom.prove:
             return Evidence("`heal` succeeded", proven=True)
         return Evidence("`heal` succeeded, and `prove` no longer does", proven=True)
 
@@ -181,17 +185,17 @@ class CommandFault:
         return list(dict.fromkeys(fill_placeholders(command, node, members.nodes) for node in chosen))
 
     async def _record_and_inject(self, nodes: Nodes, deadline_s: float) -> str:
-        """Run `inject`, and return as `_run_all` does. Until it ends, the ledger also has a second, delayed `heal`."""
-        ledger = self._context.cluster.ledger
-        assert ledger is not None
+        """Run `inject`, and return as `_run_all` does. Until it ends, the undo log has a second, delayed `heal`."""
+        undo_log = self._context.cluster.undo_log
+        assert undo_log is not None
         entries = list(self._build_entries(nodes))
-        delay = {"not_before": str(clock.utc_now().timestamp() + self._own.timeout_s + LATE_EFFECT_S)}
+        delay = {"not_before": str(clock.utc_now().timestamp() + self._custom.timeout_s + LATE_EFFECT_S)}
         name = f"{self._context.kind} (its interrupted `inject`)"
         delayed = [
-            ledger.add(msgspec.structs.replace(each, name=name, details=each.details | delay)) for each in entries
+            undo_log.add(msgspec.structs.replace(each, name=name, details=each.details | delay)) for each in entries
         ]
-        self._changes = [ledger.add(entry) for entry in entries]
-        injecting = asyncio.create_task(_run_all(self._fill(self._own.inject, nodes), deadline_s))
+        self._changes = [undo_log.add(entry) for entry in entries]
+        injecting = asyncio.create_task(_run_all(self._fill(self._custom.inject, nodes), deadline_s))
         try:
             return await asyncio.shield(injecting)
         finally:
@@ -203,23 +207,23 @@ class CommandFault:
                 injecting.cancel()
                 await asyncio.wait([injecting])
 
-    def _build_entries(self, nodes: Nodes) -> Iterator[LedgerEntry]:
-        """Yield one entry for each distinct healing command, with the proofs of the nodes that it heals."""
-        own = self._own
+    def _build_entries(self, nodes: Nodes) -> Iterator[UndoEntry]:
+        """Yield one entry for each distinct healing command, with the `prove` commands of the nodes that it heals."""
+        custom = self._custom
         directory = str(Path.cwd())
-        variables = fingerprint_variables(f"{own.heal}\n{own.prove}", TARGET_VARIABLES)
-        details = {"directory": directory, "timeout_s": str(own.timeout_s), "process": THIS_PROCESS}
-        for heal in self._fill(own.heal, nodes):
-            healed = [node for node in nodes if self._fill(own.heal, [node]) == [heal]]
-            proofs = self._fill(own.prove, healed) if own.prove else []
-            texts = {"heal": heal} | {f"prove {number}": proof for number, proof in enumerate(proofs)}
+        variables = fingerprint_variables(f"{custom.heal}\n{custom.prove}", TARGET_VARIABLES)
+        details = {"directory": directory, "timeout_s": str(custom.timeout_s), "process": THIS_PROCESS}
+        for heal in self._fill(custom.heal, nodes):
+            healed = [node for node in nodes if self._fill(custom.heal, [node]) == [heal]]
+            verify_commands = self._fill(custom.prove, healed) if custom.prove else []
+            texts = {"heal": heal} | {f"prove {number}": command for number, command in enumerate(verify_commands)}
             is_list = any(separator in heal for separator in (";", "\n", "||"))  # `&&` would guard only its first part
             remedy = f"cd {shlex.quote(directory)} && " + (f"({heal}\n)" if is_list else heal)
-            yield LedgerEntry("fault", self._context.kind, remedy, details, texts, variables)
+            yield UndoEntry("fault", self._context.kind, remedy, details, texts, variables)
 
 
-def heal_fault(entry: LedgerEntry) -> bool:
-    """The ledger's undo function for a fault: run its `heal`, and wait until its `prove` fails.
+def heal_fault(entry: UndoEntry) -> bool:
+    """The undo log's undo function for a fault: run its `heal`, and wait until its `prove` fails.
 
     Raises:
         InfrastructureError: The fault may still be in effect.
@@ -227,13 +231,13 @@ def heal_fault(entry: LedgerEntry) -> bool:
     is_second_heal = "not_before" in entry.details
     if is_second_heal:
         _wait_for_late_effect(float(entry.details["not_before"]))
-    is_own_run = entry.details["process"] == THIS_PROCESS
+    is_same_process = entry.details["process"] == THIS_PROCESS
     # In the run itself, a `prove` that cannot start is an error in the plan, which its report names. Elsewhere, it
     # shows that a tool is missing, which `heal` may need too.
-    in_effect = (0,) if is_own_run else (0, *CANNOT_RUN)
-    heal, *proofs = entry.commands.values()
+    in_effect = (0,) if is_same_process else (0, *CANNOT_RUN)
+    heal, *verify_commands = entry.commands.values()
     # Only the run itself knows the secrets that the commands may print.
-    shell = partial(ShellCommand, directory=entry.details["directory"], quotes_output=is_own_run)
+    shell = partial(ShellCommand, directory=entry.details["directory"], quotes_output=is_same_process)
     timeout_s = float(entry.details["timeout_s"])
 
     async def run_commands() -> None:
@@ -241,7 +245,9 @@ def heal_fault(entry: LedgerEntry) -> bool:
         status, description = await _run(shell(heal), deadline_s, dies_with_us=False)
         if status != 0:
             raise InfrastructureError(f"`heal` {description}.")
-        if failure := await _await_proofs(proofs, deadline_s, lambda status: status not in in_effect, shell):
+        if failure := await _await_verification(
+            verify_commands, deadline_s, lambda status: status not in in_effect, shell
+        ):
             raise InfrastructureError(f"`heal` succeeded, but after {timeout_s:g} s `prove` {failure}.")
 
     asyncio.run(run_commands())
@@ -264,7 +270,7 @@ async def _run_all(texts: list[str], deadline_s: float) -> str:
     return next((description for status, description in results if status != 0), "")
 
 
-async def _await_proofs(
+async def _await_verification(
     texts: list[str],
     deadline_s: float,
     is_expected: Callable[[int], bool],
@@ -281,10 +287,10 @@ async def _await_proofs(
                 return last_description or description
             if is_expected(status):
                 return ""
-            if status in CANNOT_RUN or loop.time() + PROOF_POLL_S >= deadline_s:
+            if status in CANNOT_RUN or loop.time() + VERIFY_POLL_S >= deadline_s:
                 return description
             last_description = description
-            await asyncio.sleep(PROOF_POLL_S)
+            await asyncio.sleep(VERIFY_POLL_S)
 
     failures = await asyncio.gather(*map(repeat, texts))
     return next(filter(None, failures), "")
@@ -301,6 +307,6 @@ async def _run(command: ShellCommand, deadline_s: float, *, dies_with_us: bool) 
         if dies_with_us:
             watchdog = commands.start_watchdog(KILL_SESSION, str(command.process.pid))
             stack.callback(commands.cancel_watchdog, watchdog)
-        while command.process.poll() is None and loop.time() < deadline_s:  # noqa: ASYNC110 - it is no task of ours
+        while command.process.poll() is None and loop.time() < deadline_s:  # noqa: ASYNC110 - a process cannot be awaited
             await asyncio.sleep(POLL_S)
         return command.process.returncode, command.describe()

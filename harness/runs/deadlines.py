@@ -12,7 +12,7 @@ from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.plan import Plan
 
-DEADLINES_S: Final = {
+PHASE_TIMEOUTS_S: Final = {
     "provision": 900.0,
     "heal": 90.0,
     "collect logs": 60.0,
@@ -38,7 +38,7 @@ def limit_main_phase_s(plan: Plan, lifecycle: Lifecycle) -> float:
 
 def limit_healing_s(plan: Plan) -> float:
     """Return the deadline for healing all faults."""
-    return DEADLINES_S["heal"] + _limit_slow_faults_s(plan)
+    return PHASE_TIMEOUTS_S["heal"] + _limit_slow_faults_s(plan)
 
 
 def limit_fault_s(plan: Plan, lifecycle: Lifecycle) -> float:

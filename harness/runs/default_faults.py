@@ -55,8 +55,8 @@ def drop_unrequested_kills(test: ResolvedTest, kinds: Collection[str], fields: C
     Outside scenarios they can target all nodes at once. They stay if the user's `fields` name faults or a target.
     """
     is_custom_server = test.plan.system == "custom" and bool(test.plan.options.get("server"))
-    is_asked = any(name in fields for name in ("nemesis", "target", "faults", "scenarios"))
-    if not is_custom_server or is_asked or may_kill_all(test):
+    is_requested = any(name in fields for name in ("nemesis", "target", "faults", "scenarios"))
+    if not is_custom_server or is_requested or may_kill_all(test):
         return tuple(kinds)
     return tuple(kind for kind in kinds if not find_fault(kind).facts.crashes)
 
@@ -65,7 +65,7 @@ def choose_other_kinds(test: ResolvedTest, fields: Collection[str], offered: Set
     """Return the fault types that replace the usual defaults; () if those stay, or the user's `fields` name any.
 
     Args:
-        offered: What the plan's environment lets faults do, as in `FaultKind.needs`.
+        offered: The fault capabilities of the plan's environment, as in `FaultKind.needs`.
     """
     if any(name in fields for name in ("nemesis", "faults", "scenarios")):
         return ()

@@ -1,6 +1,6 @@
 """A driver sends the operations and injects the faults of a run. The controller does everything else.
 
-`PlanDriver` follows the plan. The pytest fixture has a driver of its own, which follows the body of a test.
+`PlanDriver` follows the plan. The pytest fixture has its own driver, which follows the body of a test.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.harness.runs.run_clients import find_unsupported_operations
 from splitbrain.history.final_responses import any_final_read_succeeded
-from splitbrain.history.op import NEMESIS, READS_CUT, Op
+from splitbrain.history.op import FINAL_READS_TIMED_OUT, NEMESIS, Op
 from splitbrain.plan import Plan
-from splitbrain.workloads.convergence import find_patience_s
+from splitbrain.workloads.convergence import find_convergence_timeout_s
 
 FINAL_READS_S: Final = 60.0
 """No final read begins after this time. The run does not fail then, but unread writes stay unverified."""
@@ -62,7 +62,7 @@ class PlanDriver:
             reads = run.test.workload.final_reads(plan, events)
 
         time_is_up = asyncio.Event()
-        limit_s = FINAL_READS_S + find_patience_s(plan)
+        limit_s = FINAL_READS_S + find_convergence_timeout_s(plan)
         reason = f"they were stopped after {limit_s:g} s"
 
         def stop_if_dead() -> None:
@@ -79,7 +79,7 @@ class PlanDriver:
             for timer in timers:
                 timer.cancel()
         if time_is_up.is_set():
-            run.recorder.record(Op(process=NEMESIS, type="info", f=READS_CUT, value=reason))
+            run.recorder.record(Op(process=NEMESIS, type="info", f=FINAL_READS_TIMED_OUT, value=reason))
         self._final_index = final_index
 
     def describe(self, run: Controls) -> Plan | None:
@@ -88,7 +88,7 @@ class PlanDriver:
         return build_exact_plan(run.test.plan, run.script.faults, run.recorder.events, self._final_index)
 
 
-def clients_rush_at_faults(test: Test, script: FaultScript) -> bool:
+def clients_burst_at_faults(test: Test, script: FaultScript) -> bool:
     """Whether clients send a burst at each fault. A simulation needs none: its triggers can target a message."""
     return not test.environment.is_simulated and test.plan.operations is None and script.follows_system
 
@@ -117,7 +117,7 @@ def _build_client_generator(test: Test, script: FaultScript) -> Generator:
     plan = test.plan
     if plan.operations is None:
         sampled = test.workload.without(find_unsupported_operations(test)).paced(plan)
-        return rush_at_faults(sampled) if clients_rush_at_faults(test, script) else sampled
+        return rush_at_faults(sampled) if clients_burst_at_faults(test, script) else sampled
     listed = clients(build_main_script(plan.operations, plan.concurrency))
     if test.workload.roles(plan).readers:
         # Sampled readers continue until the time limit. Healing must not begin earlier just because they are listed.

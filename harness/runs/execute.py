@@ -24,7 +24,7 @@ import msgspec
 from splitbrain.archive.store import Run
 from splitbrain.base import output, redaction, shutdown, system_files
 from splitbrain.base.errors import BudgetError, HistoryError, SplitbrainError, StoreError
-from splitbrain.base.ledger import FAULT_KINDS, MANUAL, Ledger, temporary_directory, undo_leftovers
+from splitbrain.base.undo_log import FAULT_KINDS, MANUAL, UndoLog, temporary_directory, undo_leftovers
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.analysis.run_facts import Failure
 from splitbrain.harness.clients.programs import UnsupportedWorkloadError
@@ -47,7 +47,7 @@ from splitbrain.interfaces.recording import MESSAGES
 from splitbrain.verdicts.fault_facts import FAULTS_FILE, encode_facts
 
 Detail = Literal["nothing", "messages", "everything"]
-"""What a simulation records besides the history: messages for the HTML report, or everything for a trace."""
+"""The detail that a simulation records besides the history: messages for the HTML report, or everything for a trace."""
 _SIMULATION_RECORDS: Final[dict[str, Any]] = {"nothing": False, "messages": MESSAGES, "everything": True}
 """The value of `SimEnvironment.record` for each level of detail."""
 
@@ -202,7 +202,7 @@ def _run_controller(controller: Controller, cpu_limit_s: float | None) -> Failur
 
 @contextmanager
 def _undoing_changes(controller: Controller) -> Iterator[None]:
-    """Heal the faults that earlier runs left in the same target, and open the run's ledger.
+    """Heal the faults that earlier runs left in the same target, and open the run's undo log.
 
     Raises:
         UndoError: On entry or on exit, a change could not be undone.
@@ -212,12 +212,12 @@ def _undoing_changes(controller: Controller) -> Iterator[None]:
     if targets:
         for change in undo_leftovers(lambda change: change.entry.kind in FAULT_KINDS and change.affects(targets)):
             output.warn(f"Cleaned up {change}.")
-    with Ledger(controller.directory.run_id, targets) as ledger:
-        environment.ledger = ledger
+    with UndoLog(controller.directory.run_id, targets) as undo_log:
+        environment.undo_log = undo_log
         try:
             yield
         finally:
-            for change in ledger.list_changes([MANUAL]):
+            for change in undo_log.list_changes([MANUAL]):
                 shutdown.manual_undos[change.entry.name] = change.entry.remedy
                 controller.directory.log("leftover", text=change.describe_manual_undo())
                 if not controller.interrupts.count and not change.failure:  # else `cleanup` reports it once more

@@ -28,13 +28,14 @@ class FinishedRun:
     """A run and its verdict. Everything but `run` is in memory, and stays valid when the directory is removed.
 
     Attributes:
-        test: What was run.
+        test: The resolved test.
         run: The directory that it wrote to.
         result: The verdict. If the run itself failed, its outcome is "infrastructure" or "harness".
-        history: What was recorded; None if nothing was, or if the run exceeded its CPU time.
+        history: The recorded history; None if nothing was, or if the run exceeded its CPU time.
         exact: The plan with all faults and operations listed; None if the run failed.
         started_ns: The environment's clock when the history began.
-        file_operations: The servers' file calls in the main phase, rarest first; empty unless the plan traces files.
+        file_operations: The servers' file system calls in the main phase, rarest first; empty unless the plan traces
+            files.
         crashed_in: The phases in which a server was crashed (`faults/phases.py`).
         find_directory: Returns the directory with the run's HTML report, for the message of a failed assertion; None
             without one.
@@ -92,7 +93,7 @@ class FinishedRun:
         self._assert_outcome_in("valid")
 
     def assert_no_violation(self) -> None:
-        """Raise AssertionError if the run broke a guarantee or did not reach its end. It may be untested.
+        """Raise AssertionError if the run violated a guarantee or did not reach its end. It may be untested.
 
         This is for a shrunk plan, which has too few operations to be valid. Any other test wants `assert_valid`.
         """

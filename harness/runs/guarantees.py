@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from splitbrain.base import registry
 from splitbrain.base.errors import PlanError
 from splitbrain.guarantees.explain import RunGuarantees
-from splitbrain.guarantees.table import Break, GuaranteeTable
+from splitbrain.guarantees.table import AllowedViolation, GuaranteeTable
 from splitbrain.harness.analysis import suites
 from splitbrain.interfaces.options import unprefix_options
 from splitbrain.plan import Plan
@@ -129,7 +129,7 @@ def find_guaranteed(test: ResolvedTest, faults: Collection[str] | None = None) -
     checked = find_checked(test)
     guarantees = guarantees_of(test.plan, test.system)
     if guarantees is None:
-        return checked if _asks_for_snapshots(test) else checked - OF_SNAPSHOTS
+        return checked if _requests_snapshot_isolation(test) else checked - OF_SNAPSHOTS
     names = guarantees.match_faults({kind: find_facts(kind) for kind in kinds})
     guaranteed = set()
     for name in checked:
@@ -142,9 +142,9 @@ def find_guaranteed(test: ResolvedTest, faults: Collection[str] | None = None) -
     return frozenset(guaranteed)
 
 
-def _asks_for_snapshots(test: ResolvedTest) -> bool:
+def _requests_snapshot_isolation(test: ResolvedTest) -> bool:
     """Whether the transactions of `--client` ask for snapshot isolation or more, as far as that is known."""
-    clients = test.system.given_clients
+    clients = test.system.custom_clients
     if clients is None:
         return True
     asked = level_of(clients.find_level(unprefix_options(test.plan.options, test.system.name))) or STRICT
@@ -179,11 +179,13 @@ def _build_table(plan: Plan, names: Sequence[str]) -> GuaranteeTable:
     if "durability" not in names:
         given_up = " ".join([*guarantees, "durability"])
         breaks.append(
-            Break(given_up, "a power loss may lose data, and --check does not include durability", faults="power")
+            AllowedViolation(
+                given_up, "a power loss may lose data, and --check does not include durability", faults="power"
+            )
         )
         if _may_hold_only_copy_in_memory(plan, names):
             reason = "a kill may lose data that is only in memory, and --check does not include durability"
-            breaks.append(Break(given_up, reason, faults="kill"))
+            breaks.append(AllowedViolation(given_up, reason, faults="kill"))
     return GuaranteeTable({}, *breaks, guarantees=guarantees, isolation=isolation)
 
 
@@ -283,11 +285,11 @@ def choose_checkers(plan: Plan, workload: Workload) -> list[Checker]:
 
 def _select_checkers(plan: Plan, workload: Workload, allowed: Collection[str]) -> list[Checker]:
     """Return the workload's checkers that check nothing beyond the `allowed` guarantees."""
-    from splitbrain.checkers.core.advisory import Extra
+    from splitbrain.checkers.core.advisory import Advisory
 
     selected = []
     for checker in workload.checkers(plan):
-        if isinstance(checker, Extra) and checker.info.name in plan.check:
+        if isinstance(checker, Advisory) and checker.info.name in plan.check:
             checker = checker.checker  # the user asked for it, so it is not just advisory
         if all(find_covering([name], allowed) for name in checker.info.checked):
             selected.append(checker)
@@ -301,7 +303,7 @@ def _can_check(name: str, model: str) -> bool:
     if name not in registry.names("checkers"):
         return False
     if name == "linearizability":
-        return model in REGISTER_MODELS  # for other objects, the workload has a faster checker of its own
+        return model in REGISTER_MODELS  # for other objects, the workload has its own faster checker
     [checker] = suites.create_checkers([name])
     return suites.can_check(checker, model)
 

@@ -62,7 +62,7 @@ FIELD_CONDITIONS: Final[dict[str, Sequence[Condition]]] = {
 
 @dataclass(frozen=True)
 class GivenSettings:
-    """What a user has set for a run or a hunt.
+    """The user's explicit settings for a run or a hunt.
 
     Attributes:
         given: The fields that the user has set.
@@ -146,9 +146,9 @@ def _list_option_conditions(name: str, value: Any, selection: Selection) -> Iter
         return
     if option.applies is not None:
         yield option.applies
-    operation = selection.workload.option_needs.get(name)
+    operation = selection.workload.operation_by_option.get(name)
     supported = selection.system.find_operations()  # None for a client program; the report names what it lacks
-    if selection.plan.options.get("client") and selection.system.given_clients is None:
+    if selection.plan.options.get("client") and selection.system.custom_clients is None:
         return  # only `resolve` gives the system these clients
     if value and operation and supported is not None:
         yield Condition(f"a system with the operation {operation}", lambda _run: operation in supported)

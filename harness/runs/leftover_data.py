@@ -1,4 +1,4 @@
-"""The ledger's undo function for the table, topic or keys that the clients of a URL have created."""
+"""The undo log's undo function for the table, topic or keys that the clients of a URL have created."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ import asyncio
 import json
 
 from splitbrain.base import output, redaction
-from splitbrain.base.ledger import LedgerEntry
+from splitbrain.base.undo_log import UndoEntry
 from splitbrain.harness.clients.programs import CLIENT
 from splitbrain.harness.clients.urls import find_url_clients
 from splitbrain.harness.environments.compose.undo import find_address
 
 
-def remove_test_data(entry: LedgerEntry) -> bool:
+def remove_test_data(entry: UndoEntry) -> bool:
     """Connect as the run did, and remove its data. Raises `SplitbrainError` if any may be left."""
     redaction.add_text(entry.commands["url"])
     clients = find_url_clients({CLIENT.name: entry.commands["url"]})

@@ -1,4 +1,4 @@
-"""Copies the nodes' logs, and a system's `kept_directories`, into the run directory."""
+"""Copies the nodes' logs, and a system's `saved_directories`, into the run directory."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from typing import Final
 
 from splitbrain.archive.store import Run
 from splitbrain.base.errors import InfrastructureError, RemoteError
-from splitbrain.base.ledger import temporary_directory
+from splitbrain.base.undo_log import temporary_directory
 from splitbrain.interfaces.product_protocol import Node
 
 SIZE_MAX: Final = "16M"

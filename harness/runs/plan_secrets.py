@@ -27,11 +27,11 @@ def register_secrets(plan: Plan) -> None:
     for option in http_requests.OPTIONS:
         for match in LABELLED_VARIABLE.finditer(str(plan.options.get(option.name, ""))):
             value = os.environ.get(match["name"], "")
-            if not _is_shown_openly(value, plan):
+            if not _is_public(value, plan):
                 redaction.add(value, match["label"] or match["name"])
 
 
-def _is_shown_openly(value: str, plan: Plan) -> bool:
+def _is_public(value: str, plan: Plan) -> bool:
     """Whether a variable holds a name that the plan's commands spell out anyway, such as that of a namespace."""
     return passwords.is_distinctive(value) and value in _join_public_texts(plan)
 

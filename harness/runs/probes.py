@@ -22,12 +22,12 @@ SILENCE_S: Final = 10.0
 
 
 class Ready(Probe):
-    """The system reports that it is healthy. Checked once: `System.wait_ready` may act as an operator."""
+    """The system reports that it is healthy. Checked once: `System.wait_ready` may run administrative commands."""
 
     name = READY
     phase = "recover"
 
-    async def ask(self, node: str) -> str:
+    async def check(self, node: str) -> str:
         servers = self.run.servers
         limit_s = servers.recovery_s
         deadline_s = self.run.now_s() + limit_s
@@ -38,7 +38,7 @@ class Ready(Probe):
             is_late = self.run.now_s() >= deadline_s
             if stopped := await servers.list_stopped():
                 problem += f". Servers: {', '.join(stopped)}"
-            await servers.look_for_dead()
+            await servers.refresh_dead()
             raise PermanentProbeError(problem, "timed out" if is_late else "abandoned") from error
         return ""
 
@@ -59,11 +59,11 @@ class CaughtUp(Probe):
     def list_nodes(self) -> Sequence[str]:
         return [CLUSTER] if self.run.test.plan.quiet_s else []
 
-    async def ask(self, node: str) -> str:
+    async def check(self, node: str) -> str:
         run = self.run
         quiet_s = run.test.plan.quiet_s
         latest = self._latest
-        nodes = [name for name in run.test.plan.called_nodes() if name not in run.servers.dead]
+        nodes = [name for name in run.test.plan.client_facing_nodes() if name not in run.servers.dead]
         if latest is None or not nodes:
             await asyncio.sleep(self._began_s + quiet_s - run.now_s())
             return ""
@@ -98,7 +98,7 @@ class Runs(Probe):
     def list_nodes(self) -> Sequence[str]:
         return self.run.cluster.nodes if self.run.servers.sees_states else []
 
-    async def ask(self, node: str) -> str:
+    async def check(self, node: str) -> str:
         servers = self.run.servers
         try:
             state = await servers.read_state(node)
@@ -121,7 +121,7 @@ class Listens(Probe):
         run = self.run
         return run.cluster.nodes if run.servers.sees_states and find_unready(run.recorder.events) else []
 
-    async def ask(self, node: str) -> str:
+    async def check(self, node: str) -> str:
         try:
             is_ready = await self.run.test.system.is_node_ready(self.run.cluster, node)
         except InfrastructureError as error:
@@ -129,8 +129,8 @@ class Listens(Probe):
         return "" if is_ready else "the server runs, but is not ready"
 
 
-class PartsWork(Probe):
-    """The parts that clients do not call, such as a controller, do their work."""
+class ComponentsWork(Probe):
+    """The components that are not client-facing, such as a controller, work."""
 
     name = "parts work"
 
@@ -138,9 +138,9 @@ class PartsWork(Probe):
         run = self.run
         return [CLUSTER] if run.servers.sees_states and any_final_read_succeeded(run.recorder.events) else []
 
-    async def ask(self, node: str) -> str:
+    async def check(self, node: str) -> str:
         return await self.run.test.system.find_stalled(self.run.cluster)
 
 
-PROBES: Final[Sequence[type[Probe]]] = (Ready, CaughtUp, Runs, Listens, Reads, Writes, PartsWork)
+PROBES: Final[Sequence[type[Probe]]] = (Ready, CaughtUp, Runs, Listens, Reads, Writes, ComponentsWork)
 """Within a phase, they are polled in this order."""

@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager, contextmanager, nullcontext
 from splitbrain.archive.store import Run
 from splitbrain.base.errors import InfrastructureError, SplitbrainError
 from splitbrain.harness.faults.client_proxy import ClientProxy
-from splitbrain.harness.runs.deadlines import DEADLINES_S, deadline
+from splitbrain.harness.runs.deadlines import PHASE_TIMEOUTS_S, deadline
 from splitbrain.harness.runs.node_files import copy_directories, storing_redacted
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.interfaces.environment_kind import Environment
@@ -22,17 +22,17 @@ async def provision(test: Test, environment: Environment, run_id: str) -> AsyncI
     """Start a cluster, with a proxy for its clients if the faults need one. Start and teardown each have a deadline."""
     system = test.system
     cluster_context = environment.cluster(system, test.plan.node_names(), test.settings, run_id)
-    async with deadline("provision", DEADLINES_S["provision"]):
+    async with deadline("provision", PHASE_TIMEOUTS_S["provision"]):
         cluster = await cluster_context.__aenter__()
     try:
-        cluster.ledger = environment.ledger
+        cluster.undo_log = environment.undo_log
         if CLIENTS in environment.needs:
             async with ClientProxy.open(cluster, system.members_of(cluster), system.list_needed_ports(is_called=True)):
                 yield cluster
         else:
             yield cluster
     finally:
-        async with deadline("tear down", DEADLINES_S["tear down"]):
+        async with deadline("tear down", PHASE_TIMEOUTS_S["tear down"]):
             await cluster_context.__aexit__(*sys.exc_info())
 
 
@@ -43,8 +43,8 @@ async def collect_logs(test: Test, cluster: Cluster, directory: Run, timeout_s: 
         with storing_redacted(directory) if has_secrets else nullcontext(directory.path / "nodes") as target:
             async with asyncio.timeout(timeout_s):
                 await cluster.collect_logs(target)
-                if test.system.kept_directories and cluster.members is not None:
-                    await copy_directories(cluster.members.nodes, test.system.kept_directories, target)
+                if test.system.saved_directories and cluster.members is not None:
+                    await copy_directories(cluster.members.nodes, test.system.saved_directories, target)
     except (SplitbrainError, OSError, TimeoutError) as error:
         directory.log("logs-missing", reason=str(error) or type(error).__name__)
 

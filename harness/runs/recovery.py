@@ -1,4 +1,4 @@
-"""The one loop that waits for a cluster after the last fault. It polls probes, and records each result.
+"""Waits for a cluster to recover after the last fault. It polls probes, and records each result.
 
     heal ── recover: ready ── quiet: caught up, agrees ── final reads ── confirm: runs, listens, reads, writes, …
 
@@ -32,11 +32,11 @@ POLL_S_MIN: Final = 0.05
 POLL_S_MAX: Final = 1.0
 POLL_SHARE: Final = 0.1
 """The pause between two polls is this fraction of the time waited so far, within the bounds above."""
-QUESTIONS_MIN: Final = 2
-QUESTION_S: Final = 120.0
+ATTEMPTS_MIN: Final = 2
+ATTEMPT_S: Final = 120.0
 """How long beyond the deadline a probe may take to respond."""
 SILENT_S: Final = 10.0
-"""After this long, the user is told what the run waits for."""
+"""After this long, a warning says what the run is waiting for."""
 
 
 class PermanentProbeError(Exception):
@@ -52,12 +52,12 @@ class InconclusiveProbeError(Exception):
 
 
 class Probe:
-    """One condition that a recovered cluster meets. A subclass sets `name` and implements `ask`.
+    """One condition that a recovered cluster meets. A subclass sets `name` and implements `check`.
 
     Attributes:
-        name: How the history and the reports call it.
+        name: Its name in the history and the reports.
         phase: When it is polled. A probe of "confirm" comes after the final reads, and must pass for the run to be
-            valid. Those of "recover" and "quiet" delay the final reads, and count only by rules of their own.
+            valid. Those of "recover" and "quiet" delay the final reads, and are evaluated by their own rules.
         saw_outage: Whether its latest failure shows that requests were not served, and not just that a replica lags.
             Only a probe of the CLUSTER may change it, since nodes are probed concurrently.
     """
@@ -70,13 +70,13 @@ class Probe:
         self.run = run
 
     def begin(self) -> None:
-        """Called once, when the probe's turn has come."""
+        """Called once, before the first poll."""
 
     def list_nodes(self) -> Sequence[str]:
         """Return the nodes to probe: [CLUSTER] for the cluster as a whole, or [] to skip the probe."""
         return [CLUSTER]
 
-    async def ask(self, node: str) -> str:
+    async def check(self, node: str) -> str:
         """Return "" if the condition holds, and otherwise a clause that says why not.
 
         Raises:
@@ -132,12 +132,11 @@ class Recovery:
         deadline_s = self._began_s + run.servers.recovery_s
         if phase != "confirm":
             return deadline_s
-        # The final reads may have used up a declared limit. An election at that moment must not fail a probe.
+        # The final reads may have used up a declared limit. An election at that time must not fail a probe.
         election_s = min(lifecycle.elect_s, lifecycle.recovery.seconds)
         grace_s = lifecycle.grace_s
-        if (
-            lifecycle.recovery.kind == "default"
-        ):  # a timeout is not a violation, so the rest of the main phase counts as waiting
+        if lifecycle.recovery.kind == "default":
+            # A timeout is not a violation, so the rest of the main phase counts as waiting.
             grace_s -= self._began_s - self._waiting_since_s
         return max(deadline_s, run.now_s() + max(election_s, grace_s, run.servers.restart_s))
 
@@ -145,30 +144,30 @@ class Recovery:
         run = self._run
         began_s = run.now_s()
         failed_s = None
-        has_warned = run.test.environment.is_simulated  # nobody waits for virtual time
+        has_warned = run.test.environment.is_simulated  # virtual time keeps no user waiting
         ending: Ending | None
-        for questions in count(1):
-            asked_s = run.now_s()
-            was_answered = True
+        for attempts in count(1):
+            attempted_s = run.now_s()
+            has_responded = True
             try:
-                async with asyncio.timeout(max(0.0, deadline_s - asked_s) + QUESTION_S):
-                    problem = await probe.ask(node)
+                async with asyncio.timeout(max(0.0, deadline_s - attempted_s) + ATTEMPT_S):
+                    problem = await probe.check(node)
             except TimeoutError:
                 problem = f"the probe {probe.name!r} got no response"
-                was_answered = False
+                has_responded = False
             except InconclusiveProbeError as error:
                 problem = str(error)
-                was_answered = False
-            except PermanentProbeError as answer:
-                problem = str(answer)
-                ending = answer.ending
+                has_responded = False
+            except PermanentProbeError as error:
+                problem = str(error)
+                ending = error.ending
                 break
             if not problem:
                 ending = "passed"
                 break
-            if was_answered and probe.saw_outage:
-                failed_s = asked_s
-            is_within_limit = run.now_s() < deadline_s or questions < QUESTIONS_MIN
+            if has_responded and probe.saw_outage:
+                failed_s = attempted_s
+            is_within_limit = run.now_s() < deadline_s or attempts < ATTEMPTS_MIN
             has_time = probe.has_time(is_within_limit=is_within_limit)
             if ending := await self._give_up(probe, node, has_time=has_time):
                 break
@@ -179,7 +178,7 @@ class Recovery:
             await asyncio.sleep(min(POLL_S_MAX, max(POLL_S_MIN, POLL_SHARE * waited_s)))
 
         assert ending is not None
-        if ending == "timed out" and not was_answered:
+        if ending == "timed out" and not has_responded:
             ending = "abandoned"
         log = run.cluster.log_tail(node) if node and problem else ""
         return ProbeResult(
@@ -200,7 +199,7 @@ class Recovery:
         if probe.phase != "confirm":  # the surviving nodes need their time before the final reads in any case
             return None if has_time else "timed out"
         if not has_time:
-            await servers.look_for_dead()
+            await servers.refresh_dead()
         if servers.is_in_crash_loop(node):
             return None if has_time and node not in servers.dead else "crash loop"
         if run.stop.is_set() or self._cannot_recover(node) or self._is_exempt(probe, node):

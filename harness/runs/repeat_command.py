@@ -108,7 +108,7 @@ def _find_defaults(plan: Plan) -> Plan:
 
     A run may come from a machine with other plugins. Then this returns the general defaults, without options.
     """
-    # Only a plan with a client has the option `client`. A URL's scheme brings options and defaults of its own.
+    # Only a plan with a client has the option `client`. A URL's scheme brings its own options and defaults.
     options = {}
     if "client" in plan.options:
         client = str(plan.options["client"])

@@ -1,6 +1,6 @@
 """Compares what replicas hold, key by key or by digests, and distinguishes divergence from lag.
 
-Replicas that agree cost one read of each key. If they differ, the comparison writes a *mark*: a key of its own, which
+Replicas that agree cost one read of each key. If they differ, the comparison writes a *mark*: a dedicated key, which
 the history does not have. A replica that shows the mark has caught up with all that any replica had before.
 
     read        n1: 17   n2: none   n3: none
@@ -28,7 +28,7 @@ from splitbrain.base import system_files
 from splitbrain.base.blocking_calls import call
 from splitbrain.harness.runs.unrecorded import UnrecordedClients
 from splitbrain.history.audits import Difference
-from splitbrain.history.functions import list_steps, may_write
+from splitbrain.history.functions import list_micro_ops, may_write
 from splitbrain.history.op import Op, encode_canonical
 from splitbrain.history.scans import WRITES
 from splitbrain.interfaces.product_protocol import Digest, Members
@@ -44,16 +44,16 @@ BATCH_S: Final = 3.0
 """How long a product may take to read one batch of keys."""
 FIRST_MARK: Final = 900_000_000
 """Marks are named like the keys of a workload, with numbers that no run reaches."""
-MARK_AGAIN_S: Final = 3.0
+MARK_RETRY_S: Final = 3.0
 """How often an additional mark is written, because some followers apply a write only when the next one arrives."""
 TEXT_MAX: Final = 60
 
-Answers = dict[str, str | None]
+Responses = dict[str, str | None]
 """By node, the value of one item as a short string; None if the node has none."""
 
 
 class Item(NamedTuple):
-    """What one read shows: a key, or one element of the set at that key."""
+    """The subject of one read: a key, or one element of the set at that key."""
 
     key: str
     element: int | str | None = None
@@ -105,7 +105,7 @@ class Changes:
         assert self.example is not None
         f = self.example.f
         if f == "txn":
-            step_f = next(step[0] for step in list_steps(self.example.value) if step[0] in WRITES)
+            step_f = next(step[0] for step in list_micro_ops(self.example.value) if step[0] in WRITES)
             return Op(f=f, value=[[step_f, key, 1]]), Item(key)
         f = {"cas": "write", "delete": "write", "remove": "add"}.get(f, f)
         return Op(f=f, key=key, value=1), Item(key, 1 if self._by_element else None)
@@ -114,7 +114,7 @@ class Changes:
         if not may_write(invocation):
             return []
         if invocation.f == "txn":
-            items = [Item(step[1]) for step in list_steps(invocation.value) if step[0] in WRITES]
+            items = [Item(step[1]) for step in list_micro_ops(invocation.value) if step[0] in WRITES]
         else:
             items = [Item(invocation.key, invocation.value if self._by_element else None)]
         return [item for item in items if isinstance(item.key, str)]
@@ -181,7 +181,7 @@ class ClientReader:
     def _normalize(self, value: Any) -> Any:
         """Remove what equal replicas may differ in: the order of a set, and how they say that a key is empty."""
         if self.f == "txn":
-            value = next((step[-1] for step in list_steps(value)), None)
+            value = next((step[-1] for step in list_micro_ops(value)), None)
         if isinstance(value, list) and self.model.endswith("set"):
             value = sorted(value, key=encode_canonical)
         if value == 0 and self.model.endswith("register"):
@@ -262,7 +262,7 @@ class Comparison:
 
     Attributes:
         nodes: Those that responded.
-        differences: What they disagree on.
+        differences: The items on which they differ.
         diverged: The differences between replicas that have caught up, each under a name that stays the same for as
             long as it does. None if this comparison says nothing about that.
         behind: The replicas that have not caught up.
@@ -317,8 +317,8 @@ class Marks:
                 return True
         return False
 
-    async def write_again_if_due(self, nodes: Sequence[str]) -> None:
-        if asyncio.get_running_loop().time() >= self.written_s + MARK_AGAIN_S:
+    async def retry_if_due(self, nodes: Sequence[str]) -> None:
+        if asyncio.get_running_loop().time() >= self.written_s + MARK_RETRY_S:
             change, _ = self.build_next()
             await self.write(change, nodes)
 
@@ -341,10 +341,10 @@ class KeyComparer:
     unread: int = 0
     _nodes: Sequence[str] = ()
     _since: int = 0
-    _differing: dict[Item, Answers] = field(default_factory=dict)
+    _differing: dict[Item, Responses] = field(default_factory=dict)
     _agreed_at: dict[Item, int] = field(default_factory=dict)
     _mark: Item | None = None
-    _before_mark: dict[Item, Answers] = field(default_factory=dict)
+    _before_mark: dict[Item, Responses] = field(default_factory=dict)
 
     async def begin(self, nodes: Sequence[str], budget_s: float) -> Comparison:
         loop = asyncio.get_running_loop()
@@ -353,10 +353,10 @@ class KeyComparer:
         self._nodes = nodes
         self._mark = None
         items = sorted(self.changes.changed_by, key=self._rank)
-        answers: dict[Item, Answers] = {}
+        answers: dict[Item, Responses] = {}
         for batch in _split(items, self.reader.batch_size):
-            batch_answers, self._nodes = await self._read(batch, self._nodes)
-            answers |= batch_answers
+            batch_responses, self._nodes = await self._read(batch, self._nodes)
+            answers |= batch_responses
             if len(self._nodes) < 2 or loop.time() >= end_s:
                 break
         self.keys = len(answers)
@@ -369,7 +369,7 @@ class KeyComparer:
 
     async def repeat(self) -> Comparison:
         if self._mark is None:
-            # Most differences are gone a moment later, so look once more before anything is written.
+            # Most differences disappear quickly, so look once more before anything is written.
             answers, nodes = await self._read(list(self._differing), self._nodes)
             self._note(answers)
             if self._differing and nodes:
@@ -384,16 +384,16 @@ class KeyComparer:
         self._note(answers)
         caught_up = [node for node in nodes if shown_before[mark][node] and shown_after[mark][node]]
         if not caught_up:
-            if asyncio.get_running_loop().time() >= self.marks.written_s + MARK_AGAIN_S:
+            if asyncio.get_running_loop().time() >= self.marks.written_s + MARK_RETRY_S:
                 self._mark = None  # a leader change may have taken it
             return self._describe(nodes)
         diverged = self._find_diverged(caught_up)
         behind = self._find_behind(caught_up, nodes)
         if behind:
-            await self.marks.write_again_if_due(caught_up)
+            await self.marks.retry_if_due(caught_up)
         return self._describe(nodes, diverged if len(caught_up) > 1 else None, behind)
 
-    async def _read_new_mark(self) -> dict[Item, Answers]:
+    async def _read_new_mark(self) -> dict[Item, Responses]:
         """Write a mark, and return what each node has for it; nothing if the cluster does not take it."""
         change, mark = self.marks.build_next()
         if not await self.marks.write(change, self._nodes):
@@ -407,9 +407,9 @@ class KeyComparer:
         is_changed = agreed_at <= self.changes.changed_by[item]
         return item not in self._differing, -1 if is_changed else agreed_at
 
-    async def _read(self, items: Sequence[Item], nodes: Sequence[str]) -> tuple[dict[Item, Answers], Sequence[str]]:
+    async def _read(self, items: Sequence[Item], nodes: Sequence[str]) -> tuple[dict[Item, Responses], Sequence[str]]:
         """Return the responses for each item, and the nodes that responded for all of them."""
-        answers: dict[Item, Answers] = {item: {} for item in items}
+        answers: dict[Item, Responses] = {item: {} for item in items}
         for batch in _split(items, self.reader.batch_size):
             results = await asyncio.gather(*(self.reader.read(node, batch) for node in nodes))
             by_node = {node: values for node, values in zip(nodes, results, strict=True) if values is not None}
@@ -419,7 +419,7 @@ class KeyComparer:
             nodes = list(by_node)
         return answers, nodes
 
-    def _note(self, answers: Mapping[Item, Answers]) -> None:
+    def _note(self, answers: Mapping[Item, Responses]) -> None:
         """Keep the items on which replicas differ. One that a client has changed meanwhile is inconclusive."""
         for values in answers.values():
             counts = Counter(values.values())
@@ -471,7 +471,7 @@ class KeyComparer:
         replicas = tuple(node for node in nodes if node in self.replicas)
         return Comparison(replicas, differences, diverged, behind, distance=len(differences))
 
-    def _build_difference(self, item: Item, answers: Answers) -> Difference:
+    def _build_difference(self, item: Item, answers: Responses) -> Difference:
         return Difference(
             key=item.key, element=item.element, answers=answers, changed_by=self.changes.changed_by.get(item)
         )
@@ -519,7 +519,7 @@ class DigestComparer:
         behind = tuple(sorted(digests.keys() - caught_up.keys() - self._agreed))
         if behind and self._marks_left:
             count = self.marks.count
-            await self.marks.write_again_if_due(list(caught_up))
+            await self.marks.retry_if_due(list(caught_up))
             self._marks_left -= self.marks.count - count
         distance = -sum(digests[node].position for node in behind)
         return Comparison(tuple(digests), [_describe_digests(digests)], diverged, behind, distance)

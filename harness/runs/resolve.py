@@ -55,8 +55,8 @@ from splitbrain.interfaces.environment_kind import (
 )
 from splitbrain.interfaces.options import prefix_clashing, unprefix_options
 from splitbrain.interfaces.protocols import (
-    Counted,
     EntersNamespace,
+    HasFixedNodeCount,
     HasServices,
     Option,
     Simulated,
@@ -421,7 +421,7 @@ def find_environments_with(option_name: str) -> list[str]:
 def _with_node_count(plan: Plan, kind: EnvironmentKind, *, nodes_are_set: bool) -> Plan:
     """Make every machine that the options name a node, unless the plan says how many. Also note their roles."""
     environment = kind(plan.seed, None)
-    count = environment.count(plan.options) if isinstance(environment, Counted) else 0
+    count = environment.count(plan.options) if isinstance(environment, HasFixedNodeCount) else 0
     services = environment.list_services(plan.options) if isinstance(environment, HasServices) else ()
     plan = msgspec.structs.replace(plan, services=services or msgspec.UNSET)
     if count and not nodes_are_set:
@@ -470,10 +470,10 @@ def _check_option(option: Option, value: Setting) -> Setting:
         raise PlanError(f"The plan's option {name!r} must be of type {type(option.default).__name__}, not {value!r}.")
     if option.choices and value not in option.choices:
         raise PlanError(f"The plan's option {name!r} cannot be {value!r}.{suggest_name(str(value), option.choices)}")
-    if isinstance(value, int | float) and value > option.most:
-        raise PlanError(f"{format_flag(name)} can be at most {option.most:,}, not {value:,.12g}.")
-    if isinstance(value, int | float) and not value >= option.least:
-        raise PlanError(f"{format_flag(name)} must be at least {option.least:,}, not {value:,.12g}.")
+    if isinstance(value, int | float) and value > option.maximum:
+        raise PlanError(f"{format_flag(name)} can be at most {option.maximum:,}, not {value:,.12g}.")
+    if isinstance(value, int | float) and not value >= option.minimum:
+        raise PlanError(f"{format_flag(name)} must be at least {option.minimum:,}, not {value:,.12g}.")
     return value
 
 
@@ -533,7 +533,7 @@ def _check_fit(test: Test) -> None:
     workload = test.workload
     if misfit := find_incompatibility(plan, test.system, workload):
         raise PlanError(misfit)
-    if test.environment.attaches and workload.operations & UNSUPPORTED and not test.system.keeps_runs_apart:
+    if test.environment.attaches and workload.operations & UNSUPPORTED and not test.system.isolates_runs:
         raise PlanError(
             f"The {plan.workload} workload would conflict with the existing data on your servers. On {plan.on}, it"
             " needs a URL such as --client 'etcd://{host}:{port}' or 'kafka://{host}:{port}', which keeps them apart."
@@ -558,11 +558,11 @@ def _check_environment(test: Test) -> None:
         raise PlanError(f"A world can be chosen on sim only, and the plan is for {plan.on}: leave out --world.")
     lacking: Mapping[str, str] = {}
     if isinstance(environment, Tunable):
-        reason = environment.refused(plan.options)
+        reason = environment.explain_unusable(plan.options)
         if reason is not None:
             raise InfrastructureError(f"Cannot start the {plan.on} environment: {reason}.")
         if plan.nemesis or plan.watch_files:
-            lacking = environment.lacking(plan.options)
+            lacking = environment.find_unavailable(plan.options)
     validate_faults(plan, environment.faults | system_faults(test.system), lacking)
     check_lists(plan, test.system, observed=test.environment.is_simulated)
 

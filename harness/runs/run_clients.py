@@ -19,7 +19,7 @@ class RunClients:
     """The clients of one run.
 
     Attributes:
-        key_prefix: What they put before each key, to keep it apart from those of earlier runs; "" if nothing.
+        key_prefix: The prefix of each key, to keep it apart from those of earlier runs; "" if nothing.
         unrecorded: For probes and audits. They have their own random streams, so they don't change the workload.
     """
 
@@ -29,7 +29,7 @@ class RunClients:
         self._cluster = cluster
         self._streams = streams
         # If a checker treats a process as one session, the process must keep its client program when it changes nodes.
-        self._hops = test.workload.hops or (is_program(plan.options) and checks_sessions(test))
+        self._hops = test.workload.switches_nodes or (is_program(plan.options) and checks_sessions(test))
         self.key_prefix = _choose_key_prefix(test, cluster, run_id)
         open_unrecorded = partial(self._open, Streams(plan.seed), hops=False, timeout_s=plan.op_timeout_s)
         self.unrecorded = UnrecordedClients(open_unrecorded, plan.op_timeout_s)
@@ -38,7 +38,7 @@ class RunClients:
         """Open the client of one of the workload's processes."""
         open_at_node = partial(self._open, self._streams, process=process, hops=self._hops, timeout_s=timeout_s)
         home = find_home_node(self._test.plan, worker)
-        if self._hops or self._test.system.follows_node:  # a session that hops must stay with one client
+        if self._hops or self._test.system.follows_node:  # a session that switches nodes must stay with one client
             return open_at_node(home)
         return ClientsByNode(open_at_node, home)
 
@@ -55,7 +55,7 @@ class RunClients:
 
 def find_home_node(plan: Plan, process: int) -> str:
     """Return the node that the client of a process or a worker connects to first."""
-    nodes = plan.called_nodes()
+    nodes = plan.client_facing_nodes()
     worker = process % plan.concurrency
     return nodes[worker % len(nodes)]
 
@@ -66,7 +66,7 @@ def find_unsupported_operations(test: Test) -> frozenset[str]:
 
 
 def _choose_key_prefix(test: Test, cluster: Cluster, run_id: str) -> str:
-    if test.system.keeps_runs_apart:
+    if test.system.isolates_runs:
         return ""
     if cluster.key_prefix:
         return cluster.key_prefix

@@ -1,7 +1,7 @@
-"""Follows the servers of a run, and records what it saw in the history (`splitbrain/history/servers.py`).
+"""Monitors the servers of a run, and records its observations in the history (`splitbrain/history/servers.py`).
 
 After the last fault, it also knows which servers are dead, so that no phase waits for them. A server is dead if it has
-exited and is not started again, or if it exits at every restart although its peers are there.
+exited and is not started again, or if it exits at every restart although its peers are running.
 """
 
 from __future__ import annotations
@@ -39,9 +39,9 @@ RESTART_PAUSE_S: Final = 3.0
 """How long a server may be down between a normal exit and its restart."""
 REPEATED_EXITS: Final = 3
 """A server that exits this often during a recovery, and never comes back, exits at every restart."""
-HOPELESS_EXITS: Final = 5
-HOPELESS_S: Final = 20.0
-"""A server is dead once it has exited `HOPELESS_EXITS` times and for this long, unless a set limit gives it longer."""
+CRASH_LOOP_EXITS: Final = 5
+CRASH_LOOP_S: Final = 20.0
+"""A server is dead once it has exited `CRASH_LOOP_EXITS` times and for this long, unless a set limit is longer."""
 
 
 class ServerWatch:
@@ -91,7 +91,7 @@ class ServerWatch:
                     await self.cluster_status()
         self._is_complete = True
 
-    async def look_for_dead(self) -> None:
+    async def refresh_dead(self) -> None:
         """Query every node now. An exit may not have been noticed yet."""
         await self._update_dead(self._cluster.nodes)
 
@@ -216,7 +216,7 @@ class ServerWatch:
         """Whether a server still keeps exiting, and serves nothing between its exits."""
         if not self.keeps_exiting(node):
             return False
-        recently_s = asyncio.get_running_loop().time() - HOPELESS_S
+        recently_s = asyncio.get_running_loop().time() - CRASH_LOOP_S
         exited_s = self._list_exits_of(node)[-1].noticed_s
         return node in self.dead or self._served_s.get(node, -math.inf) < recently_s <= exited_s
 
@@ -242,7 +242,7 @@ class ServerWatch:
             return False
         since_s = self._exempt_until_s.get(node, self._recovery_began_s)
         exit_count = sum(server_exit.noticed_s >= since_s for server_exit in self._list_exits_of(node))
-        return exit_count >= HOPELESS_EXITS and now_s - since_s >= HOPELESS_S
+        return exit_count >= CRASH_LOOP_EXITS and now_s - since_s >= CRASH_LOOP_S
 
     async def _is_any_node_starting(self) -> bool:
         """Whether a server runs without exiting, but is not ready yet. Its peers may exit until it is."""

@@ -28,7 +28,7 @@ from splitbrain.harness.health.baseline import (
 )
 from splitbrain.harness.health.recorded_service import RecordedService
 from splitbrain.harness.runs.recovery import InconclusiveProbeError, PermanentProbeError, Probe
-from splitbrain.history.functions import list_steps
+from splitbrain.history.functions import list_micro_ops
 from splitbrain.history.op import Op
 from splitbrain.history.responses import MALFORMED
 from splitbrain.history.servers import CLUSTER
@@ -59,7 +59,9 @@ class _ServiceProbe(Probe):
         run = self.run
         self._limit_s = run.test.system.lifecycle.recovery.seconds
         self._recorded = RecordedService(run.recorder.events, self.name, limit_s=self._limit_s, is_driven=run.is_driven)
-        self._nodes = [node for node in self._recorded.serving_nodes if node in run.cluster.called] or [CLUSTER]
+        self._nodes = [node for node in self._recorded.serving_nodes if node in run.cluster.client_facing_nodes] or [
+            CLUSTER
+        ]
         self._pause_s = min(1.0, len(self._nodes) / run.test.plan.rate)  # a service may throttle a higher rate
         self._stuck_keys = [key for series in self._recorded.series for key in self._recorded.list_stuck_keys(series)]
         self._failed_nodes: set[str] = set()
@@ -82,7 +84,7 @@ class _ServiceProbe(Probe):
         # Without evidence either way, the probe is skipped, and the report says so.
         return self._nodes if all(map(self._recorded.was_served, self._nodes)) else []
 
-    async def ask(self, node: str) -> str:
+    async def check(self, node: str) -> str:
         if not self.may_send:
             if failure := self._find_recorded_failure(node):
                 raise failure
@@ -110,16 +112,18 @@ class _ServiceProbe(Probe):
         for series in self._recorded.series:
             if degraded := self._recorded.list_degraded(series, node):
                 problem = series.describe_drop([attempt.completion for attempt in degraded])
-                had_its_time = degraded[-1].invoked_s - self._recorded.healed_s > self._limit_s
-                if self.run.is_driven and not had_its_time:
+                has_timed_out = degraded[-1].invoked_s - self._recorded.healed_s > self._limit_s
+                if self.run.is_driven and not has_timed_out:
                     problem += f"; the test must show successful {self.name} after `recover()`"
-                return PermanentProbeError(problem, "timed out" if had_its_time else "abandoned")
+                return PermanentProbeError(problem, "timed out" if has_timed_out else "abandoned")
         return None
 
     def _rank_nodes(self, series: Series) -> list[str]:
         """Return the nodes that clients call, beginning with the one that served last."""
         last = next((attempt.completion.node for attempt in reversed(series.attempts) if attempt.is_served), None)
-        return sorted(self.run.cluster.called, key=lambda node: (node in self.run.servers.dead, node != last))
+        return sorted(
+            self.run.cluster.client_facing_nodes, key=lambda node: (node in self.run.servers.dead, node != last)
+        )
 
     async def _try_nodes(self, series: Series, nodes: Sequence[str], needed: float) -> str:
         """Return "" once one node serves the operation, and otherwise the problem of the first."""
@@ -205,7 +209,7 @@ def _renew(invocation: Op, values: Iterator[int]) -> Op:
     value = invocation.value
     if invocation.f == "txn":
         value = [
-            [*step[:-1], next(values)] if _stores_number(step[0], step[-1]) else step for step in list_steps(value)
+            [*step[:-1], next(values)] if _stores_number(step[0], step[-1]) else step for step in list_micro_ops(value)
         ]
     elif _stores_number(invocation.f, value):
         value = next(values)

@@ -21,7 +21,7 @@ from splitbrain.harness.faults.schedule.triggers import ELECTED
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.deadlines import QUERY_S, READY_GRACE_S, deadline, limit_fault_s
 from splitbrain.harness.runs.default_faults import without_clock_faults
-from splitbrain.harness.runs.driver import clients_rush_at_faults
+from splitbrain.harness.runs.driver import clients_burst_at_faults
 from splitbrain.harness.runs.interpreter import Interpreter
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.resolve import Test
@@ -55,7 +55,7 @@ class SetUp:
         """Return the controls; None if the cluster was not ready within its limit, which the history then says.
 
         Raises:
-            SetupError: A server exited, or servers that somebody else has started are not ready.
+            SetupError: A server exited, or externally managed servers are not ready.
             PlanError: The clients or the clock faults do not work with these servers.
         """
         cluster = self.cluster
@@ -84,7 +84,7 @@ class SetUp:
             observer.on_cluster(cluster)
 
         holders = Holders(partial(find_home_node, plan))
-        head_start_s = HEAD_START_S if clients_rush_at_faults(self.test, script) else 0.0
+        head_start_s = HEAD_START_S if clients_burst_at_faults(self.test, script) else 0.0
         nemesis = FaultNemesis(plan, script.faults, cluster, leaders.cluster_status, holders.node, head_start_s)
         first_leader = await system.find_clients().leader(cluster) if script.has_triggers else None
 
@@ -199,7 +199,7 @@ class SetUp:
             random=streams.stream("generator"),
             op_timeout_s=plan.op_timeout_s,
             nemesis_timeout_s=limit_fault_s(plan, self.test.system.lifecycle),
-            answers=ResponseCheck(self.test.workload.header(plan)),
+            response_check=ResponseCheck(self.test.workload.header(plan)),
         )
         return interpreter
 

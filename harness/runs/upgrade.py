@@ -24,13 +24,13 @@ from typing import Final
 from splitbrain.base.errors import PlanError, SetupError
 from splitbrain.harness.faults.leaders import FindClusterStatus
 from splitbrain.harness.faults.nemesis import FaultNemesis
-from splitbrain.harness.products.custom_server import CANNOT_RUN, CustomServer
+from splitbrain.harness.products.custom_server import CANNOT_RUN_STATUSES, CustomServer
 from splitbrain.harness.runs.guarantees import ResolvedTest, may_kill_all
 from splitbrain.history.circumstances import LEADER
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.servers import ServerExit
 from splitbrain.history.upgrades import NEW, OLD, UPGRADE_OVER, Step, make_upgrade_event
-from splitbrain.interfaces.custom_build import names_directory
+from splitbrain.interfaces.custom_build import is_directory_path
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.protocols import Cluster, MayMissPrograms, StopsProcesses
 from splitbrain.interfaces.system import System
@@ -73,7 +73,7 @@ def check_upgrade(test: ResolvedTest) -> None:
             "An upgrade restarts servers during faults, which a server without persistent data may not survive:"
             " give --server the directory {data}, or choose the faults with --nemesis."
         )
-    if test.system.custom_build or names_directory(version):
+    if test.system.custom_build or is_directory_path(version):
         raise PlanError(f"{option} takes no directory: put your build in an image, for --image or --upgrade-image.")
     if not version:
         return
@@ -95,7 +95,7 @@ def check_upgrade(test: ResolvedTest) -> None:
 
 def _find_rejection(system: System, old: str, new: str) -> str:
     """Explain why this upgrade is not supported; "" if it is."""
-    objection = system.upgrades.find_objection(old, new)
+    objection = system.upgrades.explain_unsupported(old, new)
     if not objection:
         return ""
     return f"{system.name} cannot be upgraded from {old} to {new}: {objection}."
@@ -273,7 +273,7 @@ class RollingUpgrade:
             SetupError: The shell could not run the user's second command. That is not a server failure.
         """
         exits = self._list_new_exits(node)
-        if exits and exits[0].code in CANNOT_RUN and isinstance(self._system, CustomServer):
+        if exits and exits[0].code in CANNOT_RUN_STATUSES and isinstance(self._system, CustomServer):
             for server_exit in exits:
                 server_exit.is_normal = True
             raise SetupError(f"The new version cannot be run on {node}: {exits[0].last_lines}.")

@@ -30,8 +30,8 @@ DRAW_SETTINGS: Final = ("draws", "remembered", "skips")
 """The settings of `Plan.world` that control random draws."""
 
 
-def is_remembering(plan: Plan) -> bool:
-    """Whether draws depend on the virtual time, so that deleting an element doesn't shift later draws."""
+def has_time_keyed_draws(plan: Plan) -> bool:
+    """Whether random draws depend on the virtual time, so that deleting an element doesn't shift later draws."""
     return plan.world.get("draws") == "by-moment"
 
 
@@ -62,15 +62,15 @@ def list_draws(plan: Plan) -> list[RecordedDraw]:
     """List the recorded draws of all streams."""
     remembered = []
     for stream, values in _read_memory(plan).items():
-        remembered += [(stream, moment, value) for moment, value in values.items()]
+        remembered += [(stream, time_key, value) for time_key, value in values.items()]
     return remembered
 
 
 def with_draws(plan: Plan, kept: Sequence[RecordedDraw]) -> Plan:
     """Keep only these recorded draws."""
     memory: dict[str, dict[tuple[int, int], int]] = {}
-    for stream, moment, value in kept:
-        memory.setdefault(stream, {})[moment] = value
+    for stream, time_key, value in kept:
+        memory.setdefault(stream, {})[time_key] = value
     return with_memory(plan, format_memory(memory))
 
 
@@ -91,7 +91,7 @@ def with_gaps(plan: Plan, gaps: Sequence[tuple[float, float]], started_ns: int) 
         gaps: (end, length) of each removed span, in seconds of the original main phase, ascending.
         started_ns: The virtual time at which the main phase begins.
     """
-    if not is_remembering(plan) or not gaps:
+    if not has_time_keyed_draws(plan) or not gaps:
         return plan
     skips = parse_skips(str(plan.world.get("skips", "")))
     removed_ns = 0

@@ -23,7 +23,7 @@ SLACK_S: Final = 0.05
 """How long the main phase continues after its last element began."""
 PAUSE_UNITS: Final = 2.0
 """Idle spans are shortened to this length, which is enough for an election."""
-LEAST_GAP_S: Final = 0.002
+GAP_MIN_S: Final = 0.002
 """A pause is not shortened by less than this. Otherwise rounding errors would be trimmed forever."""
 DENSE_UNITS: Final = 4.0
 """A main phase shorter than this is not compressed any further."""
@@ -120,7 +120,7 @@ def _with_elements(plan: Plan, faults: Sequence[PlannedFault], ops: Sequence[Pla
     return replace(plan, faults=tuple(faults), operations=tuple(ops))
 
 
-def cut_after(plan: Plan, time_s: float) -> Plan:
+def drop_after(plan: Plan, time_s: float) -> Plan:
     """Drop everything that begins after `time_s`, except the final phase."""
     ops = [op for op in list_operations(plan) if op.phase == "final" or op.at_s <= time_s]
     # The `at_s` of a fault in a scenario is relative, so it does not determine when the fault begins.
@@ -128,7 +128,7 @@ def cut_after(plan: Plan, time_s: float) -> Plan:
     return _with_elements(plan, faults, ops)
 
 
-def cut_before(plan: Plan, time_s: float, started_ns: int = 0) -> Plan | None:
+def drop_before(plan: Plan, time_s: float, started_ns: int = 0) -> Plan | None:
     """Drop everything that begins before a time, and move the rest to the start.
 
     Args:
@@ -191,7 +191,7 @@ def close_gaps(plan: Plan, started_ns: int = 0) -> Plan | None:
     busy_until_s = 0.0
     for start_s, stop_s in sorted(busy_spans):
         pause_s = start_s - busy_until_s
-        if pause_s > longest_pause_s + LEAST_GAP_S:
+        if pause_s > longest_pause_s + GAP_MIN_S:
             gaps.append((start_s, pause_s - longest_pause_s))
         busy_until_s = max(busy_until_s, stop_s)
     if not gaps:

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from math import comb
 from typing import Final, Literal, NamedTuple
 
-from splitbrain.harness.shrink.suspects import Excerpt, Suspect, cut_around
+from splitbrain.harness.shrink.suspects import Excerpt, Suspect, excerpt_around
 
 TrialOutcome = Literal["same", "other", "none", "unknown"]
 """Whether a run showed the same anomaly, only another one, or none. "unknown": it could not be executed or checked."""
@@ -115,7 +115,7 @@ class Experiments:
         self.counts: defaultdict[Excerpt, TrialCount] = defaultdict(TrialCount)
         self._guesses = guesses
         self._last_s = last_s
-        self._unknown_in_a_row = 0
+        self._consecutive_unknown = 0
 
     @property
     def best(self) -> Excerpt | None:
@@ -130,7 +130,7 @@ class Experiments:
 
     def begin_next(self) -> Excerpt | None:
         """Return the excerpt to run now; None if more runs would add little."""
-        if self._unknown_in_a_row >= UNKNOWN_MAX:
+        if self._consecutive_unknown >= UNKNOWN_MAX:
             return None
         best = self.best
         turns = [] if best is None else self._list_reductions(best)
@@ -147,9 +147,9 @@ class Experiments:
         count = self.counts[excerpt]
         count.running -= 1
         if trial == "unknown":
-            self._unknown_in_a_row += 1
+            self._consecutive_unknown += 1
             return
-        self._unknown_in_a_row = 0
+        self._consecutive_unknown = 0
         count.runs += 1
         if trial == "same":
             count.failures += 1
@@ -196,7 +196,7 @@ class Experiments:
             start = len(faults) * quarter // 4
             end = len(faults) * (quarter + 1) // 4
             parts.append(faults[:start] + faults[end:])
-        smaller = [cut_around(part, self._last_s) for part in parts]
+        smaller = [excerpt_around(part, self._last_s) for part in parts]
         if excerpt.start_s == 0:  # it may need the time before its faults
             smaller.append(Excerpt(faults[middle:], start_s=0.0, stop_s=excerpt.stop_s))
         return list(dict.fromkeys(smaller))

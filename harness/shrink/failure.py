@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from splitbrain.history.faults import FaultWindow, fault_windows
 from splitbrain.history.op import Op
 from splitbrain.plan import Plan
-from splitbrain.plan.script import THERE, PlannedFault, PlannedOp
+from splitbrain.plan.script import SAME_NODE, PlannedFault, PlannedOp
 from splitbrain.verdicts.verdict import Anomaly
 
 
@@ -31,7 +31,7 @@ class FailingRun:
         exact: The plan with the faults and operations that the run carried out.
         witness: The operations that the anomaly names.
         fault_starts_s: When each fault took effect, in seconds of the main phase.
-        hit: The nodes that each fault affected.
+        targets: The nodes that each fault affected.
         started_ns: The virtual time at which the main phase began.
         memory: The run's random draws as text, if they were recorded.
         fault_lengths_s: How long each fault was in force.
@@ -40,7 +40,7 @@ class FailingRun:
     exact: Plan
     witness: tuple[PlannedOp, ...] = ()
     fault_starts_s: tuple[float, ...] = ()
-    hit: tuple[tuple[str, ...], ...] = ()
+    targets: tuple[tuple[str, ...], ...] = ()
     started_ns: int = 0
     memory: str = ""
     fault_lengths_s: tuple[float | None, ...] = ()
@@ -65,8 +65,8 @@ class FailingRun:
             pinned = replace(fault, after=None, scenario="", cue="started", until="", at_s=self.fault_starts_s[index])
             if fault.until:
                 pinned = replace(pinned, duration_s=self.fault_lengths_s[index])
-            if fault.after is not None or fault.target == THERE:
-                pinned = replace(pinned, target=",".join(self.hit[index]) or "leader")
+            if fault.after is not None or fault.target == SAME_NODE:
+                pinned = replace(pinned, target=",".join(self.targets[index]) or "leader")
             faults.append(pinned)
         return replace(self.exact, faults=tuple(faults))
 
@@ -87,17 +87,17 @@ def locate_anomaly(exact: Plan, events: Sequence[Op], anomaly: Anomaly) -> Faili
 
     starts_s = []
     lengths_s = []
-    hit = []
+    targets = []
     for number, fault in enumerate(exact.faults or (), 1):
         window = windows_by_id.get(f"{fault.kind}-{number}")  # None if the fault never began
         starts_s.append(_find_start_s(window, fault, exact.time_limit_s))
         lengths_s.append(_find_length_s(window, fault, events))
-        hit.append(() if window is None else window.nodes)
+        targets.append(() if window is None else window.nodes)
     return FailingRun(
         exact=exact,
         witness=witness,
         fault_starts_s=tuple(starts_s),
-        hit=tuple(hit),
+        targets=tuple(targets),
         fault_lengths_s=tuple(lengths_s),
     )
 

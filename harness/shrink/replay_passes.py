@@ -24,7 +24,7 @@ QUICK_ROUNDS: Final = 3
 
 def pin_draws(search: PlanSearch) -> None:
     """Record the draws of the failing run and pin them in the plan. Another seed then changes only new draws."""
-    if draws.is_remembering(search.plan):
+    if draws.has_time_keyed_draws(search.plan):
         return
     recorded = search.run_once(draws.with_recording(search.plan))
     if recorded is not None:
@@ -72,7 +72,7 @@ def _trim_start(search: PlanSearch) -> None:
         middle = (low + high + 1) // 2
         at_s = starts_s[middle]
         # `starts_s` has the original times, but every accepted cut moves the plan earlier.
-        candidate = edits.cut_before(search.plan, at_s - removed_s, search.started_ns)
+        candidate = edits.drop_before(search.plan, at_s - removed_s, search.started_ns)
         if search.try_adopt(candidate, seeds=2):
             low = middle
             removed_s = at_s - edits.SLACK_S
@@ -100,7 +100,7 @@ def trim_end(search: PlanSearch) -> None:
     high = len(starts_s) - 1
     while low < high:
         middle = (low + high) // 2
-        if search.try_adopt(edits.cut_after(search.plan, starts_s[middle])):
+        if search.try_adopt(edits.drop_after(search.plan, starts_s[middle])):
             high = middle
         else:
             low = middle + 1

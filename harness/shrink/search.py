@@ -142,7 +142,7 @@ class PlanSearch:
             self.report(name, self.plan)
 
     def _adopt(self, plan: Plan, failure: FailingRun) -> None:
-        if draws.is_remembering(plan) and self.updates_memory:
+        if draws.has_time_keyed_draws(plan) and self.updates_memory:
             plan = draws.with_memory(plan, failure.memory)
         self.plan = plan
         self.failure = failure
@@ -159,6 +159,6 @@ def reseed(plan: Plan, number: int) -> Plan:
         return plan
     # Any formula would do that gives different small seeds for different numbers.
     reseeded = replace(plan, seed=(plan.seed * 31 + number) % 1_000_003)
-    if draws.is_remembering(plan) and number % 2 == 0:
+    if draws.has_time_keyed_draws(plan) and number % 2 == 0:
         return draws.with_memory(reseeded, "")
     return reseeded

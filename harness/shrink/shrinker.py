@@ -68,7 +68,7 @@ FORGETTING_SHARE: Final = 0.1
 """The fraction of the time limit that is reserved for the last pass, which drops the recorded draws."""
 FORGETTING_SEEDS: Final = 40
 GUESS_OVERHEAD_S: Final = 0.001
-"""What it costs to build a guess, even if it is not run."""
+"""The cost of building a guess, even if it is not run."""
 ROUNDS_MAX: Final = 8
 SMALL_FAULTS: Final = 3
 SMALL_OPERATIONS: Final = 10
@@ -244,7 +244,7 @@ def shrink(
     )
     is_minimal = False
     try:
-        _cut_after_witness(search)
+        _drop_after_witness(search)
 
         # Guesses are short runs. The more a full run costs, the more time they get.
         seconds_per_run = (now_ns() - search.began_ns) / 1e9 / max(1, search.runs)
@@ -285,17 +285,17 @@ def shrink(
     )
 
 
-def _cut_after_witness(search: PlanSearch) -> None:
+def _drop_after_witness(search: PlanSearch) -> None:
     """Drop everything that began after the witness, and replace triggers by fixed times."""
     search.failure = search.run_once(search.plan)
     if search.failure is None:
         return
     if any(fault.scenario for fault in search.plan.faults or ()):
-        # A fault in a scenario has no time of its own, but all later steps need one.
+        # A fault in a scenario has no fixed time, but all later steps need one.
         search.try_adopt(search.failure.with_fixed_times(), seeds=1)
     last_s = search.failure.last_s
     if last_s is not None:
-        up_to_witness = edits.cut_after(search.failure.exact, last_s)
+        up_to_witness = edits.drop_after(search.failure.exact, last_s)
         search.try_adopt(edits.end_at(up_to_witness, last_s), seeds=1)
     if any(fault.after is not None for fault in search.plan.faults or ()):
         search.try_adopt(search.failure.with_fixed_times(), seeds=1)
@@ -363,7 +363,7 @@ def _simplify(search: PlanSearch) -> None:
     """Apply simplifications until none of the remaining ones keeps the failure."""
     changed = True
     while changed:
-        seeds = 1 if draws.is_remembering(search.plan) else SEEDS_MIN
+        seeds = 1 if draws.has_time_keyed_draws(search.plan) else SEEDS_MIN
         candidates = edits.generate_simpler(search.plan, search.started_ns)
         changed = any(search.try_adopt(candidate, seeds) for candidate in candidates)
     search.report("simpler", search.plan)
@@ -388,7 +388,7 @@ def _forget_draws(search: PlanSearch) -> None:
     Then delete the elements that this made unnecessary.
     """
     search.updates_memory = False
-    if not draws.is_remembering(search.plan):
+    if not draws.has_time_keyed_draws(search.plan):
         return
     without_draws = (draws.without_memory(search.plan), draws.with_memory(search.plan, ""))
     has_found_seed = any(search.try_adopt(candidate, FORGETTING_SEEDS) for candidate in without_draws)

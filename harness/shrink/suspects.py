@@ -23,7 +23,7 @@ from splitbrain.history.faults import FaultWindow, fault_windows
 from splitbrain.history.holders import LOCK_HOLDER
 from splitbrain.history.op import Op
 from splitbrain.plan import Plan
-from splitbrain.plan.script import THERE, PlannedFault, split_target
+from splitbrain.plan.script import SAME_NODE, PlannedFault, split_target
 
 LEAD_IN_S: Final = 1.5
 """How long clients work before the first fault of a short plan."""
@@ -33,7 +33,7 @@ TAIL_MAX_S: Final = 4.0
 """How long they may work after the last one, if the witness ended that late."""
 SCENARIO_GAP_S: Final = 0.25
 """Faults that name no scenario are grouped into one if they overlap, or if one follows the other within this time."""
-_BY_ROLE: Final = (THERE, LEADER, VOTER, LOCK_HOLDER, LEASE_HOLDER, "followers", "all")
+_BY_ROLE: Final = (SAME_NODE, LEADER, VOTER, LOCK_HOLDER, LEASE_HOLDER, "followers", "all")
 """Targets that are roles already, and so mean the same in every run."""
 
 
@@ -122,7 +122,7 @@ def guess_excerpts(suspects: Sequence[Suspect], first_s: float, last_s: float, l
         during[-2:],
         before[-2:] + during,
     ]
-    guesses = [cut_around(_flatten(choice), last_s) for choice in choices]
+    guesses = [excerpt_around(_flatten(choice), last_s) for choice in choices]
     # The last guess keeps the beginning, since a server may first have to fill its log.
     guesses.append(Excerpt(_flatten(scenarios), start_s=0.0, stop_s=min(length_s, last_s + TAIL_S)))
     if not during and before:
@@ -131,7 +131,7 @@ def guess_excerpts(suspects: Sequence[Suspect], first_s: float, last_s: float, l
     return list(dict.fromkeys(guesses))
 
 
-def cut_around(faults: Sequence[Suspect], last_s: float) -> Excerpt:
+def excerpt_around(faults: Sequence[Suspect], last_s: float) -> Excerpt:
     """Return the shortest excerpt with these faults. It lasts until the witness's end `last_s` if that follows soon."""
     if not faults:
         return Excerpt((), start_s=0.0, stop_s=LEAD_IN_S + TAIL_MAX_S)
@@ -252,7 +252,7 @@ def _needs_role_target(suspect: Suspect, positions: Container[int]) -> bool:
     """Whether a fault's target would mean other nodes in a run that has only the faults at these `positions`."""
     fault = suspect.planned
     target, _ = split_target(fault.target)
-    if target == THERE and fault.after is None:
+    if target == SAME_NODE and fault.after is None:
         return suspect.position - 1 not in positions
     return fault.cuts is None and target not in _BY_ROLE and not FOLLOWER.fullmatch(target)
 
@@ -301,7 +301,7 @@ def describe_fault(fault: PlannedFault) -> str:
     noun = f"a {kind.noun}" if kind.noun else f"the fault {fault.kind}"
     nodes, _ = split_target(fault.target)
     target = _describe_target(nodes)
-    if fault.target == THERE and fault.scenario:
+    if fault.target == SAME_NODE and fault.scenario:
         target = "the same node"
     if fault.cuts is not None and len(fault.cuts) > 2:
         text = f"{noun} of {len(fault.cuts)} one-way links"
@@ -324,7 +324,7 @@ def describe_fault(fault: PlannedFault) -> str:
 
 
 def _describe_target(target: str) -> str:
-    if target in ("random", THERE):
+    if target in ("random", SAME_NODE):
         return ""
     names = target.split(",")
     followers = sum(name.startswith("follower-") for name in names)

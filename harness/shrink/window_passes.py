@@ -66,8 +66,8 @@ def generate_guesses(failure: FailingRun) -> Iterator[Plan]:
     """Yield smaller plans in an endless cycle that starts with the cheapest."""
     # A group has the plans for one number of faults and one selection of operations.
     groups = []
-    most_faults = min(FAULTS_MAX, len(failure.exact.faults or ()))
-    for fault_count in range(most_faults + 1):
+    max_faults = min(FAULTS_MAX, len(failure.exact.faults or ()))
+    for fault_count in range(max_faults + 1):
         for select_ops in (_select_witness, _select_by_keys, _select_all):
             group = list(_generate_distinct_plans(failure, fault_count, select_ops))
             if group:
@@ -162,7 +162,7 @@ def _build_plans(failure: FailingRun, window: _TimeWindow, ops: Sequence[Planned
     """Yield the window as a plan that starts at time 0: first with fixed times, then with the faults' triggers."""
     if not ops:
         return
-    window_plan = _cut_out_window(failure, window, ops)
+    window_plan = _extract_window(failure, window, ops)
     all_pinned = failure.with_fixed_times().faults or ()
     pinned = {index: _move_into_window(all_pinned[index], window) for index in window.fault_indexes}
     with_fixed_times = edits.with_faults(window_plan, list(pinned.values()))
@@ -187,7 +187,7 @@ def _build_plans(failure: FailingRun, window: _TimeWindow, ops: Sequence[Planned
         yield edits.with_faults(window_plan, faults)
 
 
-def _cut_out_window(failure: FailingRun, window: _TimeWindow, ops: Sequence[PlannedOp]) -> Plan:
+def _extract_window(failure: FailingRun, window: _TimeWindow, ops: Sequence[PlannedOp]) -> Plan:
     """Return a plan with these operations whose main phase is the window. The caller replaces its faults."""
     moved = [_move_into_window(op, window) if op.phase == "main" else op for op in ops]
     plan = edits.shorten_quiet(edits.with_operations(failure.exact, moved))

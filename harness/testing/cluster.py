@@ -368,7 +368,7 @@ def _resolve_once(future: Future[None]) -> None:
         future.set_result(None)
 
 
-class _OwnCalls(Workload):
+class _CheckOnlyWorkload(Workload):
     """The model and the checkers of a workload, without its operations."""
 
     operations = frozenset()
@@ -398,7 +398,7 @@ def resolve_for_test(fields: Fields, system: System | None = None, workload: Wor
     selection = select(fields, system=system, workload=workload)
     if selection.environment.is_simulated:
         raise PlanError('A test cannot call simulated servers: add on="local" or on="docker", or use @simulate.')
-    own_calls = _OwnCalls(selection.workload)
+    own_calls = _CheckOnlyWorkload(selection.workload)
     given = {} if is_generated(fields) else fields
     fields = {**fields, "time_limit_s": TIME_LIMIT_S}
 

@@ -31,7 +31,7 @@ from splitbrain.reports.summary import (
     summarize_faults,
     summarize_verdict,
 )
-from splitbrain.reports.terminal.coverage import FIGURES, describe_circumstance, format_figures, list_coverage_lines
+from splitbrain.reports.terminal.coverage import FIGURES, describe_roles_and_phase, format_figures, list_coverage_lines
 from splitbrain.reports.terminal.report import format_counterexample
 from splitbrain.reports.text import (
     LABEL_LIMIT,
@@ -77,7 +77,7 @@ def render_junit(result: Result, counterexample: Counterexample | None = None) -
 
 
 def _list_leaf_verdicts(verdicts: tuple[Verdict, ...]) -> list[Verdict]:
-    """Replace a composed verdict with its parts. Keep it too if no part has the same answer.
+    """Replace a composed verdict with its parts. Keep it too if no part has the same result.
 
     The parts of a valid advisory verdict are measurements, such as staleness during each fault, and not test cases.
     """
@@ -134,12 +134,12 @@ def _describe_run(result: Result) -> Iterator[str]:
     yield result.truncated
     yield from result.notes
     for line in list_coverage_lines(result):
-        yield f"{line.kind}: {line.struck or 'never'}; never: {line.never or '-'}"
+        yield f"{line.kind}: {line.covered or 'never'}; never: {line.never or '-'}"
     for fault in result.faults[:_FAULTS_MAX]:
         figures = ", ".join(f"{name} {figure}" for name, figure in zip(FIGURES, format_figures(fault), strict=True))
         end = "the end" if fault.stop_ns is None else f"{fault.stop_ns / 1e9:.2f} s"
         when = f"{format_fault_name(fault)} from {fault.start_ns / 1e9:.2f} s to {end}"
-        yield f"{fault.fault}: {when}; {figures}; hit: {describe_circumstance(fault) or 'unknown'}"
+        yield f"{fault.fault}: {when}; {figures}; hit: {describe_roles_and_phase(fault) or 'unknown'}"
     if len(result.faults) > _FAULTS_MAX:
         yield f"and {format_number(len(result.faults) - _FAULTS_MAX)} more faults"
 

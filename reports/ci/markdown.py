@@ -19,8 +19,8 @@ from splitbrain.reports.counterexample import Counterexample
 from splitbrain.reports.counterexample.guarantees import list_guarantee_rows
 from splitbrain.reports.counterexample.structure import AnomalyGroup
 from splitbrain.reports.summary import (
-    ANSWER_GLYPHS,
     GLYPHS,
+    RESULT_GLYPHS,
     ROW_GLYPHS,
     describe_outcomes,
     format_fault_counts,
@@ -32,7 +32,7 @@ from splitbrain.reports.summary import (
 )
 from splitbrain.reports.terminal.coverage import (
     FIGURES,
-    describe_circumstance,
+    describe_roles_and_phase,
     format_figures,
     list_coverage_lines,
     list_coverage_rows,
@@ -138,7 +138,7 @@ def _describe_group(group: AnomalyGroup) -> str:
 def _render_checkers(verdicts: tuple[Verdict, ...]) -> str:
     rows = []
     for verdict in sort_worst_first(verdicts):
-        answer = f"{ANSWER_GLYPHS[verdict.answer].unicode} {verdict.answer}"
+        answer = f"{RESULT_GLYPHS[verdict.answer].unicode} {verdict.answer}"
         rows.append((answer, sanitize(verdict.checker, LABEL_LIMIT), summarize_verdict(verdict)))
     return _render_table(("", "checker", "summary"), rows)
 
@@ -158,7 +158,7 @@ def _list_fault_cells(fault: FaultEvidence) -> tuple[str, ...]:
         f"{fault.start_ns / 1e9:.2f} s",
         "never" if fault.stop_ns is None else format_duration(fault.stop_ns - fault.start_ns),
         "proven" if fault.proven else "UNPROVEN",
-        describe_circumstance(fault),
+        describe_roles_and_phase(fault),
         *format_figures(fault),
     )
 

@@ -38,7 +38,6 @@ from splitbrain.reports.counterexample.links import build_links, describe_cycle,
 from splitbrain.reports.counterexample.logs import LogEvent
 from splitbrain.reports.counterexample.losses import mark_loss, narrow_loss
 from splitbrain.reports.counterexample.nodes import build_node_rows, with_fault_starts
-from splitbrain.reports.counterexample.observers import add_observers
 from splitbrain.reports.counterexample.recoveries import find_slow_recoveries
 from splitbrain.reports.counterexample.relations import Relations, find_deletion
 from splitbrain.reports.counterexample.services import with_services
@@ -52,6 +51,7 @@ from splitbrain.reports.counterexample.structure import (
     Step,
     Why,
 )
+from splitbrain.reports.counterexample.supporting_operations import add_supporting_operations
 from splitbrain.reports.counterexample.symptoms import regroup
 from splitbrain.reports.coverage import list_untested
 from splitbrain.reports.summary import NO_ANOMALIES
@@ -71,7 +71,7 @@ _HEADLINES_WITHOUT_FINDING: Final = {
 
 @dataclass(frozen=True)
 class CounterexampleSources:
-    """What a counterexample is built from, besides the result. Every field is optional.
+    """The inputs of a counterexample, besides the result. Every field is optional.
 
     Attributes:
         history: None if it cannot be read.
@@ -95,7 +95,7 @@ def build_counterexample(result: Result, sources: CounterexampleSources) -> Coun
     """Explain the violation in a run. If there is none, report what was tested.
 
     Raises:
-        TimeIsUp: The caller's deadline passed while the history was searched.
+        DeadlineExceeded: The caller's deadline passed while the history was searched.
     """
     history = sources.history
     operations = None
@@ -160,9 +160,9 @@ def _build_node_rows(result: Result, sources: CounterexampleSources) -> dict[str
     if isinstance(count, int) and 0 < count <= NODES_MAX:
         names = [f"n{number}" for number in range(1, count + 1)]
     else:
-        hit_nodes = {node for fault in result.faults for node in fault.nodes}
+        affected_nodes = {node for fault in result.faults for node in fault.nodes}
         logging_nodes = {event.node for event in sources.events}
-        names = sorted(hit_nodes | logging_nodes)
+        names = sorted(affected_nodes | logging_nodes)
     upgrades = {} if sources.history is None else find_upgrades(sources.history.fault_events)
     rows = build_node_rows(names, sources.events, result.faults, result.duration_ns, upgrades)
     return {row.node: row for row in _with_service_names(rows, result)}
@@ -180,7 +180,7 @@ def _with_service_names(rows: Sequence[NodeRow], result: Result) -> Sequence[Nod
 
 
 def _list_forced_kills(result: Result, sources: CounterexampleSources) -> tuple[str, ...]:
-    """Describe the kills that nobody planned. Equal ones share a sentence."""
+    """Describe the unplanned kills. Identical ones share a sentence."""
     kills = Counter(overrun.detail for overrun in sources.slow_stops)
     for fault in result.faults:
         for node in fault.killed_to_heal:
@@ -256,7 +256,7 @@ def _choose_example(
         return None
     anomalies = [numbered.anomaly for numbered in list_anomalies(result)]
     keys = [anomaly.key for anomaly in anomalies if anomaly.ops]
-    breaks_linearizability = any(anomaly.guarantee == "linearizability" for anomaly in anomalies)
+    violates_linearizability = any(anomaly.guarantee == "linearizability" for anomaly in anomalies)
     # Our own searches compare the events of different clients, which a history in session order does not allow.
     has_total_order = history.header.order != "session"
 
@@ -267,7 +267,7 @@ def _choose_example(
     elif kind.is_lost_write and has_total_order:
         missing_since = partial(_find_loss_ns, lost_writes=set(group.ops), events=sources.events)
         candidates += find_missed_writes(history, keys, missing_since)
-    elif kind.witness == "missed change" and breaks_linearizability and has_total_order:
+    elif kind.witness == "missed change" and violates_linearizability and has_total_order:
         candidates += find_missed_writes(history, keys, missing_since=lambda _: 0)
     own_anomalies = [anomaly for anomaly in anomalies if anomaly.name == group.name]
     candidates += find_slow_recoveries(history, own_anomalies, result.faults)
@@ -276,7 +276,7 @@ def _choose_example(
     example = choose_example(history, kind, () if group.name in symptom_examples else anomalies, candidates)
     if example is None:
         return None
-    example = add_observers(history.operations, example)
+    example = add_supporting_operations(history.operations, example)
     if has_total_order:
         example = narrow_loss(history.operations, example)
     return mark_loss(example, kind)

@@ -30,11 +30,11 @@ from splitbrain.reports.text import (
 
 VALUE_MAX: Final = 30
 LABEL_MAX: Final = 20
-STEPS_MAX: Final = 2
-"""How many steps of a transaction a sentence names, unless it is known which keys matter."""
-RELEVANT_STEPS_MAX: Final = 5
+MICRO_OPS_MAX: Final = 2
+"""How many micro-operations of a transaction a sentence names, unless it is known which keys matter."""
+RELEVANT_MICRO_OPS_MAX: Final = 5
 KEY_READS: Final = frozenset({"read", "get", "r", "rr", "rp"})
-"""Operations and steps that only look up keys. Unlike `history.functions.READS`, this leaves out queues and logs."""
+"""Operations and micro-operations that only look up keys. Unlike `history.functions.READS`, omits queues and logs."""
 _ON_KEYS: Final = frozenset({"read", "read-at", "write", "cas", "get", "put", "delete", "append"})
 """Operations whose key is called a key, and not a queue or a lock."""
 _CHANGE_PHRASES: Final = {  # what the client does, and where
@@ -87,9 +87,11 @@ class ClientCall(msgspec.Struct, frozen=True):
 
     @property
     def is_read(self) -> bool:
-        """Whether it is read-only. A transaction is if all its steps are."""
+        """Whether it is read-only. A transaction is if all its micro-operations are."""
         if self.f == "txn" and isinstance(self.argument, list):
-            return all(step[0] in KEY_READS for step in self.argument if isinstance(step, list) and step)
+            return all(
+                micro_op[0] in KEY_READS for micro_op in self.argument if isinstance(micro_op, list) and micro_op
+            )
         return self.f in KEY_READS
 
     @property
@@ -197,8 +199,8 @@ def _build_predicate(call: ClientCall, keys: Collection[Any]) -> _Predicate:
         return _Predicate(action, _describe_outcome(call))
     if call.f == "txn" and isinstance(call.argument, list):
         if call.is_read and call.status == "ok":
-            return _Predicate(_describe_steps(call, keys))
-        return _Predicate(_describe_steps(call, keys), _describe_outcome(call))
+            return _Predicate(_describe_micro_ops(call, keys))
+        return _Predicate(_describe_micro_ops(call, keys), _describe_outcome(call))
 
     key = _name_object(call)
     is_delete = call.f == "delete" or (call.f == "write" and call.argument is None)
@@ -282,7 +284,7 @@ def _describe_retrieval(call: ClientCall, key: str) -> _Predicate | None:
 
 
 def _describe_unknown(call: ClientCall, key: str) -> _Predicate:
-    """Describe an operation for which there are no special words."""
+    """Describe an operation that has no specific wording."""
     action = f"invokes {sanitize(call.f, WORD_LIMIT)}"
     if call.argument is not None:
         action += f" {format_call_value(call.argument)}"
@@ -310,53 +312,53 @@ def _has_length(value: Any, length: int) -> bool:
     return isinstance(value, list | tuple) and len(value) == length
 
 
-# ── the steps of transactions ────────────────────────────────────────────────────────────────────────────────────────
+# ── micro-operations of transactions ─────────────────────────────────────────────────────────────────────────────────
 
 
-def _describe_steps(call: ClientCall, keys: Collection[Any]) -> str:
-    """Describe the steps of a transaction that touch these keys, or else its first steps."""
+def _describe_micro_ops(call: ClientCall, keys: Collection[Any]) -> str:
+    """Describe a transaction's micro-operations on these keys, or else its first ones."""
     has_results = call.status == "ok" and isinstance(call.result, list)
-    raw_steps = call.result if has_results else call.argument
-    steps = normalize_steps(raw_steps)
-    limit = STEPS_MAX
-    relevant_steps = [step for step in steps if _is_relevant(step, keys)]
-    if relevant_steps:
-        steps = relevant_steps
-        limit = RELEVANT_STEPS_MAX
-    phrases = [describe_transaction_step(step) for step in steps[:limit]]
-    if len(steps) > limit:
-        return f"{' and '.join(phrases)}, and {len(raw_steps) - limit} more"
+    raw_micro_ops = call.result if has_results else call.argument
+    micro_ops = normalize_micro_ops(raw_micro_ops)
+    limit = MICRO_OPS_MAX
+    relevant = [micro_op for micro_op in micro_ops if _is_relevant(micro_op, keys)]
+    if relevant:
+        micro_ops = relevant
+        limit = RELEVANT_MICRO_OPS_MAX
+    phrases = [describe_micro_op(micro_op) for micro_op in micro_ops[:limit]]
+    if len(micro_ops) > limit:
+        return f"{' and '.join(phrases)}, and {len(raw_micro_ops) - limit} more"
     return join_words(phrases) if phrases else ""
 
 
-def _is_relevant(step: list[Any], keys: Collection[Any]) -> bool:
-    """Whether a step may touch one of these keys."""
-    f, step_key, _ = step
+def _is_relevant(micro_op: list[Any], keys: Collection[Any]) -> bool:
+    """Whether a micro-operation may touch one of these keys."""
+    f, micro_op_key, _ = micro_op
     for key in keys:
-        if f in SCANS or step_key == key:
+        if f in SCANS or micro_op_key == key:
             return True
         # A certificate names what a predicate read of x as {"key": "x", "is": …}.
-        if isinstance(key, dict) and step_key == key.get("key"):
+        if isinstance(key, dict) and micro_op_key == key.get("key"):
             return True
     return False
 
 
-def normalize_steps(steps: Any) -> list[list[Any]]:
-    """Return a transaction's well-formed steps as [function, key, value]."""
-    if not isinstance(steps, list | tuple):
+def normalize_micro_ops(micro_ops: Any) -> list[list[Any]]:
+    """Return a transaction's well-formed micro-operations as [function, key, value]."""
+    if not isinstance(micro_ops, list | tuple):
         return []
     normalized = []
-    for step in steps:
-        if _has_length(step, 3):
-            normalized.append(list(step))
-        elif _has_length(step, 2):
-            normalized.append([*step, None])  # Elle omits the value of an empty read
+    for micro_op in micro_ops:
+        if _has_length(micro_op, 3):
+            normalized.append(list(micro_op))
+        elif _has_length(micro_op, 2):
+            normalized.append([*micro_op, None])  # Elle omits the value of an empty read
     return normalized
 
 
-def describe_transaction_step(step: list[Any]) -> str:
-    """Describe what one step of a transaction did: "appends 1 to k43"."""
-    f, key, value = step
+def describe_micro_op(micro_op: list[Any]) -> str:
+    """Describe one micro-operation of a transaction: "appends 1 to k43"."""
+    f, key, value = micro_op
     if f == "rr" and isinstance(key, list) and len(key) == 2:  # a range read
         first, last = (format_name(bound, 24) for bound in key)
         if value == {}:

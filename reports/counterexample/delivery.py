@@ -1,6 +1,6 @@
 """Describes operations on logs and watch streams.
 
->>> describe_step(["poll", {"a": [[0, "x"], [2, "y"]]}])
+>>> describe_log_micro_op(["poll", {"a": [[0, "x"], [2, "y"]]}])
 'reads offsets 0, 2 of a'
 >>> describe_operation("events", None, [[["put", "a", 1, 2]], 5])
 'gets revision 2 and bookmark 5'
@@ -16,7 +16,7 @@ from splitbrain.reports.text import format_name, format_value
 
 PARTS_MAX: Final = 3
 """How many logs or changes a sentence names."""
-STEPS_MAX: Final = 5
+MICRO_OPS_MAX: Final = 5
 """How many sends and polls of one operation a sentence names."""
 NUMBERS_MAX: Final = 6
 """Of a longer list of offsets or revisions, a sentence names only both ends."""
@@ -30,9 +30,9 @@ def describe_operation(f: str, argument: Any, result: Any, keys: Collection[Any]
         keys: The logs of a drain to mention; empty for all.
     """
     if f in ("send", "poll", "txn") and shapes.fits(shapes.LOG_REQUEST, argument):
-        return _describe_log_steps(argument, result)
+        return _describe_log_micro_ops(argument, result)
     if f == "txn" and shapes.fits(shapes.CHANGES, argument):
-        return _join([describe_step(step) for step in argument])
+        return _join([describe_log_micro_op(micro_op) for micro_op in argument])
     if f == "drain" and shapes.fits(shapes.Messages, result):
         shown = {key: records for key, records in result.items() if key in keys} or result
         return f"reads to the end: {_format_batches(shown) or 'nothing'}"
@@ -40,7 +40,7 @@ def describe_operation(f: str, argument: Any, result: Any, keys: Collection[Any]
         logs = [_name_log(key) + _describe_start(start) for key, start in argument.items()]
         return f"is assigned {_join(logs) or 'nothing'}"
     if f == "commit" and isinstance(argument, dict):
-        return describe_step(["commit", argument])
+        return describe_log_micro_op(["commit", argument])
     if f == "committed" and isinstance(result, dict):
         return f"fetches its group's committed offsets: {_format_positions(result)}"
     if f == "watch" and shapes.fits(shapes.WatchFilter, argument):
@@ -50,21 +50,21 @@ def describe_operation(f: str, argument: Any, result: Any, keys: Collection[Any]
     return ""
 
 
-def _describe_log_steps(argument: Any, result: Any) -> str:
-    steps = result
+def _describe_log_micro_ops(argument: Any, result: Any) -> str:
+    micro_ops = result
     if not shapes.fits(shapes.LOG_RESPONSE, result):
-        steps = [_as_completed(step) for step in argument]
-    if len(steps) > PARTS_MAX:  # rebalances must not crowd out what it sent and read
-        steps = [step for step in steps if step[0] != "rebalance"] or steps
-    return _join([describe_step(step) for step in steps], STEPS_MAX)
+        micro_ops = [_as_completed(micro_op) for micro_op in argument]
+    if len(micro_ops) > PARTS_MAX:  # rebalances must not crowd out what it sent and read
+        micro_ops = [micro_op for micro_op in micro_ops if micro_op[0] != "rebalance"] or micro_ops
+    return _join([describe_log_micro_op(micro_op) for micro_op in micro_ops], MICRO_OPS_MAX)
 
 
-def _as_completed(step: list[Any]) -> list[Any]:
-    """Give a step that got no response the shape of one that did: a send has no offset, and others have no content."""
-    match step:
+def _as_completed(micro_op: list[Any]) -> list[Any]:
+    """Give an uncompleted micro-operation the shape of a completed one, without an offset or content."""
+    match micro_op:
         case ["send", key, value, *_]:
             return ["send", key, [None, value]]
-    return step[:1]
+    return micro_op[:1]
 
 
 def _describe_watch(request: dict[str, Any]) -> str:
@@ -101,9 +101,9 @@ def describe_revision(f: str, result: Any, revision: int) -> str:
     return ""
 
 
-def describe_step(step: list[Any]) -> str:
-    """Describe what one completed step did."""
-    match step:
+def describe_log_micro_op(micro_op: list[Any]) -> str:
+    """Describe one completed micro-operation."""
+    match micro_op:
         case ["send", key, [offset, value]]:
             place = "" if offset is None else f" at offset {offset}"
             return f"sends {format_value(value, 30)} to {_name_log(key)}{place}"
@@ -123,7 +123,7 @@ def describe_step(step: list[Any]) -> str:
 
 
 def _name_log(key: Any) -> str:
-    """A log whose name is a number is called "log 7", so that nobody takes it for an offset."""
+    """A log with a numeric name is called "log 7", to distinguish it from an offset."""
     name = format_name(key, 24)
     return f"log {name}" if name.isdigit() else name
 

@@ -20,7 +20,7 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.history import History, Operations
 from splitbrain.history.faults import fault_windows
 from splitbrain.history.operations import NEVER, Interner
@@ -52,7 +52,7 @@ class AnomalyExample:
         omitted: How many of the anomaly's operations are left out.
         keys: For transactions and drains, the keys that matter; empty for all.
         endings: As `ending`, for other operations, by the index of their invocation.
-        last_sight, first_sign: If a loss is narrowed down, the operations just before and just after it.
+        last_seen, first_missing: If a loss is narrowed down, the operations just before and just after it.
         fault: For a slow recovery, the id of the fault that it followed.
         source: The change that left what the decisive read returned, unless it is among `calls`. It gets a line, but
             no place in the picture.
@@ -70,8 +70,8 @@ class AnomalyExample:
     omitted: int = 0
     keys: tuple[Any, ...] = ()
     endings: Mapping[int, str] = field(default_factory=dict)
-    last_sight: ClientCall | None = None
-    first_sign: ClientCall | None = None
+    last_seen: ClientCall | None = None
+    first_missing: ClientCall | None = None
     fault: str = ""
     source: ClientCall | None = None
     repeated: ClientCall | None = None
@@ -153,7 +153,7 @@ def read_calls_by_key(operations: Operations, keys: Iterable[Any]) -> Iterator[l
     codes = {Interner.token(key): code for code, key in enumerate(operations.keys)}
     rows_left = ROWS_MAX
     for token in dict.fromkeys(map(Interner.token, keys)):
-        checkpoint()
+        check_deadline()
         rows = np.flatnonzero(operations.key == codes[token]) if token in codes else ()
         rows_left -= len(rows)
         if rows_left < 0:
@@ -303,7 +303,7 @@ def example_from_anomaly(operations: Operations, anomaly: Anomaly, kind: Anomaly
 
 
 def _list_relevant_keys(anomaly: Anomaly) -> Iterator[Any]:
-    """Yield the keys whose steps a counterexample of transactions must show."""
+    """Yield the keys whose micro-operations a counterexample of transactions must show."""
     for dependency in list_dependencies(anomaly):
         yield dependency.key
     certificate = anomaly.certificate
@@ -327,7 +327,7 @@ def _list_relevant_keys(anomaly: Anomaly) -> Iterator[Any]:
 def _describe_missing_element(
     anomaly: Anomaly, kind: AnomalyKind, writer: ClientCall, reader: ClientCall
 ) -> AnomalyExample | None:
-    """Describe a list, a set or a queue that lacks what was put in; None for any other anomaly."""
+    """Describe a list, a set or a queue with a missing element; None for any other anomaly."""
     value = format_call_value(writer.argument)
     key = _name_key(writer)
     if kind.witness != "other" and reader.f == "read" and writer.f in ("append", "add"):

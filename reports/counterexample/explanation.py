@@ -31,7 +31,7 @@ REPEATED_HEADLINE: Final = "Duplicate write: a write was applied twice"
 
 @dataclass(frozen=True)
 class SmallestExplanation:
-    """What a counterexample says about the deviation.
+    """A counterexample's description of the deviation.
 
     Attributes:
         example: The example to show.
@@ -63,7 +63,7 @@ def explain_example(
     first, *others = deviations
     clauses = [_describe(deviation, operations) for deviation in deviations]
     subject = "" if key is None else f" for {format_name(key, 24)}"
-    text = f"The smallest explanation{subject}: {', or else '.join(clauses)}."
+    text = f"Simplest explanation{subject}: {', or else '.join(clauses)}."
     if first.form != "repeated write" or others or relations.is_explained:
         return SmallestExplanation(example, text)
 
@@ -90,7 +90,7 @@ def _describe(deviation: Deviation, operations: Operations) -> str:
         assert deviation.source is not None
         write = _name_write(_read(operations, deviation.source).argument)
         covered = format_count(count, "later write")
-        return f"the {write} was applied again over {covered}, as when a client retries automatically"
+        return f"the {write} was applied again over {covered}, for example by a client's automatic retry"
     first_value = written_value(_read(operations, deviation.missed[0]))
     if count == 1:
         return f"the {_name_write(first_value)} was undone"

@@ -104,7 +104,7 @@ def _describe_damage(fault: FaultEvidence) -> str:
 
 
 def _is_plain_partition(fault: FaultEvidence) -> bool:
-    """Whether a fault is a partition that declares no wording of its own."""
+    """Whether a fault is a partition that declares no custom wording."""
     return fault.facts.effect == "cuts" and fault.facts.verbs is None
 
 

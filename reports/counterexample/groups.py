@@ -1,10 +1,10 @@
-"""Groups anomalies by what a reader would do about them: by type, then by circumstance.
+"""Groups anomalies by type, then by the state of the node that responded.
 
     856 of 2,923 acknowledged writes are gone, all acknowledged by a leader that was partitioned or had been replaced
         239  acknowledged by n1 while it was partitioned
         ...
 
-An anomaly's circumstance is the condition of the node that responded its decisive operation, at the time of the answer.
+That is the node that served the anomaly's decisive operation, and its state is taken at the time of the response.
 A cause is named only if it applies to every anomaly of the group.
 """
 
@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.history import Operations
 from splitbrain.history.operations import Interner
 from splitbrain.reports.counterexample.calls import ClientCall, read_call
@@ -33,7 +33,7 @@ CAUSES: Final = {"cut off": "was partitioned", "replaced": "had been replaced"}
 """The conditions of a node that are named as a cause, with their wording."""
 
 
-class _Circumstance(NamedTuple):
+class _NodeState(NamedTuple):
     """The state of a node when it responded.
 
     Attributes:
@@ -100,27 +100,27 @@ def with_parts(
     nodes: Mapping[str, NodeRow],
     end_ns: int,
 ) -> AnomalyGroup:
-    """Return the group split by circumstance, with its common cause and its histogram over time.
+    """Return the group split by node state, with its common cause and its histogram over time.
 
     Args:
         nodes: The rows of the nodes, by name.
         end_ns: The end of the run.
     """
     rows = {int(operations.invoke[row]): row for row in find_rows(operations, group.ops)}
-    by_circumstance: dict[_Circumstance, list[ClientCall]] = {}
+    by_node_state: dict[_NodeState, list[ClientCall]] = {}
     for index in group.ops:
-        checkpoint()
+        check_deadline()
         if index in rows:
             call = read_call(operations, rows[index])
-            by_circumstance.setdefault(_find_circumstance(call, nodes.get(call.node)), []).append(call)
-    all_calls = [call for calls in by_circumstance.values() for call in calls]
+            by_node_state.setdefault(_find_node_state(call, nodes.get(call.node)), []).append(call)
+    all_calls = [call for calls in by_node_state.values() for call in calls]
 
     verb = "acknowledged" if kind.witness == "lost change" else "served"
-    parts = [_make_part(verb, circumstance, calls) for circumstance, calls in by_circumstance.items()]
+    parts = [_make_part(verb, node_state, calls) for node_state, calls in by_node_state.items()]
     cause = ""
     if len(all_calls) == group.count:  # the cause describes those that are counted; see `with_counterexample`
         opening = verb if len(all_calls) == 1 else f"all {verb}"
-        cause = _describe_common_cause(opening, list(by_circumstance))
+        cause = _describe_common_cause(opening, list(by_node_state))
     return msgspec.structs.replace(
         group,
         parts=tuple(parts[:PARTS_MAX]),
@@ -136,7 +136,7 @@ def with_counterexample(group: AnomalyGroup, call: ClientCall, nodes: Mapping[st
     A checker may name only one anomaly per key, and the counterexample may show another. Without this, the report would
     claim a cause for all anomalies that its own example contradicts.
     """
-    if not group.cause or _find_circumstance(call, nodes.get(call.node)).condition in CAUSES:
+    if not group.cause or _find_node_state(call, nodes.get(call.node)).condition in CAUSES:
         return group
     return msgspec.structs.replace(group, cause="")
 
@@ -150,32 +150,32 @@ def _count_by_time(calls: Iterable[ClientCall], end_ns: int) -> tuple[int, ...]:
     return tuple(counts) if any(counts) else ()
 
 
-def _find_circumstance(call: ClientCall, row: NodeRow | None) -> _Circumstance:
+def _find_node_state(call: ClientCall, row: NodeRow | None) -> _NodeState:
     if row is None or call.stop_ns is None:
-        return _Circumstance(node=call.node)
+        return _NodeState(node=call.node)
     role = role_at(row, call.stop_ns)
     state = None if role is None else role.state
     leads = state in ("leader", "replaced")
     fault = fault_at(row, call.stop_ns)
     if fault is not None:
-        return _Circumstance(node=call.node, condition=fault.condition, fault=fault.fault, leads=leads)
+        return _NodeState(node=call.node, condition=fault.condition, fault=fault.fault, leads=leads)
     if state == "replaced":
-        return _Circumstance(node=call.node, condition="replaced", leads=leads)
-    return _Circumstance(node=call.node, leads=leads)
+        return _NodeState(node=call.node, condition="replaced", leads=leads)
+    return _NodeState(node=call.node, leads=leads)
 
 
-def _make_part(verb: str, circumstance: _Circumstance, calls: Sequence[ClientCall]) -> GroupPart:
+def _make_part(verb: str, node_state: _NodeState, calls: Sequence[ClientCall]) -> GroupPart:
     text = verb
-    if circumstance.node:
-        text += f" by {circumstance.node}"
-    if circumstance.condition:
-        text += f" {_describe_condition(circumstance.condition)}"
+    if node_state.node:
+        text += f" by {node_state.node}"
+    if node_state.condition:
+        text += f" {_describe_condition(node_state.condition)}"
     starts_ns = [call.start_ns for call in calls if call.start_ns is not None]
     stops_ns = [call.stop_ns for call in calls if call.stop_ns is not None]
     return GroupPart(
         count=len(calls),
         text=text,
-        fault=circumstance.fault,
+        fault=node_state.fault,
         start_ns=min(starts_ns, default=None),
         stop_ns=max(stops_ns, default=None),
     )
@@ -189,11 +189,11 @@ def _describe_condition(condition: str) -> str:
     return f"during the {condition} fault"
 
 
-def _describe_common_cause(opening: str, circumstances: Sequence[_Circumstance]) -> str:
-    """Describe what all circumstances have in common, after an `opening` such as "all served"; "" if nothing."""
-    conditions = {circumstance.condition for circumstance in circumstances}
+def _describe_common_cause(opening: str, circumstances: Sequence[_NodeState]) -> str:
+    """Describe what all node states have in common, after an `opening` such as "all served"; "" if nothing."""
+    conditions = {node_state.condition for node_state in circumstances}
     if not conditions or not conditions <= CAUSES.keys():
         return ""
-    noun = "leader" if all(circumstance.leads for circumstance in circumstances) else "node"
+    noun = "leader" if all(node_state.leads for node_state in circumstances) else "node"
     causes = " or ".join(CAUSES[condition] for condition in sorted(conditions))
     return f"{opening} by a {noun} that {causes}"

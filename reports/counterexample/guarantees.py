@@ -95,7 +95,7 @@ def _gets_row(verdict: Verdict) -> bool:
 
 
 def _find_substitutes(name: str, result: Result) -> Iterator[Verdict]:
-    """Yield the verdicts that decide a guarantee which has no checker of its own in this run."""
+    """Yield the verdicts that decide a guarantee which has no dedicated checker in this run."""
     if name in OF_SESSIONS:
         return  # nothing shows that sessions moved between replicas
     for verdict in result.verdicts:

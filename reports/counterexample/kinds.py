@@ -12,7 +12,7 @@ from splitbrain.verdicts.verdict import AnomalyKind
 def with_count(
     group: AnomalyGroup, kind: AnomalyKind, count: int, total: int = 0, *, at_least: bool = False
 ) -> AnomalyGroup:
-    """Return the group with this number of anomalies, and with the words for it.
+    """Return the group with this number of anomalies, and with the matching wording.
 
     Args:
         total: Out of how many, as in "8 of 29 … are gone"; 0 if that is unknown.

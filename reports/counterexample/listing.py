@@ -21,7 +21,7 @@ _ROLE_CHANGES = {"elected": "is elected", "deposed": "steps down"}
 
 
 def list_run(result: Result, sources: CounterexampleSources, anomaly: Anomaly | None) -> str:
-    """Return a line for each fault, operation and change of leader, and last the sentence of `anomaly`."""
+    """Return a line for each fault, operation and leader change, and last the sentence of `anomaly`."""
     entries = sorted(_list_entries(result, sources), key=lambda entry: entry[0])
     lines = [f"{time_ns / 1e9:8.3f} s  {sentence}\n" for time_ns, sentence in entries]
     if anomaly is not None:

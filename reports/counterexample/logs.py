@@ -36,10 +36,10 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.base.memory import read_bounded
 from splitbrain.history.op import Op, Version
-from splitbrain.history.profile import INFERRED, list_sightings, read_shard_leaders
+from splitbrain.history.profile import INFERRED, list_leader_observations, read_shard_leaders
 from splitbrain.reports.counterexample.skew import NO_SKEW, CorrectedTime, NodeClocks
 from splitbrain.reports.counterexample.structure import LogLine
 from splitbrain.reports.text import LABEL_LIMIT, sanitize
@@ -206,13 +206,13 @@ def read_events(
 
 
 def find_seen_leaders(fault_events: Iterable[Op]) -> list[LogEvent]:
-    """Return the changes of leader that the harness recorded in a history, as elections.
+    """Return the leader changes that the harness recorded in a history, as elections.
 
     In a sharded system, one that has lost its shard to an unknown successor gets the event "deposed".
     """
     events: list[LogEvent] = []
     earlier: dict[str, int] = {}  # leader → its shard
-    for op in list_sightings(fault_events):
+    for op in list_leader_observations(fault_events):
         if not isinstance(op.value.get("node"), str):
             continue
         leaders = read_shard_leaders(op) or {op.value["node"]: 0}
@@ -256,7 +256,7 @@ def _scan_logs(directory: Path, origin: Origin, clocks: NodeClocks) -> Iterator[
     if not directory.is_dir() or directory.is_symlink():
         return
     for path in sorted(directory.glob("*/*")):
-        checkpoint()
+        check_deadline()
         if path.is_symlink() or path.parent.is_symlink() or not path.is_file():
             continue
         lines = []

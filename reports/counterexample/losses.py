@@ -29,35 +29,35 @@ def narrow_loss(operations: Operations, example: AnomalyExample) -> AnomalyExamp
     calls = [call for call in calls if call.status == "ok"]
     between = [call for call in calls if missed.response < call.index < example.decisive.index]
     if missed.f == "add":
-        last_sight, first_sign = _bracket_in_set(missed, between)
-        sight_ending = f": {example.value} is there."
-        sign_ending = f": {example.value} is not there."
+        last_seen, first_missing = _bracket_in_set(missed, between)
+        seen_ending = f": {example.value} is there."
+        missing_ending = f": {example.value} is not there."
     else:
-        last_sight, first_sign = _bracket_in_queue(missed, calls, between)
-        sight_ending = f", which was enqueued before {example.value}."
-        sign_ending = f", which was enqueued after {example.value}."
+        last_seen, first_missing = _bracket_in_queue(missed, calls, between)
+        seen_ending = f", which was enqueued before {example.value}."
+        missing_ending = f", which was enqueued after {example.value}."
 
     shown = list(example.calls)
     endings = {}
-    for call, ending in ((last_sight, sight_ending), (first_sign, sign_ending)):
+    for call, ending in ((last_seen, seen_ending), (first_missing, missing_ending)):
         if call is not None:
             shown.append(call)
             endings[call.index] = ending
-    return replace(example, calls=sort_calls(shown), endings=endings, last_sight=last_sight, first_sign=first_sign)
+    return replace(example, calls=sort_calls(shown), endings=endings, last_seen=last_seen, first_missing=first_missing)
 
 
 def _bracket_in_set(add: ClientCall, calls: Sequence[ClientCall]) -> tuple[ClientCall | None, ClientCall | None]:
     """Return the last read that has the element, and the first read after that."""
-    last_sight = None
-    first_sign = None
+    last_seen = None
+    first_missing = None
     for call in reversed(calls):
         if call.f != "read" or not isinstance(call.result, list | tuple):
             continue
         if add.argument in call.result:
-            last_sight = call
+            last_seen = call
             break
-        first_sign = call
-    return last_sight, first_sign
+        first_missing = call
+    return last_seen, first_missing
 
 
 def _bracket_in_queue(
@@ -65,17 +65,17 @@ def _bracket_in_queue(
 ) -> tuple[ClientCall | None, ClientCall | None]:
     """Return the last dequeue of an element that was ahead of the lost one, and the first of one that was behind it."""
     enqueues = {Interner.token(call.argument): call for call in calls if call.f == lost.f}
-    last_sight = None
+    last_seen = None
     for call in between:
         enqueue = enqueues.get(Interner.token(call.result)) if call.f == "dequeue" else None
         if enqueue is None:
             continue
         if enqueue.response < lost.index:
-            last_sight = call
+            last_seen = call
         elif enqueue.index > lost.response:
             # If a later entry of the same leader survived, no rollback took the element: it was lost at its turn.
             has_survived = enqueue.version and lost.version and enqueue.version[0] == lost.version[0]
             if has_survived:
-                return last_sight, call
+                return last_seen, call
             return None, call
     return None, None

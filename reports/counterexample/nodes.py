@@ -36,7 +36,7 @@ CONDITION_LABELS: Final = {"cut off": "partitioned", "paused": "paused", "off": 
 
 
 def label_condition(condition: str) -> str:
-    """Return the word that reports show for a `NodeFault.condition`."""
+    """Return the label that reports show for a `NodeFault.condition`."""
     return CONDITION_LABELS.get(condition, condition)
 
 
@@ -75,10 +75,10 @@ def _build_row(
     own_events = [event for event in events if event.node == node]
     shards = {event.shard for event in own_events if event.kind == "elected"}
     elections = [event for event in events if event.kind == "elected" and event.shard in shards]
-    rival_elections = [election for election in elections if election.node != node]
+    competing_elections = [election for election in elections if election.node != node]
     fault_spans = _find_fault_spans(node, faults, upgrade)
     outages = [span for span in fault_spans if span.condition == "off"]
-    changes = _with_kept_shards(_with_restarts(node, own_events, outages), elections)
+    changes = _with_retained_leadership(_with_restarts(node, own_events, outages), elections)
     roles = _find_roles(changes, outages, end_ns)
     has_log = any(event.kind == "elected" and event.log is not None for event in own_events)
     marks = [
@@ -88,7 +88,7 @@ def _build_row(
     ]
     return NodeRow(
         node=node,
-        roles=tuple(_split_replaced(roles, rival_elections, has_log=has_log)),
+        roles=tuple(_split_replaced(roles, competing_elections, has_log=has_log)),
         troubles=tuple(fault_spans),
         marks=tuple(marks),
         versions=() if upgrade is None else _find_versions(upgrade, end_ns),
@@ -180,7 +180,7 @@ def _with_restarts(node: str, events: Sequence[LogEvent], outages: Sequence[Node
     return sorted([*events, *restarts], key=lambda event: event.time_ns)
 
 
-def _with_kept_shards(events: Sequence[LogEvent], elections: Sequence[LogEvent]) -> Sequence[LogEvent]:
+def _with_retained_leadership(events: Sequence[LogEvent], elections: Sequence[LogEvent]) -> Sequence[LogEvent]:
     """Let the leader of a shard lead again after a restart, if no other node has taken its place meanwhile."""
     resumed = []
     for restart in (event for event in events if event.kind == "up"):
@@ -234,13 +234,13 @@ def _find_end_of_process(outages: Sequence[NodeFault], since_ns: int, restart_ns
 
 
 def _split_replaced(
-    roles: Iterable[RoleSpan], rival_elections: Sequence[LogEvent], *, has_log: bool
+    roles: Iterable[RoleSpan], competing_elections: Sequence[LogEvent], *, has_log: bool
 ) -> Iterator[RoleSpan]:
     """Split each leadership at the election of a newer leader. The second part is "replaced"."""
     # Without a log, nothing says when a leader learned of its successor.
     state_afterwards: State = "replaced" if has_log else "follower"
     for role in roles:
-        replaced_ns = _find_replacement_ns(role, rival_elections)
+        replaced_ns = _find_replacement_ns(role, competing_elections)
         if replaced_ns is None:
             yield role
         else:
@@ -248,10 +248,10 @@ def _split_replaced(
             yield replace(role, state=state_afterwards, start_ns=replaced_ns)
 
 
-def _find_replacement_ns(role: RoleSpan, rival_elections: Sequence[LogEvent]) -> int | None:
+def _find_replacement_ns(role: RoleSpan, competing_elections: Sequence[LogEvent]) -> int | None:
     if role.state != "leader":
         return None
-    for election in rival_elections:
+    for election in competing_elections:
         may_be_newer = election.generation > role.generation or election.generation == 0  # 0 means unknown
         if may_be_newer and role.start_ns < election.time_ns < role.stop_ns:
             return election.time_ns

@@ -67,7 +67,7 @@ STYLES: Final = {
 
 
 @dataclass(frozen=True)
-class Signs:
+class Glyphs:
     """The characters that a terminal can show."""
 
     leader: str = "━"
@@ -86,8 +86,8 @@ class Signs:
         return FAULT_GLYPHS[family].choose(unicode=self is not ASCII)
 
 
-UNICODE: Final = Signs()
-ASCII: Final = Signs(
+UNICODE: Final = Glyphs()
+ASCII: Final = Glyphs(
     leader="=",
     replaced=":",
     follower="-",
@@ -134,11 +134,11 @@ class _TextRow:
         """Whether these columns are inside the row and blank."""
         return start >= 0 and stop <= self.width and not "".join(self.cells[start:stop]).strip()
 
-    def render(self, name_width: int, signs: Signs) -> Text:
+    def render(self, name_width: int, glyphs: Glyphs) -> Text:
         """Return the row with its name in front. In ASCII, any other character becomes a question mark."""
 
         def encodable(text: str) -> str:
-            return text.encode("ascii", "replace").decode() if signs is ASCII else text
+            return text.encode("ascii", "replace").decode() if glyphs is ASCII else text
 
         name = encodable(self.name[:name_width]).ljust(name_width)
         line = Text.assemble((f" {name}  ", "dim"))
@@ -238,7 +238,7 @@ def _choose_clients(counterexample: Counterexample) -> list[str]:
     return [client for client in clients if client in kept]
 
 
-def draw_counterexample(counterexample: Counterexample, width: int, signs: Signs = UNICODE) -> list[Text]:
+def draw_counterexample(counterexample: Counterexample, width: int, glyphs: Glyphs = UNICODE) -> list[Text]:
     """Draw a counterexample in lines of at most `width` cells; [] if it has too few steps."""
     axis = build_axis(counterexample, width)
     if axis is None:
@@ -247,35 +247,35 @@ def draw_counterexample(counterexample: Counterexample, width: int, signs: Signs
     nodes = _choose_nodes(counterexample)
     clients = _choose_clients(counterexample)
     involved = (nodes or [row for row in counterexample.nodes if row.place]) if timed else []
-    fault_names = [row.name for row in _draw_faults(involved, axis, signs)]
+    fault_names = [row.name for row in _draw_faults(involved, axis, glyphs)]
     name_width = _fit_name_width(nodes, [*clients, *fault_names])
     axis = Axis.of(axis.times, width - name_width - NAME_PADDING)
 
-    node_rows = [_draw_node(row, axis, signs) for row in nodes]
-    client_rows = [_draw_client(client, counterexample.operations, axis, signs, timed) for client in clients]
-    rows = [_draw_ruler(counterexample, axis, signs, timed), *node_rows[:1], *client_rows, *node_rows[1:]]
-    rows += _draw_faults(involved, axis, signs)
-    return [row.render(name_width, signs) for row in rows]
+    node_rows = [_draw_node(row, axis, glyphs) for row in nodes]
+    client_rows = [_draw_client(client, counterexample.operations, axis, glyphs, timed) for client in clients]
+    rows = [_draw_ruler(counterexample, axis, glyphs, timed), *node_rows[:1], *client_rows, *node_rows[1:]]
+    rows += _draw_faults(involved, axis, glyphs)
+    return [row.render(name_width, glyphs) for row in rows]
 
 
-def draw_run(counterexample: Counterexample, end_ns: int, width: int, signs: Signs = UNICODE) -> list[Text]:
+def draw_run(counterexample: Counterexample, end_ns: int, width: int, glyphs: Glyphs = UNICODE) -> list[Text]:
     """Draw the nodes' roles from 0 to `end_ns`, to scale, in lines of `width` cells; [] if no roles are known."""
-    hit_nodes = [row for row in counterexample.nodes if row.troubles]  # including nodes whose roles are unknown
+    affected_nodes = [row for row in counterexample.nodes if row.troubles]  # including nodes whose roles are unknown
     nodes = [row for row in counterexample.nodes if row.roles and (_was_down(row) or _has_led(row))]
     if not nodes or end_ns <= 0:
         return []
-    name_width = _fit_name_width(nodes, _list_fault_names(hit_nodes))
+    name_width = _fit_name_width(nodes, _list_fault_names(affected_nodes))
     columns = width - name_width - NAME_PADDING
     axis = Axis(times=(0, end_ns), columns=(0, columns - 1))
 
     ruler = _TextRow("time", columns)
-    ruler.fill(0, columns, signs.ruler, "time")
+    ruler.fill(0, columns, glyphs.ruler, "time")
     ruler.write(0, "0 s", "time")
     end = f" {format_pause(end_ns)}"
     ruler.write(columns - len(end), end, "time")
     nodes = [msgspec.structs.replace(row, marks=()) for row in nodes]  # hide harmless deletions
-    rows = [ruler, *(_draw_node(row, axis, signs) for row in nodes), *_draw_faults(hit_nodes, axis, signs)]
-    return [row.render(name_width, signs) for row in rows]
+    rows = [ruler, *(_draw_node(row, axis, glyphs) for row in nodes), *_draw_faults(affected_nodes, axis, glyphs)]
+    return [row.render(name_width, glyphs) for row in rows]
 
 
 def draw_window(nodes: Sequence[NodeRow], axis: Axis, name_width: int) -> list[Text]:
@@ -313,10 +313,10 @@ def _name_fault_row(fault: NodeFault) -> str:
     return "partition" if fault.condition == "cut off" else fault.condition
 
 
-def _draw_ruler(counterexample: Counterexample, axis: Axis, signs: Signs, timed: bool) -> _TextRow:
+def _draw_ruler(counterexample: Counterexample, axis: Axis, glyphs: Glyphs, timed: bool) -> _TextRow:
     """Draw the numbers of the steps, with the durations between them."""
     line = _TextRow("time" if timed else "", axis.width)
-    line.fill(0, line.width, signs.ruler, "time")
+    line.fill(0, line.width, glyphs.ruler, "time")
     numbers: dict[int, str] = {}  # by column; the first step in a column wins
     for step in counterexample.moments:
         time = step.time_ns if timed else step.operation
@@ -334,7 +334,7 @@ def _draw_ruler(counterexample: Counterexample, axis: Axis, signs: Signs, timed:
     return line
 
 
-def _draw_node(row: NodeRow, axis: Axis, signs: Signs) -> _TextRow:
+def _draw_node(row: NodeRow, axis: Axis, glyphs: Glyphs) -> _TextRow:
     """Draw a node's roles, its downtime and its deletions."""
     line = _TextRow(_name_node_row(row), axis.width)
     first_ns = axis.times[0]
@@ -344,25 +344,25 @@ def _draw_node(row: NodeRow, axis: Axis, signs: Signs) -> _TextRow:
             continue
         left = axis.column(role.start_ns)
         right = line.width if role.stop_ns >= last_ns else axis.column(role.stop_ns)
-        line.fill(left, right, getattr(signs, role.state), role.state)
+        line.fill(left, right, getattr(glyphs, role.state), role.state)
         line.write_label(left, right, _ROLE_LABELS[role.state], role.state)
     for role in row.roles:  # a generation that is shorter than a column still shows
         if role.state == "leader" and first_ns <= role.start_ns <= last_ns:
-            line.write(axis.column(role.start_ns), signs.leader, role.state)
+            line.write(axis.column(role.start_ns), glyphs.leader, role.state)
     for fault in row.troubles:
         columns = _find_fault_columns(fault, axis)
         if columns is None:
             continue
         left, right = columns
         if fault.condition in IN_ROW:
-            line.fill(left, max(right, left + 1), signs.choose_fault(fault.family), "off")
+            line.fill(left, max(right, left + 1), glyphs.choose_fault(fault.family), "off")
             line.write_label(left, right, [f" {label_condition(fault.condition)} "], "off")
         elif not row.roles:  # its row would be empty
-            line.fill(left, right, signs.choose_fault(fault.family), "fault")
+            line.fill(left, right, glyphs.choose_fault(fault.family), "fault")
             line.write_label(left, right, [f" {fault.condition} "], "fault")
     for mark in row.marks:
         if mark.form == "deleted" and first_ns <= mark.time_ns <= last_ns:
-            text = f" {signs.minus}{mark.count or '?'} "
+            text = f" {glyphs.minus}{mark.count or '?'} "
             line.write(min(axis.column(mark.time_ns), line.width - len(text)), text, "deleted")
     return line
 
@@ -385,7 +385,7 @@ class _OperationBar(NamedTuple):
 
 
 def _draw_client(
-    client: str, operations: Sequence[CounterexampleOperation], axis: Axis, signs: Signs, timed: bool
+    client: str, operations: Sequence[CounterexampleOperation], axis: Axis, glyphs: Glyphs, timed: bool
 ) -> _TextRow:
     """Draw the operations of one client, each with its label where there is room."""
     line = _TextRow(client, axis.width)
@@ -398,10 +398,10 @@ def _draw_client(
         right = line.width - 1 if stop is None else max(left, axis.column(stop))
         style = "decisive" if operation.decisive else "operation"
         if left == right:
-            line.write(left, signs.point, style)
+            line.write(left, glyphs.point, style)
         else:
-            end = {"ok": signs.right, "fail": signs.failed}.get(operation.status, signs.open)
-            line.write(left, signs.left + signs.line * (right - left - 1) + end, style)
+            end = {"ok": glyphs.right, "fail": glyphs.failed}.get(operation.status, glyphs.open)
+            line.write(left, glyphs.left + glyphs.line * (right - left - 1) + end, style)
         bars.append(_OperationBar(left=left, right=right, label=operation.name or operation.text, style=style))
     # The decisive operation has the first choice of free space.
     for bar in sorted(bars, key=lambda bar: bar.style != "decisive"):
@@ -421,7 +421,7 @@ def _place_label(line: _TextRow, bar: _OperationBar) -> None:
         line.write((bar.left + bar.right - length - 1) // 2, f" {bar.label} ", bar.style)
 
 
-def _draw_faults(nodes: Sequence[NodeRow], axis: Axis, signs: Signs) -> list[_TextRow]:
+def _draw_faults(nodes: Sequence[NodeRow], axis: Axis, glyphs: Glyphs) -> list[_TextRow]:
     """Draw a row for each fault type that hit these nodes, except those shown in the nodes' own rows."""
     lines: dict[str, _TextRow] = {}
     for row in nodes:
@@ -430,5 +430,5 @@ def _draw_faults(nodes: Sequence[NodeRow], axis: Axis, signs: Signs) -> list[_Te
                 left, right = columns
                 name = _name_fault_row(fault)
                 line = lines.setdefault(name, _TextRow(name, axis.width))
-                line.fill(left, right + 1, signs.choose_fault(fault.family), "fault")
+                line.fill(left, right + 1, glyphs.choose_fault(fault.family), "fault")
     return list(lines.values())

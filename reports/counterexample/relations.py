@@ -86,7 +86,7 @@ class Relations:
         """The operation by whose end the damage was done."""
         decisive = self.example.decisive
         if not any(call.f == "cas" and call.is_indeterminate for call in self.example.calls):
-            return self.example.first_sign or decisive
+            return self.example.first_missing or decisive
         # A change without a response may have taken effect at any time until a read showed it.
         others = [call for call in self.example.calls if call.status == "ok" and call is not decisive]
         latest = max(others, key=response_ns, default=None)
@@ -109,9 +109,9 @@ class Relations:
 
     @cached_property
     def calls(self) -> list[ClientCall]:
-        """The operations from the origin, or from the last sight of what was lost, to the last one."""
+        """The operations from the origin, or from the last read of the lost value, to the last one."""
         is_cycle = self.last.f == "txn" and self.example.missed is None
-        first = self.example.last_sight or self.origin
+        first = self.example.last_seen or self.origin
         if first is None or is_cycle:
             first = self.example.calls[0]
         since_first = [call for call in self.example.calls if call.index >= first.index or call is self.last]
@@ -179,15 +179,15 @@ class Relations:
         """The nodes whose upgrade is related, by time."""
         upgraded = [row for row in self.nodes.values() if len(row.versions) > 1 and _upgrade_ns(row) <= self.end_ns]
         upgraded.sort(key=_upgrade_ns)
-        first_answer_ns = min(response_ns(call) for call in self.example.calls)
-        between_operations = [row for row in upgraded if _upgrade_ns(row) >= first_answer_ns]
+        first_response_ns = min(response_ns(call) for call in self.example.calls)
+        between_operations = [row for row in upgraded if _upgrade_ns(row) >= first_response_ns]
         return between_operations or upgraded[-1:]
 
     def _list_since_origin(self, kind: str) -> list[LogEvent]:
-        """Return the events of a kind between the origin, or the last sight of what was lost, and the end."""
+        """Return the events of a kind between the origin, or the last read of the lost value, and the end."""
         if self.origin is None:
             return []
-        since_ns = response_ns(self.example.last_sight or self.origin)
+        since_ns = response_ns(self.example.last_seen or self.origin)
         return [event for event in self.events if event.kind == kind and since_ns <= event.time_ns <= self.end_ns]
 
     # ── elections ────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -202,14 +202,14 @@ class Relations:
         if self.example.repeated is not None:
             return {}
 
-        weights = self._weigh_change_of_leader()
+        weights = self._weigh_leader_change()
         later = self._list_since_origin("elected")
         missed = self.example.missed
         if later and missed is not None and (later[0].log_end is None or missed.version is None):
             weights.setdefault(later[0], POSSIBLE)  # nothing says which winner lacked the change
         for election in self._find_successors(self._find_faults_on_victim()):
             weights.setdefault(election, POSSIBLE)
-        for election in (*self._find_twin_leaders(), *self._find_replacements()):
+        for election in (*self._find_duplicate_leaders(), *self._find_replacements()):
             weights[election] = EXPLAINS
         if self.election_without_change is not None:
             weights[self.election_without_change] = EXPLAINS
@@ -253,7 +253,7 @@ class Relations:
         earlier = [other for other in same_shard if other.time_ns < election.time_ns]
         return earlier[-1].node if earlier else ""
 
-    def find_twin(self, election: LogEvent) -> LogEvent | None:
+    def find_duplicate_election(self, election: LogEvent) -> LogEvent | None:
         """Return the election of another node for the same generation."""
         if election.generation == 0:  # the log does not say
             return None
@@ -267,11 +267,11 @@ class Relations:
         return [event for event in self.events if event.kind == "elected"]
 
     @cached_property
-    def nodes_behind(self) -> frozenset[str]:
-        """The nodes that no client calls. Any operation may have used them."""
+    def backend_nodes(self) -> frozenset[str]:
+        """The nodes that are not client-facing. Any operation may have used them."""
         return frozenset(row.node for row in self.nodes.values() if row.is_behind)
 
-    def _hits_leader(self, fault: FaultEvidence) -> bool:
+    def _targets_leader(self, fault: FaultEvidence) -> bool:
         """Whether a fault hit a leader, and not just that of a shard which has nothing to do with the example."""
         is_own_shard = any(election.node in fault.nodes for election in self._all_elections)
         return "leader" in fault.roles and (is_own_shard or not self.has_shards)
@@ -279,13 +279,13 @@ class Relations:
     def _touches(self, fault: FaultEvidence, call: ClientCall) -> bool:
         """Whether a fault hit an operation's node while it ran, or hit the leader that it waited for."""
         start_ns, stop_ns = _span_ns(call)
-        if self.nodes_behind.intersection(fault.nodes):
+        if self.backend_nodes.intersection(fault.nodes):
             return _overlaps(fault, start_ns, stop_ns + (NOTICE_NS if call.is_indeterminate else 0))
         if not _overlaps(fault, start_ns, stop_ns):
             return False
         if call.node in fault.nodes or not call.node or not fault.nodes:  # a user's command may hit any node
             return True
-        return self._hits_leader(fault) and (call.status != "ok" or fault.start_ns >= start_ns)
+        return self._targets_leader(fault) and (call.status != "ok" or fault.start_ns >= start_ns)
 
     def _list_elections(self, since_ns: int, until_ns: int) -> list[LogEvent]:
         return [election for election in self._all_elections if since_ns <= election.time_ns <= until_ns]
@@ -304,7 +304,7 @@ class Relations:
         later = self._list_since_origin("elected")
         return bool(later) and all(election.log_end is not None for election in later)
 
-    def _weigh_change_of_leader(self) -> dict[LogEvent, int]:
+    def _weigh_leader_change(self) -> dict[LogEvent, int]:
         """Weigh the election that stands between the operations, if their leaders or a deletion point to one."""
         distinct_leaders = {self.find_leader(call) for call in self.calls}
         leaders = sorted(filter(None, distinct_leaders), key=lambda election: election.time_ns)
@@ -333,7 +333,9 @@ class Relations:
         if self.origin is None or self.origin.version is None or election.log_end is None or self.is_loss_logged:
             return False
         is_after_origin = election in self._list_since_origin("elected")
-        return is_after_origin and election.log_end >= self.origin.version and not self.find_twin(election)
+        return (
+            is_after_origin and election.log_end >= self.origin.version and not self.find_duplicate_election(election)
+        )
 
     def _find_successors(self, faults: Iterable[FaultEvidence]) -> Iterator[LogEvent]:
         """For each of these faults that hit only the leader, yield the next election of another node."""
@@ -341,27 +343,27 @@ class Relations:
         if self.origin is not None and not self.example.fault:
             until_ns = response_ns(self.origin)
         for fault in faults:
-            if fault.roles == ("leader",) and self._hits_leader(fault):
+            if fault.roles == ("leader",) and self._targets_leader(fault):
                 later = self._list_elections(fault.start_ns, until_ns)
                 successors = [election for election in later if election.node not in fault.nodes]
                 yield from successors[:1]
 
-    def _find_twin_leaders(self) -> tuple[LogEvent, ...]:
+    def _find_duplicate_leaders(self) -> tuple[LogEvent, ...]:
         """Return two elections for one generation, if one of the winners served the origin or the last operation."""
         for call in filter(None, (self.origin, self.last)):
             leader = self.find_leader(call)
-            if leader is not None and (twin := self.find_twin(leader)) is not None:
+            if leader is not None and (twin := self.find_duplicate_election(leader)) is not None:
                 return leader, twin
         return ()
 
     def _find_replacements(self) -> Iterator[LogEvent]:
         """Yield the elections that replaced a leader that kept serving requests."""
         for call in self.calls:
-            is_answerer_unknown = (
+            is_responder_unknown = (
                 call.status == "ok" and not call.node
             )  # Kafka's driver does not say which node responded
-            possible_answerers = list(self.nodes) if is_answerer_unknown else [call.node]
-            for node in possible_answerers:
+            possible_responders = list(self.nodes) if is_responder_unknown else [call.node]
+            for node in possible_responders:
                 role = role_at(self.nodes.get(node), call.start_ns or 0)
                 if role is not None and role.state == "replaced":
                     yield from self._list_elections(role.start_ns, role.start_ns)
@@ -408,7 +410,7 @@ class Relations:
                 is_damaged = any(node == self.example.missed.node for node, _ in fault.file_damage)
                 yield fault, EXPLAINS if is_damaged else TOUCHES
 
-        for fault in (*self._find_faults_behind(faults), *self._find_kill_behind(faults)):
+        for fault in (*self._find_backend_faults(faults), *self._find_backend_kill(faults)):
             yield fault, POSSIBLE
 
         causes_of_loss = self._find_causes_of_loss(faults)
@@ -430,26 +432,26 @@ class Relations:
         """Return the first power loss that may have taken a change from the node that acknowledged it."""
         if self.is_loss_logged or self._has_stayed_in_queue:
             return []
-        since_ns, _ = _span_ns(self.example.last_sight or lost)
+        since_ns, _ = _span_ns(self.example.last_seen or lost)
         later = [fault for fault in faults if fault.start_ns >= since_ns]
         return [fault for fault in later if fault.facts.loses_unsynced and lost.node in fault.nodes][:1]
 
-    def _find_faults_behind(self, faults: Sequence[FaultEvidence]) -> list[FaultEvidence]:
+    def _find_backend_faults(self, faults: Sequence[FaultEvidence]) -> list[FaultEvidence]:
         """Return the first fault on a service behind the application, from just before a missed change on."""
         missed = self.example.missed
         if missed is None:
             return []
-        since_ns = response_ns(self.example.last_sight or missed) - NOTICE_NS
-        behind = [fault for fault in faults if self.nodes_behind.intersection(fault.nodes)]
+        since_ns = response_ns(self.example.last_seen or missed) - NOTICE_NS
+        behind = [fault for fault in faults if self.backend_nodes.intersection(fault.nodes)]
         return [fault for fault in behind if _overlaps(fault, since_ns, self.end_ns)][:1]
 
-    def _find_kill_behind(self, faults: Sequence[FaultEvidence]) -> list[FaultEvidence]:
+    def _find_backend_kill(self, faults: Sequence[FaultEvidence]) -> list[FaultEvidence]:
         """Return the first fault since the origin through which a service behind the application may have lost data."""
-        if self.origin is None or not self.nodes_behind:
+        if self.origin is None or not self.backend_nodes:
             return []
-        since_ns, _ = _span_ns(self.example.last_sight or self.origin)
+        since_ns, _ = _span_ns(self.example.last_seen or self.origin)
         later = [fault for fault in faults if fault.start_ns >= since_ns]
-        kills = [fault for fault in later if fault.facts.crashes and self.nodes_behind.intersection(fault.nodes)]
+        kills = [fault for fault in later if fault.facts.crashes and self.backend_nodes.intersection(fault.nodes)]
         commands = [fault for fault in later if not fault.nodes]  # a user's command may hit any node
         return (kills or commands)[:1]
 
@@ -461,7 +463,7 @@ class Relations:
         origin = self.origin
         if origin is None or self.is_explained or self._has_stayed_in_queue:
             return []
-        if any(call.node == self._victim for call in (origin, self.example.last_sight) if call is not None):
+        if any(call.node == self._victim for call in (origin, self.example.last_seen) if call is not None):
             return []  # it had the change
         return self._find_recent_fault(self._victim, origin)
 
@@ -525,21 +527,21 @@ class Relations:
                 ended_ns = event.time_ns
 
         crashes = []
-        recent_hits = []
-        hits_on_others = []  # they end a leadership too, if they leave the leader without a majority
+        recent_faults = []
+        faults_on_others = []  # they end a leadership too, if they leave the leader without a majority
         for fault in faults:
             if not _overlaps(fault, former.time_ns, ended_ns):
                 continue
             if former.node not in fault.nodes:
                 hides_follower = fault.facts.effect == "cuts" or fault.facts.interrupts
                 if hides_follower and _overlaps(fault, ended_ns, ended_ns):
-                    hits_on_others.append(fault)
+                    faults_on_others.append(fault)
             elif fault.facts.crashes:
                 if fault.start_ns >= former.time_ns:
                     crashes.append(fault)
             elif _overlaps(fault, ended_ns - NOTICE_NS, ended_ns):
-                recent_hits.append(fault)
-        return crashes[:1] or recent_hits[-1:] or hits_on_others[-1:]
+                recent_faults.append(fault)
+        return crashes[:1] or recent_faults[-1:] or faults_on_others[-1:]
 
     @property
     def _victim(self) -> str:
@@ -552,7 +554,7 @@ class Relations:
         """Return the faults that were active on the victim when the origin's change was made or last seen."""
         if self.origin is None or self._has_stayed_in_queue:
             return []
-        start_ns, stop_ns = _span_ns(self.example.last_sight or self.origin)
+        start_ns, stop_ns = _span_ns(self.example.last_seen or self.origin)
         return [fault for fault in self.faults if self._victim in fault.nodes and _overlaps(fault, start_ns, stop_ns)]
 
     def _find_causes_of_loss(self, faults: Sequence[FaultEvidence]) -> list[FaultEvidence]:
@@ -561,7 +563,7 @@ class Relations:
         if origin is None or self._has_stayed_in_queue:
             return []
         election = self.election_without_change
-        since_ns, _ = _span_ns(self.example.last_sight or origin)
+        since_ns, _ = _span_ns(self.example.last_seen or origin)
         until_ns = self.end_ns if election is None else election.time_ns
         later = [fault for fault in faults if since_ns <= fault.start_ns <= until_ns]
         restarts = [fault for fault in later if fault.facts.crashes and self._victim in fault.nodes]
@@ -578,7 +580,7 @@ class Relations:
             unsaved = [fault for fault in restarts[:1] if fault.facts.loses_unsynced or origin.version is None]
             return on_victim + unsaved + restarts[-1:]
         # No log shows the elections. The first fault that hit the origin's node or a leader may have caused one.
-        suspects = [fault for fault in later if origin.node in fault.nodes or self._hits_leader(fault)]
+        suspects = [fault for fault in later if origin.node in fault.nodes or self._targets_leader(fault)]
         if not suspects and not origin.node:
             suspects = [fault for fault in later if fault.facts.crashes]
         return on_victim + restarts[:1] + suspects[:1]

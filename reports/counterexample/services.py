@@ -24,7 +24,7 @@ def with_services(counterexample: Counterexample, relations: Relations) -> Count
     def rename(text: str) -> str:
         return name_services(text, services)
 
-    advice = _advise(relations) if relations.nodes_behind else ""
+    advice = _advise(relations) if relations.backend_nodes else ""
     return replace(
         counterexample,
         summary=rename(counterexample.summary),

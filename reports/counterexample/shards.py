@@ -19,7 +19,7 @@ from splitbrain.reports.counterexample.examples import AnomalyExample
 from splitbrain.reports.counterexample.logs import LogEvent
 from splitbrain.reports.counterexample.relations import response_ns
 
-BEFORE_ANSWER_NS: Final = 1_000_000
+BEFORE_RESPONSE_NS: Final = 1_000_000
 
 
 def select_shards(events: Sequence[LogEvent], example: AnomalyExample, history: History) -> Sequence[LogEvent]:
@@ -54,10 +54,10 @@ def backdate_takeovers(events: Sequence[LogEvent], history: History) -> list[Log
         hits_ns = [hit_ns for hit_ns in hits_ns if predecessor.time_ns < hit_ns < election.time_ns]
         if not hits_ns:
             continue
-        answers_ns = [op.time or 0 for op in successes if op.node == election.node]
-        first_ns = min((time_ns for time_ns in answers_ns if time_ns > hits_ns[-1]), default=None)
+        responses_ns = [op.time or 0 for op in successes if op.node == election.node]
+        first_ns = min((time_ns for time_ns in responses_ns if time_ns > hits_ns[-1]), default=None)
         if first_ns is not None and first_ns <= election.time_ns:
-            moved[election] = replace(election, time_ns=first_ns - BEFORE_ANSWER_NS)
+            moved[election] = replace(election, time_ns=first_ns - BEFORE_RESPONSE_NS)
     return sorted((moved.get(event, event) for event in events), key=lambda event: event.time_ns)
 
 

@@ -22,7 +22,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.history import History
 from splitbrain.history.clock_readings import ClockReadings, list_clock_readings
 from splitbrain.history.faults import FaultWindow, fault_windows
@@ -78,7 +78,7 @@ class _Period:
 
 @dataclass(frozen=True)
 class NodeClocks:
-    """What the clock of each node showed over a run.
+    """Each node's clock over the course of a run.
 
     Attributes:
         periods: By node; none for a node whose clock was always right.
@@ -98,7 +98,7 @@ class NodeClocks:
             return [CorrectedTime(stamp_ns) for stamp_ns in stamps_ns]
         lines = []
         for stamp_ns in stamps_ns:
-            checkpoint()
+            check_deadline()
             candidates = (period.find_candidate(stamp_ns) for period in self.periods[node])
             lines.append([candidate for candidate in candidates if candidate is not None])
         _rule_out_by_order(lines)

@@ -201,22 +201,22 @@ class StepBuilder:
         if not fault.facts.interrupts or fault.stop_ns is None:
             return start_ns
         for call in self.example.calls:
-            was_answered_meanwhile = fault.start_ns <= (call.start_ns or 0) and response_ns(call) < fault.stop_ns
-            if call.node in fault.nodes and call.status == "ok" and was_answered_meanwhile:
+            completed_meanwhile = fault.start_ns <= (call.start_ns or 0) and response_ns(call) < fault.stop_ns
+            if call.node in fault.nodes and call.status == "ok" and completed_meanwhile:
                 start_ns = max(start_ns, response_ns(call))
         if fault.facts.loses_unsynced or fault.facts.crashes:
             # A power loss waits for unsynced data, and a container's kill can take seconds. Until the fault takes
             # effect, its targets still help other nodes to serve requests.
-            struck_ns = self.injected_ns.get(fault.fault, 0)
+            injection_ns = self.injected_ns.get(fault.fault, 0)
             for call in self.example.calls:
-                if call.status == "ok" and fault.start_ns <= (call.start_ns or 0) <= struck_ns:
-                    start_ns = max(start_ns, min(struck_ns, response_ns(call)))
+                if call.status == "ok" and fault.start_ns <= (call.start_ns or 0) <= injection_ns:
+                    start_ns = max(start_ns, min(injection_ns, response_ns(call)))
         return start_ns
 
     def _add_fault_ends(self, context: Sequence[_DraftStep], room: int) -> list[_DraftStep]:
         """Add the end of each fault that ends before the last operation, or a dead node would appear to respond.
 
-        The first `room` ends get lines of their own.
+        The first `room` ends get their own lines.
         """
         faults = {fault.fault: fault for fault in self.relations.faults}
         last_operation_ns = max(self._place_operation_ns(call) or 0 for call in self.example.calls)
@@ -251,13 +251,13 @@ class StepBuilder:
         if election.shard:
             predecessor = self.relations.find_predecessor(election)
             return f"{winner} takes over {f'the shard of {predecessor}' if predecessor else 'a shard'}."
-        twin = self.relations.find_twin(election)
+        twin = self.relations.find_duplicate_election(election)
         if twin is not None and twin.time_ns <= election.time_ns:
             return f"{winner} is elected for the same generation as {twin.node}."
-        is_old_leader_hit = fault_at(old_leader, election.time_ns) is not None
-        text = f"The others elect {winner}" if is_old_leader_hit else f"{winner} is elected"
+        is_old_leader_targeted = fault_at(old_leader, election.time_ns) is not None
+        text = f"The others elect {winner}" if is_old_leader_targeted else f"{winner} is elected"
         if election is self.relations.election_without_change and self._origin_value:
-            return f"{text}, whose log lacks {self._origin_value}."
+            return f"{text}; its log lacks {self._origin_value}."
         return f"{text}."
 
     def _find_old_leader(self, election: LogEvent) -> NodeRow | None:

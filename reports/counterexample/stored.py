@@ -35,7 +35,7 @@ EXPERIMENTS_FILE: Final = "tried.json"
 
 
 class ExperimentResults(msgspec.Struct, frozen=True, kw_only=True):
-    """What was learned about a finding by rerunning it. It is stored in EXPERIMENTS_FILE.
+    """The results of rerunning a finding, stored in EXPERIMENTS_FILE.
 
     Attributes:
         sentences: What the experiments showed.
@@ -51,7 +51,7 @@ class ExperimentResults(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RunContents(NamedTuple):
-    """What a run directory holds besides its verdict.
+    """The contents of a run directory, besides its verdict.
 
     Attributes:
         sources: The input of the counterexample.

@@ -268,7 +268,7 @@ class AnomalyGroup(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True
         cause: what all of them have in common: "all acknowledged by a leader that was partitioned"; "" for nothing.
         more: what else is known: "another 825 were deleted, but later writes cover them".
         keys: the objects concerned, as far as they are known.
-        parts: the same anomalies by circumstance; their counts add up to the number that is known in detail.
+        parts: the same anomalies by node state; their counts add up to the number that is known in detail.
         ops: the decisive operation of each anomaly, the verdict's examples first.
         density: how many of the operations that are known in detail happened in each hundredth of the run.
     """

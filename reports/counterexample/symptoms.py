@@ -10,7 +10,7 @@ from string import Template
 
 from msgspec.structs import replace
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.history import Operations
 from splitbrain.reports.counterexample.calls import ClientCall, format_call_value, read_call
 from splitbrain.reports.counterexample.examples import AnomalyExample, describe_delay, example_from_anomaly, sort_calls
@@ -85,7 +85,7 @@ def _list_examples(operations: Operations, symptom: Symptom, anomalies: Sequence
     indexes = {index for case in symptom.cases for index in _list_invocations(case)}
     calls = {}
     for row in find_rows(operations, sorted(indexes)):
-        checkpoint()
+        check_deadline()
         call = read_call(operations, row)
         calls[call.index] = call
     anomalies_by_culprit = {}
@@ -93,12 +93,12 @@ def _list_examples(operations: Operations, symptom: Symptom, anomalies: Sequence
         anomalies_by_culprit = {anomaly.culprit: anomaly for anomaly in anomalies if anomaly.name == symptom.anomaly}
 
     for case in symptom.cases:
-        checkpoint()
+        check_deadline()
         if case.culprit not in calls:
             continue
         culprit = calls[case.culprit]
         earlier = None if case.earlier is None else calls.get(case.earlier)
-        words = _choose_words(case, culprit, earlier)
+        words = _choose_substitutions(case, culprit, earlier)
         endings = {}
         if case.context is not None and symptom.context_ending:
             endings[case.context] = _fill_in(symptom.context_ending, words)
@@ -119,8 +119,8 @@ def _list_invocations(case: SymptomCase) -> list[int]:
     return [index for index in (case.earlier, case.context, case.culprit) if index is not None]
 
 
-def _choose_words(case: SymptomCase, culprit: ClientCall, earlier: ClientCall | None) -> dict[str, str]:
-    """Return what stands for each placeholder in the sentences of a `Symptom`."""
+def _choose_substitutions(case: SymptomCase, culprit: ClientCall, earlier: ClientCall | None) -> dict[str, str]:
+    """Return the substitution for each placeholder in the sentences of a `Symptom`."""
     return {
         "client": culprit.client,
         "answer": format_call_value(culprit.result),
@@ -133,5 +133,5 @@ def _choose_words(case: SymptomCase, culprit: ClientCall, earlier: ClientCall | 
 
 
 def _fill_in(sentence: str, words: dict[str, str]) -> str:
-    """A stored verdict is not trusted, so its sentence is sanitized. The words are already."""
+    """A stored verdict is not trusted, so its sentence is sanitized. The substitutions already are."""
     return Template(sanitize(sentence, SENTENCE_LIMIT)).safe_substitute(words)

@@ -11,7 +11,7 @@ JavaScript and in print. The timeline is drawn on a canvas from packed columns.
 | `page.py`, `template.html` | the HTML report |
 | `shell.py` | templates, assets and the content security policy of all pages |
 | `picture.py`, `drawings.py`, `svg.py` | its pictures: the counterexample, cycles, levels |
-| `timeline_data.py`, `packing.py`, `operations.py`, `orders.py`, `messages.py` | the data of the timeline |
+| `timeline_data.py`, `packing.py`, `operations.py`, `linearizations.py`, `messages.py` | the data of the timeline |
 | `*_page.py` | the other pages: the index of a store, a nightly run, a hunt, a matrix |
 | `assets/` | style and script; each file begins with what it is for |
 """

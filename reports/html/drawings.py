@@ -15,8 +15,8 @@ from splitbrain.history import Operations
 from splitbrain.reports.counterexample.calls import (
     KEY_READS,
     ClientCall,
-    describe_transaction_step,
-    normalize_steps,
+    describe_micro_op,
+    normalize_micro_ops,
     read_call,
 )
 from splitbrain.reports.html.svg import element, group, join_classes
@@ -28,7 +28,7 @@ from splitbrain.verdicts.result import FaultEvidence
 from splitbrain.verdicts.states import IMPLIED, LevelState
 from splitbrain.verdicts.verdict import Anomaly
 
-SIGNS: Final = {"held": "✓", "broken": "✗", "unknown": "?"}
+SYMBOLS: Final = {"held": "✓", "broken": "✗", "unknown": "?"}
 
 
 class _Point(NamedTuple):
@@ -84,21 +84,21 @@ def _draw_level(box: Box, known: LevelState, corner: _Point, box_width: int) -> 
     parts = [
         element("title", f"{box.title}: {box.meaning}"),
         element("rect", x=x, y=y, width=box_width, height=LEVEL_HEIGHT, rx=6),
-        element("text", SIGNS[known.state], x=x + 10, y=y + 19, class_="sign"),
+        element("text", SYMBOLS[known.state], x=x + 10, y=y + 19, class_="sign"),
         element("text", box.title, x=x + 26, y=y + 19),
         element("text", known.note, x=x + 26, y=y + 35, class_="note"),
     ]
-    is_broken_itself = known.state == "broken" and known.note != IMPLIED
-    return group(parts, class_=join_classes(known.state, first=is_broken_itself))
+    is_directly_violated = known.state == "broken" and known.note != IMPLIED
+    return group(parts, class_=join_classes(known.state, first=is_directly_violated))
 
 
 # ── cycles ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 TRANSACTIONS_MAX: Final = 16
-STEPS_MAX: Final = 4
-STEP_HEIGHT: Final = 18
+MICRO_OPS_MAX: Final = 4
+MICRO_OP_HEIGHT: Final = 18
 LETTER_WIDTH: Final = 7
-_ARROW_WORDS: Final = {  # by the kind of dependency: the arrow's label, and its explanation
+_ARROW_LABELS: Final = {  # by the kind of dependency: the arrow's label, and its explanation
     "wr": ("write-read", "T2 read what T1 wrote"),
     "ww": ("write-write", "T2’s value follows T1’s"),
     "rw": ("read-write", "T1 did not see what T2 wrote"),
@@ -107,8 +107,8 @@ _ARROW_WORDS: Final = {  # by the kind of dependency: the arrow's label, and its
     "cm": ("another saw both", "a third transaction had to see T1, and yet read what T2 wrote"),
 }
 
-Steps = Sequence[list[Any]]
-"""The steps of a transaction, each as [function, key, value]."""
+MicroOps = Sequence[list[Any]]
+"""The micro-operations of a transaction, each as [function, key, value]."""
 
 
 @dataclass(frozen=True)
@@ -121,10 +121,10 @@ class CycleDrawing:
 
 
 class _ArrowEnds(NamedTuple):
-    """The positions of the two steps that a dependency connects; None stands for the transaction as a whole."""
+    """The positions of the two micro-operations that a dependency connects; None means the whole transaction."""
 
-    source_step: int | None
-    target_step: int | None
+    source_micro_op: int | None
+    target_micro_op: int | None
 
 
 @dataclass(frozen=True)
@@ -146,7 +146,7 @@ class _TransactionBox:
 
     @property
     def height(self) -> int:
-        return 38 + STEP_HEIGHT * len(self.lines)
+        return 38 + MICRO_OP_HEIGHT * len(self.lines)
 
 
 def draw_cycle(anomaly: Anomaly, operations: Operations) -> CycleDrawing | None:
@@ -165,14 +165,19 @@ def draw_cycle(anomaly: Anomaly, operations: Operations) -> CycleDrawing | None:
     # Begin with T1. Edge i then leaves box i, and edge i - 1 enters it.
     first = sources.index(min(sources))
     edges = edges[first:] + edges[:first]
-    ends = [_find_arrow_ends(edge, _list_steps(calls[edge.source]), _list_steps(calls[edge.target])) for edge in edges]
+    ends = [
+        _find_arrow_ends(edge, _list_micro_ops(calls[edge.source]), _list_micro_ops(calls[edge.target]))
+        for edge in edges
+    ]
     boxes = [
-        _make_box(calls[edge.source], names[edge.source], ends[position].source_step, ends[position - 1].target_step)
+        _make_box(
+            calls[edge.source], names[edge.source], ends[position].source_micro_op, ends[position - 1].target_micro_op
+        )
         for position, edge in enumerate(edges)
     ]
     legend = []
     for kind in dict.fromkeys(edge.kind for edge in edges):
-        label, explanation = _ARROW_WORDS.get(kind, (sanitize(str(kind), limit=12), ""))
+        label, explanation = _ARROW_LABELS.get(kind, (sanitize(str(kind), limit=12), ""))
         legend.append((kind, label, explanation))
     return CycleDrawing(
         wide=_draw_ring(boxes, edges, width=640, box_width=220),
@@ -181,16 +186,16 @@ def draw_cycle(anomaly: Anomaly, operations: Operations) -> CycleDrawing | None:
     )
 
 
-def _list_steps(call: ClientCall) -> Steps:
+def _list_micro_ops(call: ClientCall) -> MicroOps:
     has_results = call.status == "ok" and isinstance(call.result, list)
-    return normalize_steps(call.result if has_results else call.argument)
+    return normalize_micro_ops(call.result if has_results else call.argument)
 
 
-def _find_arrow_ends(edge: CertifiedDependency, source: Steps, target: Steps) -> _ArrowEnds:
+def _find_arrow_ends(edge: CertifiedDependency, source: MicroOps, target: MicroOps) -> _ArrowEnds:
     if edge.kind not in {"wr", "ww", "rw"}:
         return _ArrowEnds(None, None)
-    source_steps = _find_steps(source, edge.key, reads=edge.kind == "rw")
-    target_steps = _find_steps(target, edge.key, reads=edge.kind == "wr")
+    source_steps = _find_micro_ops(source, edge.key, reads=edge.kind == "rw")
+    target_steps = _find_micro_ops(target, edge.key, reads=edge.kind == "wr")
     if edge.kind == "wr":  # connect the last write whose value was read with that read
         for write in reversed(source_steps):
             _, _, value = source[write]
@@ -198,16 +203,16 @@ def _find_arrow_ends(edge: CertifiedDependency, source: Steps, target: Steps) ->
                 _, _, read_value = target[read]
                 if value == read_value or (isinstance(read_value, list) and value in read_value):
                     return _ArrowEnds(write, read)
-    # Otherwise, connect the source's first read, or its last write, with the target's first step on the key.
+    # Otherwise, connect the source's first read, or its last write, with the target's first access to the key.
     choose_source = min if edge.kind == "rw" else max
     return _ArrowEnds(choose_source(source_steps, default=None), min(target_steps, default=None))
 
 
-def _find_steps(steps: Steps, key: Any, *, reads: bool) -> list[int]:
+def _find_micro_ops(micro_ops: MicroOps, key: Any, *, reads: bool) -> list[int]:
     """Return the positions of the reads of a key, or else of its writes."""
     positions = []
-    for position, (f, step_key, _) in enumerate(steps):
-        if _key_as_text(step_key) == _key_as_text(key) and (f in KEY_READS) == reads:
+    for position, (f, micro_op_key, _) in enumerate(micro_ops):
+        if _key_as_text(micro_op_key) == _key_as_text(key) and (f in KEY_READS) == reads:
             positions.append(position)
     return positions
 
@@ -217,14 +222,18 @@ def _key_as_text(key: Any) -> str:
     return "" if key is None else format_name(key, 60)
 
 
-def _make_box(call: ClientCall, name: str, outgoing_step: int | None, incoming_step: int | None) -> _TransactionBox:
-    steps = _list_steps(call)
-    # If there are too many steps, keep those with arrows, and then the earliest.
-    by_importance = sorted(range(len(steps)), key=lambda position: position not in (outgoing_step, incoming_step))
-    shown = sorted(by_importance[:STEPS_MAX])
-    lines = [describe_transaction_step(steps[position]) for position in shown]
-    if len(steps) > len(shown):
-        lines.append(f"and {len(steps) - len(shown)} more")
+def _make_box(
+    call: ClientCall, name: str, outgoing_micro_op: int | None, incoming_micro_op: int | None
+) -> _TransactionBox:
+    micro_ops = _list_micro_ops(call)
+    # If there are too many micro-operations, keep those with arrows, and then the earliest.
+    by_importance = sorted(
+        range(len(micro_ops)), key=lambda position: position not in (outgoing_micro_op, incoming_micro_op)
+    )
+    shown = sorted(by_importance[:MICRO_OPS_MAX])
+    lines = [describe_micro_op(micro_ops[position]) for position in shown]
+    if len(micro_ops) > len(shown):
+        lines.append(f"and {len(micro_ops) - len(shown)} more")
     note = call.client
     if call.node:
         note += f" on {call.node}"
@@ -235,8 +244,8 @@ def _make_box(call: ClientCall, name: str, outgoing_step: int | None, incoming_s
         note=note,
         lines=tuple(lines),
         index=call.index,
-        outgoing_line=None if outgoing_step is None else shown.index(outgoing_step),
-        incoming_line=None if incoming_step is None else shown.index(incoming_step),
+        outgoing_line=None if outgoing_micro_op is None else shown.index(outgoing_micro_op),
+        incoming_line=None if incoming_micro_op is None else shown.index(incoming_micro_op),
     )
 
 
@@ -285,7 +294,7 @@ def _draw_box(box: _TransactionBox, corner: _Point, width: int) -> Markup:
     letters_max = (width - 22) // LETTER_WIDTH
     for number, line in enumerate(box.lines):
         text = line if len(line) <= letters_max else f"{line[: letters_max - 1]}…"
-        parts.append(element("text", text, x=x + 12, y=y + 44 + STEP_HEIGHT * number, class_="step"))
+        parts.append(element("text", text, x=x + 12, y=y + 44 + MICRO_OP_HEIGHT * number, class_="step"))
     return element("a", group(parts), href=f"#op={box.index}", tabindex=-1)
 
 
@@ -296,13 +305,13 @@ def _draw_arrow(
     corners: Mapping[int, _Point],
     box_width: int,
 ) -> Iterator[Markup]:
-    """Draw a labelled arrow from a step of the transaction at this position to a step of the next one."""
+    """Draw a labelled arrow from a micro-operation of the transaction at this position to one of the next."""
     next_position = (position + 1) % len(boxes)
     source = corners[position]
     target = corners[next_position]
     tail_y = source.y + _find_line_middle(boxes[position].outgoing_line)
     tip_y = target.y + _find_line_middle(boxes[next_position].incoming_line)
-    label, _ = _ARROW_WORDS.get(edge.kind, (str(edge.kind), ""))
+    label, _ = _ARROW_LABELS.get(edge.kind, (str(edge.kind), ""))
     if edge.key is not None:
         label += f": {format_name(edge.key, 10)}"
 
@@ -330,7 +339,7 @@ def _draw_arrow(
 
 def _find_line_middle(line: int | None) -> int:
     """Return how far the middle of a line, or of the title for None, is below the top of its box."""
-    return 18 if line is None else 40 + STEP_HEIGHT * line
+    return 18 if line is None else 40 + MICRO_OP_HEIGHT * line
 
 
 # ── anomalies over time ──────────────────────────────────────────────────────────────────────────────────────────────

@@ -35,7 +35,7 @@ CHART_HEIGHT: Final = 100
 CELL_HEIGHT: Final = 24
 """This is in the coordinates of a cell of the grid, where a nightly run is 5 wide."""
 STATE_LABELS: Final[dict[str, str]] = {"valid": "Valid", **{state: state.capitalize() for state in STATES}}
-SIGNS: Final = {"new": "● ", "open": "○ ", "flaky": "◐ "}
+SYMBOLS: Final = {"new": "● ", "open": "○ ", "flaky": "◐ "}
 """In front of a cell's figure, so that its state does not depend on colour."""
 Combination = tuple[str, str]
 """A configuration and a fault."""
@@ -194,7 +194,7 @@ class _RunGrid:
                 "fault": sanitize(fault, limit=100),
                 "state": self.find_state(records),
                 "text": sanitize(worst.headline, TITLE_LIMIT),
-                "runs": [[_name_run(record), _choose_sign(record), link_to_run(record)] for record in failed_first],
+                "runs": [[_name_run(record), _choose_symbol(record), link_to_run(record)] for record in failed_first],
                 "out": None if outage_s is None else round(outage_s, 2),
             }
 
@@ -216,7 +216,7 @@ class _RunGrid:
         return {
             "state": state,
             "bars": self._draw_cell(nightlies),
-            "figure": f"{SIGNS.get(state, '')}{failed}/{runs}" if failed else "",
+            "figure": f"{SYMBOLS.get(state, '')}{failed}/{runs}" if failed else "",
             "title": f"{failed} of {format_count(runs, 'run')} failed in the last {WEEK} nightly runs",
             "fault": fault,
         }
@@ -254,7 +254,7 @@ def _name_run(record: Record) -> str:
     return f"{record.runs} × {record.kind}"
 
 
-def _choose_sign(record: Record) -> str:
+def _choose_symbol(record: Record) -> str:
     if record.findings:
         return "✗"
     return "" if record.decided else "?"

@@ -21,9 +21,9 @@ from splitbrain.reports.counterexample import Counterexample
 from splitbrain.reports.counterexample.logs import TimedLogLine
 from splitbrain.reports.counterexample.nodes import describe_versions
 from splitbrain.reports.counterexample.structure import AnomalyGroup, Step
-from splitbrain.reports.coverage import list_advice, list_blind_spots, list_shown
+from splitbrain.reports.coverage import list_advice, list_met_requirements, list_undetectable_bugs
 from splitbrain.reports.html.clocks import plot_clocks
-from splitbrain.reports.html.drawings import SIGNS, draw_cycle, draw_density, draw_levels
+from splitbrain.reports.html.drawings import SYMBOLS, draw_cycle, draw_density, draw_levels
 from splitbrain.reports.html.messages import NetworkMessage
 from splitbrain.reports.html.picture import draw_counterexample
 from splitbrain.reports.html.shell import bundle_scripts, content_policy, embed_json, load_template, read_assets
@@ -31,15 +31,15 @@ from splitbrain.reports.html.timeline_data import ANOMALIES_MAX, TimelineData, b
 from splitbrain.reports.levels import BOXES
 from splitbrain.reports.rows import find_rows, list_dependencies
 from splitbrain.reports.summary import (
-    ANSWER_GLYPHS,
     GLYPHS,
+    RESULT_GLYPHS,
     ROW_GLYPHS,
     format_fault_counts,
     format_fault_name,
     summarize_faults,
     summarize_verdict,
 )
-from splitbrain.reports.terminal.coverage import FIGURES, describe_circumstance, format_figures
+from splitbrain.reports.terminal.coverage import FIGURES, describe_roles_and_phase, format_figures
 from splitbrain.reports.terminal.report import format_counterexample
 from splitbrain.reports.text import (
     LABEL_LIMIT,
@@ -94,8 +94,8 @@ _ICON: Final = (
 )
 _ICON_COLOURS: Final[dict[Outcome, str]] = {"valid": "#1b7350", "violation": "#b3261e"}
 _INCONCLUSIVE_COLOUR: Final = "#8a5a00"
-_OUTCOME_WORDS: Final = {"infrastructure": "run failed", "harness": "splitbrain failed"}
-_ANSWERS: Final = {"valid": "held", "invalid": "violated", "unknown": "inconclusive"}
+_OUTCOME_LABELS: Final = {"infrastructure": "run failed", "harness": "splitbrain failed"}
+_RESULT_LABELS: Final = {"valid": "held", "invalid": "violated", "unknown": "inconclusive"}
 FILTERS: Final = (
     ("p:3|4  k:k17  n:n2", "client, key, node"),
     ("f:read|cas  s:fail|info", "function, outcome"),
@@ -115,7 +115,7 @@ class Content:
     """The input of the HTML report. Only result and counterexample are required.
 
     Attributes:
-        history: None when it cannot be read, and `trouble` says why.
+        history: None when it cannot be read, and `history_error` says why.
         levels: verdicts about weaker levels of consistency, which do not count for the outcome.
         logs: the servers' log lines, by time.
         messages: the messages between the nodes of a simulation, by time.
@@ -128,7 +128,7 @@ class Content:
     result: Result
     counterexample: Counterexample
     history: History | None = None
-    trouble: str = ""
+    history_error: str = ""
     levels: Sequence[Verdict] = ()
     logs: Sequence[TimedLogLine] = ()
     messages: Sequence[NetworkMessage] = ()
@@ -155,7 +155,7 @@ def render_html(content: Content) -> str:
         **_describe_run(content),
         examples=sum("finding" in anomaly for anomaly in timeline.facts.get("anomalies", ())) or 1,
         filters=FILTERS,
-        trouble=sanitize(content.trouble, PARAGRAPH_LIMIT),
+        history_error=sanitize(content.history_error, PARAGRAPH_LIMIT),
         data=embed_json(timeline.facts),
         packed=timeline.columns,
         policy=content_policy(style, script),
@@ -180,7 +180,7 @@ def _describe_verdict(content: Content) -> dict[str, Any]:
     seed = f"seed {format_name(result.plan['seed'], 24)}" if "seed" in result.plan else ""
     return {
         "outcome": result.outcome,
-        "word": _OUTCOME_WORDS.get(result.outcome, result.outcome).capitalize(),
+        "word": _OUTCOME_LABELS.get(result.outcome, result.outcome).capitalize(),
         "sign": sign,
         "icon": _ICON.format(_ICON_COLOURS.get(result.outcome, _INCONCLUSIVE_COLOUR), sign),
         "title": sanitize(result.title, TITLE_LIMIT),
@@ -192,8 +192,8 @@ def _describe_verdict(content: Content) -> dict[str, Any]:
         "errors": [(sanitize(error.error, TITLE_LIMIT), error.count) for error in result.errors],
         "advice": [sanitize(advice, NOTE_LIMIT) for advice in list_advice(result)] if gaps else [],
         "row_glyphs": ROW_GLYPHS,
-        "shown": list_shown(result),
-        "untested": (*content.counterexample.untested, *list_blind_spots(result)),
+        "shown": list_met_requirements(result),
+        "untested": (*content.counterexample.untested, *list_undetectable_bugs(result)),
     }
 
 
@@ -436,7 +436,7 @@ def _describe_levels(verdicts: Sequence[Verdict], gaps: Sequence[CoverageGap]) -
     for level in levels:
         state, note = states[level]
         box = BOXES[level]
-        rows.append({"state": state, "sign": SIGNS[state], "title": box.title, "meaning": box.meaning, "note": note})
+        rows.append({"state": state, "sign": SYMBOLS[state], "title": box.title, "meaning": box.meaning, "note": note})
     return {"picture": draw_levels(levels, states), "rows": rows}
 
 
@@ -466,8 +466,8 @@ def _describe_checker(verdict: Verdict) -> dict[str, Any]:
     return {
         "name": sanitize(verdict.checker, NAME_LIMIT),
         "answer": verdict.answer,
-        "sign": ANSWER_GLYPHS[verdict.answer].unicode,
-        "word": _ANSWERS[verdict.answer],
+        "sign": RESULT_GLYPHS[verdict.answer].unicode,
+        "word": _RESULT_LABELS[verdict.answer],
         "said": summarize_verdict(verdict),
         "figures": [(sanitize(name.replace("_", " "), NAME_LIMIT), text) for name, text in figures[:FIGURES_MAX]],
         "parts": [_describe_checker(part) for part in sort_worst_first(verdict.parts)[:FIGURES_MAX]],
@@ -481,7 +481,7 @@ def _describe_fault(number: int, fault: FaultEvidence) -> dict[str, Any]:
         "start": f"{fault.start_ns / 1e9:.2f} s",
         "length": "never healed" if fault.stop_ns is None else format_duration(fault.stop_ns - fault.start_ns),
         "proven": fault.proven,
-        "hit": describe_circumstance(fault),
+        "hit": describe_roles_and_phase(fault),
         "figures": format_figures(fault),
         "evidence": [sanitize(sentence, NOTE_LIMIT) for sentence in fault.evidence[:EVIDENCE_MAX]],
     }

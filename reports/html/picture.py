@@ -70,7 +70,7 @@ class RowLabel:
 
 @dataclass
 class CounterexamplePicture:
-    """What the template shows: names at the left, and the drawing beside them."""
+    """The template's input: names on the left, and the drawing beside them."""
 
     rows: list[RowLabel] = field(default_factory=list)
     parts: list[Markup] = field(default_factory=list)
@@ -98,7 +98,7 @@ class _Extent(NamedTuple):
 
 
 class _DrawnFault(NamedTuple):
-    """A fault that gets a row of its own, with the nodes of the picture that it hit."""
+    """A fault that gets its own row, with the nodes of the picture that it hit."""
 
     condition: str
     extent: _Extent
@@ -137,7 +137,7 @@ def draw_counterexample(counterexample: Counterexample) -> CounterexamplePicture
     body_px = picture.height - HEAD_ROW_PX
     background = [_draw_rectangle(fault.extent, y=HEAD_ROW_PX, height=body_px, class_="band") for fault in faults]
     background += _draw_rules(counterexample, axis, timed, body_px)
-    background += _draw_wires(counterexample.operations, axis, timed, client_tops, node_tops)
+    background += _draw_connectors(counterexample.operations, axis, timed, client_tops, node_tops)
     picture.parts.insert(0, group(background))
     picture.add(FOOT_ROW_PX, _draw_durations(axis, timed))
     return picture
@@ -352,14 +352,14 @@ def _find_label_spot(letters: int, bar: _Extent, taken: Sequence[_LabelSpot]) ->
     return None
 
 
-def _draw_wires(
+def _draw_connectors(
     operations: Sequence[CounterexampleOperation],
     axis: Axis,
     timed: bool,
     client_tops: dict[str, int],
     node_tops: dict[str, int],
 ) -> Iterator[Markup]:
-    """Draw a line from each operation to the node that responded it."""
+    """Draw a line from each operation to the node that served it."""
     for operation in operations:
         if operation.client not in client_tops or operation.node not in node_tops:
             continue

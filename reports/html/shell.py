@@ -23,7 +23,7 @@ def render_page(template: str, scripts: Sequence[str] = (), **values: Any) -> by
     Args:
         template: A file in this directory.
         scripts: Names in `assets/` besides `shell`, in the order in which they are joined.
-        values: What the template shows. Everything is escaped.
+        values: The template's variables. Everything is escaped.
     """
     style = read_assets("page.css", "runs.css")
     script = bundle_scripts("shell", *scripts)

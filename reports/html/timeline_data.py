@@ -17,9 +17,9 @@ from splitbrain.history.op import Op
 from splitbrain.reports.counterexample import Counterexample
 from splitbrain.reports.counterexample.logs import TimedLogLine
 from splitbrain.reports.counterexample.structure import LogLine
+from splitbrain.reports.html.linearizations import find_linearizations, pack_linearizations
 from splitbrain.reports.html.messages import NetworkMessage, pack_messages
 from splitbrain.reports.html.operations import pack_operations
-from splitbrain.reports.html.orders import find_orders, pack_orders
 from splitbrain.reports.html.packing import Blobs
 from splitbrain.reports.rows import has_times
 from splitbrain.reports.summary import format_fault_name
@@ -36,7 +36,7 @@ _LOG_KINDS: Final = ("", "event", "error", "fault")
 
 
 class TimelineData(NamedTuple):
-    """What the script gets: `facts` to encode as JSON, and the packed `columns` as base64."""
+    """The script's input: `facts` to encode as JSON, and the packed `columns` as base64."""
 
     facts: dict[str, Any]
     columns: str
@@ -87,7 +87,7 @@ def build_timeline_data(
 
     broken_keys = [numbered.anomaly.key for numbered in numbered_anomalies if numbered.verdict.answer == "invalid"]
     is_inconclusive = any(verdict.answer == "unknown" for verdict in result.verdicts)
-    pack_orders(blobs, find_orders(history, broken_keys, is_inconclusive=is_inconclusive))
+    pack_linearizations(blobs, find_linearizations(history, broken_keys, is_inconclusive=is_inconclusive))
 
     lines_by_fault = _list_fault_events(history, faults) if has_times(history.operations) else {}
     fault_lines = [line for lines in lines_by_fault.values() for line in lines]

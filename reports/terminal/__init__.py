@@ -1,1 +1,1 @@
-"""What the terminal shows while a test runs and when it is over."""
+"""Terminal output during and after a test."""

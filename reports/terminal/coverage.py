@@ -24,10 +24,10 @@ FIGURES: Final = ("first success", "recovery", "longest outage", "dip")
 
 
 class CoverageLine(NamedTuple):
-    """One fault type, with the circumstances that it hit and those that it never hit."""
+    """One fault type, with the roles and phases that it covered and those that it did not."""
 
     kind: str
-    struck: str
+    covered: str
     never: str
 
 
@@ -46,15 +46,15 @@ def list_coverage_lines(result: Result) -> list[CoverageLine]:
         hits = []
         gaps = []
         for role, cells in cells_by_role.items():
-            hit_phases = [f"{format_number(cell.count)} {cell.phase}" for cell in cells if cell.count]
+            covered_phases = [f"{format_number(cell.count)} {cell.phase}" for cell in cells if cell.count]
             missed_phases = [cell.phase for cell in cells if not cell.count]
-            if not hit_phases:
+            if not covered_phases:
                 gaps.append(_describe_role(role, []))
                 continue
-            hits.append(_describe_role(role, hit_phases))
+            hits.append(_describe_role(role, covered_phases))
             if missed_phases:
                 gaps.append(_describe_role(role, missed_phases))
-        lines.append(CoverageLine(kind=sanitize(kind, WORD_LIMIT), struck="; ".join(hits), never="; ".join(gaps)))
+        lines.append(CoverageLine(kind=sanitize(kind, WORD_LIMIT), covered="; ".join(hits), never="; ".join(gaps)))
     return lines
 
 
@@ -74,7 +74,7 @@ def summarize_coverage(result: Result) -> str:
     return f"faults covered {reached} of {len(result.coverage)} circumstances"
 
 
-def describe_circumstance(fault: FaultEvidence) -> str:
+def describe_roles_and_phase(fault: FaultEvidence) -> str:
     """Describe the roles that a fault hit and the cluster's phase: "leader, follower; steady"."""
     if not fault.phase:
         return ""

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from rich.console import Console
 from rich.text import Text
 
-from splitbrain.reports.summary import ANSWER_GLYPHS
+from splitbrain.reports.summary import RESULT_GLYPHS
 from splitbrain.reports.terminal.console import make_console
 from splitbrain.reports.text import NAME_LIMIT, PARAGRAPH_LIMIT, sanitize, to_ascii
 
@@ -82,7 +82,7 @@ class _DoctorTable:
 
     def add(self, label: str, text: str, *, available: bool, remedy: str = "") -> None:
         answer: Answer = "valid" if available else "invalid"
-        sign = ANSWER_GLYPHS[answer].choose(unicode=self._is_unicode)
+        sign = RESULT_GLYPHS[answer].choose(unicode=self._is_unicode)
         sign_style = "bold green" if available else "bold red"
         lines = self._wrap(f"{sign} {sanitize(label, NAME_LIMIT):<{self._label_width}}  ", text)
         lines[0].stylize(sign_style, 0, len(sign))

@@ -62,18 +62,18 @@ _FAULT_ROWS: Final = 3
 _NODE_ROWS_MAX: Final = 9
 _STRIP_S: Final = 60
 """How many seconds the fault timelines cover."""
-UNDER_WAY_MAX: Final = 8
+PENDING_MAX: Final = 8
 _WIDEST: Final = 128
 _BORDER_CELLS: Final = 4
-"""What the panel's border and padding take from its width."""
+"""The width of the panel's border and padding."""
 _CLOCK_CELLS: Final = 12
-"""What the spinner and the time take from the row of phases."""
+"""The width of the spinner and the time in the row of phases."""
 _LOG_COLUMN: Final = 15
 """Where the last log line begins in a node's row."""
 
 
 class _SetupStep(NamedTuple):
-    """What the setup or a checker is doing, and its latest line of output."""
+    """The current step of the setup or of a checker, and its latest line of output."""
 
     title: str = ""
     line: str = ""
@@ -137,7 +137,7 @@ class LivePanel:
 
         self.counts = {"ok": 0, "fail": 0, "info": 0}
         self._total_in_last_line = 0
-        self._open_invocations: dict[int | str, Op] = {}
+        self._pending_invocations: dict[int | str, Op] = {}
         self._latencies_ns: deque[int] = deque(maxlen=_LATENCIES_MAX)
         self._completions_per_second: deque[int] = deque(maxlen=SPARK_CELLS)  # the last one is the current second
         self._current_second = 0
@@ -223,10 +223,10 @@ class LivePanel:
                 self._track_fault(op)
             return
         if op.type == "invoke":
-            self._open_invocations[op.process] = op
+            self._pending_invocations[op.process] = op
             return
         self.counts[op.type] += 1
-        invocation = self._open_invocations.pop(op.process, None)
+        invocation = self._pending_invocations.pop(op.process, None)
         time_ns = op.time
         if time_ns is None:
             return
@@ -303,10 +303,10 @@ class LivePanel:
         count = len(latencies_ns)
         return Latency(p50_ns=latencies_ns[count // 2], p99_ns=latencies_ns[count * 99 // 100])
 
-    def under_way(self) -> list[tuple[int | str, str]]:
-        """Return the open operations, oldest first, as (process, description with age)."""
+    def pending_operations(self) -> list[tuple[int | str, str]]:
+        """Return the pending operations, oldest first, as (process, description with age)."""
         now_ns = self._history_now_ns
-        invocations = list(self._open_invocations.values())
+        invocations = list(self._pending_invocations.values())
         invocations.sort(key=lambda op: op.time or 0)
         descriptions = []
         for op in invocations:
@@ -329,7 +329,7 @@ class LivePanel:
             if self._phase == "main":
                 parts.append(f"{format_number(self.rate())} ops/s")
             parts.append(", ".join(f"{format_number(count)} {outcome}" for outcome, count in self.counts.items()))
-            parts.append(f"{len(self._open_invocations)} in flight")
+            parts.append(f"{len(self._pending_invocations)} in flight")
             if latency := self.latency_ns():
                 parts.append(f"p50 {format_duration(latency.p50_ns)}, p99 {format_duration(latency.p99_ns)}")
         if self.faults:
@@ -348,10 +348,10 @@ class LivePanel:
     # ── the panel ────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def picture(self) -> RenderableType:
-        """Build the panel: phases, progress, counts, latency, open operations, nodes, faults. Its height is fixed."""
+        """Build the fixed-height panel: phases, progress, counts, latency, pending operations, nodes, faults."""
         width = min(self._console.width, _WIDEST)
         inner_width = width - _BORDER_CELLS
-        rows = [self._draw_counts(), self._draw_latency(), self._draw_open_operations()]
+        rows = [self._draw_counts(), self._draw_latency(), self._draw_pending_operations()]
         rows += self._draw_nodes()
         rows += self._draw_faults(inner_width)
         step = self._step
@@ -398,7 +398,7 @@ class LivePanel:
         line = _one_line()
         for outcome, style in (("ok", "bold blue"), ("fail", "bold magenta"), ("info", "bold yellow")):
             line.append(f"{format_number(self.counts[outcome])} ", style).append(f"{outcome}   ")
-        return line.append(f"{len(self._open_invocations)} in flight", "dim")
+        return line.append(f"{len(self._pending_invocations)} in flight", "dim")
 
     def _draw_latency(self) -> Text:
         """Show the rate, the latency, and a sparkline of the rate."""
@@ -414,8 +414,8 @@ class LivePanel:
             line.append("".join(sparks), "blue")
         return line
 
-    def _draw_open_operations(self) -> Text:
-        oldest = ", ".join(text for _, text in self.under_way()[:UNDER_WAY_MAX])
+    def _draw_pending_operations(self) -> Text:
+        oldest = ", ".join(text for _, text in self.pending_operations()[:PENDING_MAX])
         if not oldest:
             return _one_line("nothing in flight", "dim")
         return _one_line(f"waiting: {oldest}", "dim")

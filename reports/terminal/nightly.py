@@ -9,7 +9,7 @@ from splitbrain.reports.nightly import DETAIL_MAX, NightlySummary
 from splitbrain.reports.terminal.hunt import format_row
 from splitbrain.reports.text import sanitize
 
-SIGNS: Final = {"FAILED": "✗", "INCOMPLETE": "?", "PASSED": "✓"}
+SYMBOLS: Final = {"FAILED": "✗", "INCOMPLETE": "?", "PASSED": "✓"}
 
 
 def format_nightly_summary(summary: NightlySummary) -> str:
@@ -30,5 +30,5 @@ def format_nightly_summary(summary: NightlySummary) -> str:
     rows.append(("tested", summary.describe_tested()))
     for position, gap in enumerate(summary.list_gaps()):
         rows.append(("" if position else "not tested", gap))
-    lines = [f"{summary.verdict} {SIGNS[summary.verdict]}  {summary.headline}", *(format_row(*row) for row in rows)]
+    lines = [f"{summary.verdict} {SYMBOLS[summary.verdict]}  {summary.headline}", *(format_row(*row) for row in rows)]
     return "".join(f"{line}\n" for line in lines)

@@ -37,18 +37,18 @@ from splitbrain.reports.counterexample.nodes import describe_versions
 from splitbrain.reports.counterexample.picture import ASCII, UNICODE, draw_counterexample, draw_run
 from splitbrain.reports.coverage import (
     list_advice,
-    list_blind_spots,
     list_coverage_notes,
-    list_shown,
+    list_met_requirements,
+    list_undetectable_bugs,
     summarize_untested,
 )
 from splitbrain.reports.summary import (
-    ANSWER_GLYPHS,
     GLYPHS,
     NO_ANOMALIES,
+    RESULT_GLYPHS,
     ROW_GLYPHS,
     describe_failovers,
-    describe_missing_recheck,
+    describe_missing_verification,
     describe_outcomes,
     format_fault_counts,
     format_outcome,
@@ -71,7 +71,7 @@ from splitbrain.reports.text import (
 )
 from splitbrain.verdicts.anomalies import list_anomalies, sort_worst_first
 from splitbrain.verdicts.result import Result
-from splitbrain.verdicts.states import find_weakest_broken
+from splitbrain.verdicts.states import find_weakest_violated
 from splitbrain.verdicts.verdict import Verdict, flatten_verdicts
 
 WIDEST: Final = 100
@@ -95,7 +95,7 @@ _STYLES: Final = {
 }
 _INCONCLUSIVE: Final = "bold yellow"
 _ROW_STYLES: Final = {"valid": "green", "violation": _FINDING, "inconclusive": "yellow", "untested": "yellow"}
-_ANSWER_STYLES: Final = {"valid": "green", "unknown": "yellow", "invalid": "bold red"}
+_RESULT_STYLES: Final = {"valid": "green", "unknown": "yellow", "invalid": "bold red"}
 
 
 def print_verdict(
@@ -292,7 +292,7 @@ class _ReportWriter:
         self._counterexample = counterexample
         self._run = run
         self._wrapper = wrapper
-        self._signs = UNICODE if wrapper.unicode else ASCII
+        self._glyphs = UNICODE if wrapper.unicode else ASCII
 
     def lay_out(self, *, with_commands: bool) -> list[Text]:
         """Return the verdict, the counterexample with its timeline, and the labelled lines."""
@@ -302,7 +302,7 @@ class _ReportWriter:
         head = [*self._format_head(), *self._format_guarantees(), *self._format_faults()]
         if self._result.counts.operations and not counterexample.groups:
             head += wrapper.label("operations", describe_outcomes(self._result), max_lines=None)
-        tail = self._format_findings() if counterexample.groups else list(self._format_what_was_not_tested())
+        tail = self._format_findings() if counterexample.groups else list(self._format_not_tested())
         tail += self._format_weakest()
         tail += _format_log_line(counterexample, wrapper)
         tail += _format_cause(counterexample, wrapper)
@@ -317,7 +317,7 @@ class _ReportWriter:
             tail += self._format_commands()
 
         if counterexample.moments:
-            timeline = draw_counterexample(counterexample, wrapper.width, self._signs)
+            timeline = draw_counterexample(counterexample, wrapper.width, self._glyphs)
             body = [_format_steps(counterexample, wrapper), timeline]
         elif counterexample.groups and counterexample.summary:
             body = [wrapper.wrap(" ", counterexample.summary)]
@@ -371,7 +371,7 @@ class _ReportWriter:
 
     def _format_weakest(self) -> list[Text]:
         """Name the weakest violated levels, unless the guarantee rows already do."""
-        levels = find_weakest_broken(self._result.verdicts)
+        levels = find_weakest_violated(self._result.verdicts)
         if {row.guarantee for row in self._counterexample.guarantees}.issuperset(levels):
             return []
         return self._wrapper.label("level", f"weakest known to be violated: {', '.join(levels)}", max_lines=2)
@@ -394,7 +394,7 @@ class _ReportWriter:
             text += f", {groups[0].cause}"
         return self._wrapper.label("found", text, max_lines=None)
 
-    def _format_what_was_not_tested(self) -> Iterator[Text]:
+    def _format_not_tested(self) -> Iterator[Text]:
         """For a run without findings, report the coverage gaps."""
         result = self._result
         label = self._wrapper.label
@@ -428,7 +428,7 @@ class _ReportWriter:
             if verdict.answer == "invalid" and verdict.definition:
                 yield from label("definition", sanitize(verdict.definition, SENTENCE_LIMIT), max_lines=2)
             if verdict.not_rechecked:
-                note = f"{sanitize(verdict.checker, LABEL_LIMIT)}: {describe_missing_recheck(verdict)}"
+                note = f"{sanitize(verdict.checker, LABEL_LIMIT)}: {describe_missing_verification(verdict)}"
                 yield from label("note", note, max_lines=2)
         if self._run is not None:
             if product := self._run.product():
@@ -511,14 +511,14 @@ class _ReportWriter:
             yield from wrap(" coverage  ", summarize_coverage(result))
             for line in list_coverage_lines(result):
                 never = f"never: {line.never}" if line.never else ""
-                yield from wrap(f"   {line.kind}  ", " · ".join(filter(None, (line.struck, never))), max_lines=3)
+                yield from wrap(f"   {line.kind}  ", " · ".join(filter(None, (line.covered, never))), max_lines=3)
         if self._run is not None and (durations := self._run.durations()):
             phases = [f"{sanitize(name, limit=30)} {seconds:.1f} s" for name, seconds in durations[:DURATIONS_MAX]]
             yield from wrap(" took  ", ", ".join(phases))
         if self._run is not None and result.outcome == "valid":  # any other report ends with it
             yield self._format_reproduce_command(self._run)
         if not self._counterexample.groups:
-            yield from draw_run(self._counterexample, result.duration_ns, self._wrapper.width, self._signs)
+            yield from draw_run(self._counterexample, result.duration_ns, self._wrapper.width, self._glyphs)
         yield Text()
 
     def _format_run_details(self) -> Iterator[Text]:
@@ -528,17 +528,17 @@ class _ReportWriter:
         if counterexample.moments and counterexample.summary != counterexample.conclusion:
             yield from self._wrapper.wrap(" example  ", counterexample.summary)
         yield from self._format_possible_states()
-        if shown := list_shown(result):
+        if shown := list_met_requirements(result):
             yield from self._wrapper.wrap(" observed  ", " ".join(shown), max_lines=None)
-        if untested := [*counterexample.untested, *list_blind_spots(result)]:
+        if untested := [*counterexample.untested, *list_undetectable_bugs(result)]:
             yield from self._wrapper.wrap(" not tested  ", " ".join(untested), max_lines=None)
 
     def _format_verdict(self, verdict: Verdict) -> Iterator[Text]:
         wrapper = self._wrapper
-        glyph = ANSWER_GLYPHS[verdict.answer].choose(unicode=wrapper.unicode)
+        glyph = RESULT_GLYPHS[verdict.answer].choose(unicode=wrapper.unicode)
         lead = f" {glyph} {sanitize(verdict.checker, limit=30)}  "
         lines = wrapper.wrap(lead, summarize_verdict(verdict) or verdict.answer, max_lines=3)
-        lines[0].stylize(_ANSWER_STYLES[verdict.answer], 0, len(lead))
+        lines[0].stylize(_RESULT_STYLES[verdict.answer], 0, len(lead))
         yield from lines
         anomaly = next((anomaly for anomaly in verdict.anomalies if anomaly.before), None)
         if anomaly is not None:

@@ -44,14 +44,14 @@ _DIRECTIONS: Final = {1: "later", -1: "earlier"}
 
 @dataclass(frozen=True)
 class Commands:
-    """What the viewer asks of the command line. Each takes run directories, and may raise SplitbrainError.
+    """The callbacks that the command line gives the viewer. Each takes run directories, and may raise SplitbrainError.
 
     Attributes:
-        open_page: Shows the run's HTML report in a browser if there is one, and returns its path.
+        open_report: Shows the run's HTML report in a browser if there is one, and returns its path.
     """
 
     load: Callable[[Path], LoadedRun]
-    open_page: Callable[[Path], Path]
+    open_report: Callable[[Path], Path]
 
 
 class RunsScreen(TabScreen):
@@ -128,7 +128,7 @@ class RunScreen(TabScreen):
         bind("d,right", "pan(0.25)"),
         bind("f", "fit", "fit the operation"),
         bind("0", "whole", "whole run"),
-        bind("o", "open_page", "open the HTML report in the browser"),
+        bind("o", "open_report", "open the HTML report in the browser"),
     ]
     FILTERS = (*FILTERS, ("n:n2  t:4.2..9  dropped", "in the logs: node, seconds, any word"))
 
@@ -341,9 +341,9 @@ class RunScreen(TabScreen):
         self._window = Viewport(self._run.end_ns)
         self.redraw()
 
-    def action_open_page(self) -> None:
+    def action_open_report(self) -> None:
         try:
-            self.say(str(self._commands.open_page(self._path)))
+            self.say(str(self._commands.open_report(self._path)))
         except SplitbrainError as error:
             self.say(str(error))
 

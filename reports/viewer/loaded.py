@@ -33,7 +33,7 @@ class LoadedRun:
     """A run's verdict, counterexample, operations and logs.
 
     Attributes:
-        trouble: Why the history cannot be read; "" if it can.
+        history_error: Why the history cannot be read; "" if it can.
         start_ns, stop_ns, took_ns: int64, one for each operation, rounded to microseconds as on the HTML report. One
             without a response lasts to the end of the run, and its `took_ns` is negative.
         error, errors: A code for each operation, and the texts that the codes stand for.
@@ -48,12 +48,12 @@ class LoadedRun:
         counterexample: Counterexample,
         history: History | None,
         logs: Sequence[TimedLogLine],
-        trouble: str = "",
+        history_error: str = "",
     ) -> None:
         self.result = result
         self.counterexample = counterexample
         self.logs = logs
-        self.trouble = trouble
+        self.history_error = history_error
         self.operations = pair([]) if history is None else history.operations
         start_us, took_us = measure_times(self.operations, timed=True)
         self.start_ns = start_us * 1000

@@ -19,7 +19,7 @@ from splitbrain.base.words import format_count, format_number
 from splitbrain.reports.counterexample.calls import ClientCall, describe_call, label_call, read_call
 from splitbrain.reports.counterexample.logs import LINES_MAX
 from splitbrain.reports.counterexample.structure import LogLine
-from splitbrain.reports.coverage import list_blind_spots, list_shown
+from splitbrain.reports.coverage import list_met_requirements, list_undetectable_bugs
 from splitbrain.reports.html.index_page import format_nightly
 from splitbrain.reports.html.page import list_settings
 from splitbrain.reports.summary import ROW_GLYPHS, format_fault_name, summarize_verdict
@@ -44,7 +44,7 @@ class Item:
     Attributes:
         details: Paragraphs that are shown while the line is selected; the first is their title.
         time_ns, row, log: Where the line leads: a time, an operation, a line of a server's log.
-        fields: What a filter can ask for by name.
+        fields: The fields that a filter can match.
     """
 
     text: str
@@ -62,7 +62,7 @@ class Tab:
 
     Attributes:
         heading: Names of the columns.
-        empty: What to say if there are no items.
+        empty: The text for an empty list.
         select: Gives the numbers of the items that a filter keeps, in order.
         kept: The last result of `select`.
         cursor: An index into `kept`.
@@ -196,17 +196,17 @@ def list_counterexample(run: LoadedRun) -> Tab:
         ending.append(f"Why: {counterexample.why.text}")
 
     items = []
-    for moment in counterexample.moments:
-        details = [moment.text]
-        if moment.log:
-            details.append(f"{moment.log.file}, line {moment.log.line}: {moment.log.text}")
+    for step in counterexample.moments:
+        details = [step.text]
+        if step.log:
+            details.append(f"{step.log.file}, line {step.log.line}: {step.log.text}")
         item = Item(
-            text=f"{moment.number} {_format_time(moment.time_ns)}  {moment.text}",
-            style=BAD if moment.decisive else "",
+            text=f"{step.number} {_format_time(step.time_ns)}  {step.text}",
+            style=BAD if step.decisive else "",
             details=details + ending,
-            time_ns=moment.time_ns,
-            row=run.find_row(moment.operation),
-            log=moment.log,
+            time_ns=step.time_ns,
+            row=run.find_row(step.operation),
+            log=step.log,
         )
         items.append(item)
     items += [Item(f"{label:>9}  {text}", details=[text, *ending]) for label, text in _list_notes(run)]
@@ -222,8 +222,8 @@ def _list_notes(run: LoadedRun) -> list[tuple[str, str]]:
     notes += [("found", group.text) for group in counterexample.groups]
     notes += [(ROW_GLYPHS[row.outcome].unicode, f"{row.guarantee}: {row.detail}") for row in counterexample.guarantees]
     if not counterexample.moments:
-        notes += [("coverage", text) for text in list_shown(run.result)]
-        notes += [("untested", text) for text in (*counterexample.untested, *list_blind_spots(run.result))]
+        notes += [("coverage", text) for text in list_met_requirements(run.result)]
+        notes += [("untested", text) for text in (*counterexample.untested, *list_undetectable_bugs(run.result))]
     return notes
 
 
@@ -264,7 +264,7 @@ def list_operations(run: LoadedRun) -> Tab:
         make_item=lambda row: _make_operation_item(run, row),
         select=lambda text: np.flatnonzero(select_operations(run, text)),
         heading=f"{'time':>7}  {'who':<4} {'key':<6} {'operation':<26} {'outcome':<9} {'by':<3} {'latency':>8}",
-        empty=run.trouble or "The history has no operations.",
+        empty=run.history_error or "The history has no operations.",
     )
 
 
@@ -303,17 +303,17 @@ def _describe_operation(run: LoadedRun, call: ClientCall) -> Iterator[str]:
 
 def list_logs(run: LoadedRun) -> Tab:
     """List all server logs on the history's clock. A line that a step cites has the step's number in front."""
-    moments = {moment.log: moment for moment in run.counterexample.moments}
+    steps_by_log = {step.log: step for step in run.counterexample.moments}
     items = []
     for line in run.logs:
         log = line.log
         number = " "
         style = _LOG_STYLES.get(line.kind, "dim")
         details = [f"nodes/{log.file}, line {log.line}", log.text]
-        if moment := moments.get(log):
-            number = str(moment.number)
+        if step := steps_by_log.get(log):
+            number = str(step.number)
             style = BAD
-            details.append(f"Counterexample: {moment.text}")
+            details.append(f"Counterexample: {step.text}")
         text = f"{number} {_format_time(line.time_ns)}  {log.node:<4} {log.marked_text}"
         fields = {"n": log.node, "t": line.time_ns}
         items.append(Item(text, style=style, details=details, time_ns=line.time_ns, fields=fields))

@@ -31,7 +31,7 @@ CELLS: Final = (
 
 
 class Viewport:
-    """The stretch of a run that is drawn."""
+    """The visible interval of a run."""
 
     def __init__(self, end_ns: int) -> None:
         self.start_ns = 0

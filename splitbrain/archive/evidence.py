@@ -20,7 +20,7 @@ from splitbrain.archive.manifests import Manifest, is_manifest_directory
 from splitbrain.archive.record import Record
 from splitbrain.archive.store import Run
 from splitbrain.base.errors import UsageError
-from splitbrain.base.words import name_some
+from splitbrain.base.words import format_abridged
 from splitbrain.history.files import is_packed, open_history
 from splitbrain.verdicts.verdict import FAILED
 
@@ -30,7 +30,7 @@ MEANINGS: Final = {
     2: "had runs without a verdict",
     255: "had runs that failed",
 }
-"""What the exit code of a shard means."""
+"""The meaning of each shard exit code."""
 _CHUNK: Final = 1 << 20
 
 
@@ -61,7 +61,7 @@ class NightlyProblem:
 
 @dataclass(frozen=True)
 class NightlyEvidence:
-    """What was recorded for a nightly run, and what was expected of it.
+    """The recorded and the expected jobs of a nightly run.
 
     Attributes:
         jobs: The jobs that count for it.
@@ -69,7 +69,7 @@ class NightlyEvidence:
         absent: The jobs of the previous nightly run that are missing.
         expected_jobs: How many jobs the user has announced; 0 if they have not.
         is_one_shard: Whether to check a single shard instead of its whole campaign.
-        excuses_findings: Whether the user lets some findings pass, so that a shard's exit code 1 decides nothing.
+        allows_findings: Whether the user lets some findings pass, so that a shard's exit code 1 decides nothing.
     """
 
     jobs: Sequence[Job]
@@ -77,7 +77,7 @@ class NightlyEvidence:
     absent: Sequence[CountedJob] = ()
     expected_jobs: int = 0
     is_one_shard: bool = False
-    excuses_findings: bool = False
+    allows_findings: bool = False
 
 
 class _ShardAttempt(NamedTuple):
@@ -123,7 +123,7 @@ def _replaces(later: Sequence[_ShardAttempt], earlier: Sequence[_ShardAttempt]) 
 
 def _need_every_job(evidence: NightlyEvidence) -> Iterator[NightlyProblem]:
     for absent in evidence.absent:
-        tested = name_some(sorted(absent.combinations), NAMED_MAX)
+        tested = format_abridged(sorted(absent.combinations), NAMED_MAX)
         advice = "If you removed it, give the number of jobs with --expect-jobs."
         yield NightlyProblem("missing", f"job {absent.name}", f"In earlier nightly runs, it tested {tested}. {advice}")
     for job in evidence.jobs:
@@ -131,7 +131,9 @@ def _need_every_job(evidence: NightlyEvidence) -> Iterator[NightlyProblem]:
             yield NightlyProblem("missing", f"job {job.name}", "Its store holds no run.", job=job.name)
     names = [*(job.name for job in evidence.jobs), *evidence.stale]
     if len(names) < evidence.expected_jobs:
-        detail = f"Only {len(names)} of {evidence.expected_jobs} jobs left a store: {name_some(names, NAMED_MAX)}."
+        detail = (
+            f"Only {len(names)} of {evidence.expected_jobs} jobs left a store: {format_abridged(names, NAMED_MAX)}."
+        )
         yield NightlyProblem("missing", "a job", detail)
 
 
@@ -166,15 +168,17 @@ def _need_every_shard_to_pass(evidence: NightlyEvidence) -> Iterator[NightlyProb
             job, manifest = shard
             if not manifest.is_complete:
                 detail = "It was interrupted or killed, it failed, or it is still running."
-                yield NightlyProblem("unfinished", shard.name, detail + _describe_unmade(job, manifest), job=job.name)
-            code = _count_code(manifest, excuses_findings=evidence.excuses_findings)
+                yield NightlyProblem(
+                    "unfinished", shard.name, detail + _describe_unexecuted(job, manifest), job=job.name
+                )
+            code = _count_code(manifest, allows_findings=evidence.allows_findings)
             # What an unfinished shard left undecided needs no second problem.
             if code != 0 and (manifest.is_complete or code != 2):
                 detail = f"It {MEANINGS[code]}, and exited with {manifest.exit_code}."
                 yield NightlyProblem("failed", shard.name, detail, job=job.name, exit_code=code)
 
 
-def _count_code(manifest: Manifest, *, excuses_findings: bool) -> Literal[0, 1, 2, 255]:
+def _count_code(manifest: Manifest, *, allows_findings: bool) -> Literal[0, 1, 2, 255]:
     """Return what the exit code of a shard counts as in the summary. A provisional code counts as 0."""
     is_final = manifest.exit_code not in manifest.provisional_codes
     if manifest.exit_code == 0:
@@ -184,14 +188,14 @@ def _count_code(manifest: Manifest, *, excuses_findings: bool) -> Literal[0, 1, 
     if manifest.exit_code != 1:
         return 255 if is_final else 0
     # The findings of a campaign that is not divided are in its records.
-    if is_final and manifest.count > 1 and not excuses_findings:
+    if is_final and manifest.count > 1 and not allows_findings:
         return 1
     if manifest.failed_runs and 255 not in manifest.provisional_codes:
         return 255  # the exit code 1 has hidden these runs
     return 0
 
 
-def _need_every_run_that_was_made(evidence: NightlyEvidence) -> Iterator[NightlyProblem]:
+def _need_every_executed_run(evidence: NightlyEvidence) -> Iterator[NightlyProblem]:
     for job in evidence.jobs:
         directories = job.directories
         for manifest in job.manifests.values():
@@ -199,18 +203,18 @@ def _need_every_run_that_was_made(evidence: NightlyEvidence) -> Iterator[Nightly
                 continue
             for run in manifest.made:
                 if run not in directories:
-                    detail = f"The job executed it, but its directory is missing.{_describe_unmade(job, manifest)}"
+                    detail = f"The job executed it, but its directory is missing.{_describe_unexecuted(job, manifest)}"
                     yield NightlyProblem("missing", f"run {job.store / run}", detail, job=job.name)
 
 
-def _describe_unmade(job: Job, manifest: Manifest) -> str:
+def _describe_unexecuted(job: Job, manifest: Manifest) -> str:
     """List the planned runs without a result, in a sentence with a leading space; "" if there are none."""
     records = [record for record in job.records if record.nightly == manifest.nightly]
     made = Counter((", ".join(record.combination), record.seed) for record in records)
     unmade = Counter[tuple[str, int | None]](manifest.planned) - made
     if not unmade:
         return ""
-    names = name_some([f"{combination}, seed {seed}" for combination, seed in unmade], NAMED_MAX)
+    names = format_abridged([f"{combination}, seed {seed}" for combination, seed in unmade], NAMED_MAX)
     return f" No result for {unmade.total()} of {len(manifest.planned)} planned runs: {names}."
 
 
@@ -292,7 +296,7 @@ def _explain_unfinished(run: Run, records: Sequence[Record]) -> str:
         if ".." in page or page.startswith("/") or not run.read_optional(page):
             raise UsageError(f"Its {page} is missing or empty.")
         return ""
-    run.plan()  # raises if it is missing or broken
+    run.plan()  # raises if it is missing or malformed
     result = run.result()
     if result.outcome != record.outcome:
         raise UsageError(f"Its verdict says {result.outcome}, but its record says {record.outcome}.")
@@ -321,7 +325,7 @@ NEEDS: Final[tuple[Callable[[NightlyEvidence], Iterator[NightlyProblem]], ...]] 
     _need_every_shard,
     _need_every_plan,
     _need_every_shard_to_pass,
-    _need_every_run_that_was_made,
+    _need_every_executed_run,
     _need_a_record_of_every_run,
     _need_intact_runs,
 )

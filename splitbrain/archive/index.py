@@ -74,7 +74,7 @@ def read(store: Path, *, verify: bool = False) -> list[Record]:
         rebuild(store)
     try:
         with open(store / INDEX, "rb", opener=_open_regular) as index:
-            fcntl.flock(index, fcntl.LOCK_SH)  # a writer may have emptied it for a moment
+            fcntl.flock(index, fcntl.LOCK_SH)  # a writer may have emptied it briefly
             content = _read_index(index)
             in_directories = _read_directories(store) if verify else []
     except FileNotFoundError:
@@ -135,7 +135,7 @@ def rebuild(store: Path) -> int:
         return len({record.run for record in records})
 
 
-def forget_pages(store: Path, runs: Collection[str]) -> None:
+def forget_reports(store: Path, runs: Collection[str]) -> None:
     """Record that runs no longer have an HTML report, in their own directories and in the index.
 
     Raises:
@@ -143,15 +143,15 @@ def forget_pages(store: Path, runs: Collection[str]) -> None:
     """
     for run in runs:
         run_records = _decode(_read(store / run / RECORD))
-        Run(store / run).write(RECORD, _encode(map(_without_page, run_records)))
+        Run(store / run).write(RECORD, _encode(map(_without_report, run_records)))
     with _locked(store) as index:
         records = list(_decode(_read_index(index)))
-        records = [_without_page(record) if record.run in runs else record for record in records]
+        records = [_without_report(record) if record.run in runs else record for record in records]
         index.truncate(0)
         index.write(_encode(records))
 
 
-def _without_page(record: Record) -> Record:
+def _without_report(record: Record) -> Record:
     return msgspec.structs.replace(record, page="")
 
 

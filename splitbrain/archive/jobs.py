@@ -1,4 +1,4 @@
-"""What the store of one CI job holds, and which jobs earlier summaries counted (`nights/summaries.jsonl`)."""
+"""The contents of a CI job's store, and the jobs that earlier summaries counted (`nights/summaries.jsonl`)."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _LONGEST_S: Final = 7 * 86_400
 
 @dataclass
 class Job:
-    """What one job left for one nightly run. Directories are named `<family>/<run>`.
+    """The output of one job in one nightly run. Directories are named `<family>/<run>`.
 
     Attributes:
         store: The job's store.

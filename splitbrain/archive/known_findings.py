@@ -53,7 +53,7 @@ def read_known_findings(path: Path) -> tuple[KnownFinding, ...]:
     """Read the entries of a file; there are none if it does not exist.
 
     Raises:
-        UsageError: It is broken.
+        UsageError: It is malformed.
     """
     try:
         return msgspec.toml.decode(read_bounded(path), type=_KnownFile).known

@@ -1,4 +1,4 @@
-"""What a campaign plans, written before it starts, and its runs and exit code, added when it ends.
+"""Campaign manifests: the planned runs, written at the start, and the executed runs and exit code, added at the end.
 
 Each campaign, and each shard of one, leaves `manifests/<utc time>-<id>/manifest.json` in its store. The manifest is
 stored like a run, since CI templates upload only run directories. `evidence.py` compares it with what is there.
@@ -29,10 +29,10 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
         planned: For a nightly run: the combination and the seed of each run.
         directory: The campaign's own directory in the store; "" without one.
         provisional_codes: The exit codes that the summary recomputes, from the runs of all shards.
-        made: The directories to which it gave a record.
+        made: The run directories that it recorded.
         failed_runs: How many of its runs could not be completed.
         is_complete: Whether it ran to its end.
-        exit_code: What its command exited with.
+        exit_code: The exit code of its command.
     """
 
     campaign: str

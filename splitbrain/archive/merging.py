@@ -97,7 +97,7 @@ def merge_nightly(
         stale=stale,
         absent=absent,
         expected_jobs=expected_jobs,
-        excuses_findings=only_new_fails or any(entry.finding in findings for entry in known_findings),
+        allows_findings=only_new_fails or any(entry.finding in findings for entry in known_findings),
     )
     problems = find_problems(evidence)
     if jobs:
@@ -120,7 +120,7 @@ def _collect_counted_directories(records: Sequence[Record], summaries: Sequence[
 
 
 def _read_newest(source: Path, store: Path, counted: Mapping[str, str]) -> Job:
-    """Read what no summary has counted of a job yet. If there is nothing, read what the last summary counted."""
+    """Read a job's runs that no summary has counted yet; if there are none, those that the last summary counted."""
     if source.resolve() == store.resolve():
         raise UsageError(f"{source} is the store to copy into. Specify another one with --store.")
     directories = list_directories(source)

@@ -96,7 +96,7 @@ def prune(
         raise StoreError(f"{error.filename}: cannot be removed: {error.strerror}.") from error
     finally:
         if removed:
-            index.forget_pages(store, removed)
+            index.forget_reports(store, removed)
 
 
 def _find_excess(runs: Sequence[Record], store: Path, limit: Retention) -> list[tuple[str, int]]:

@@ -23,7 +23,7 @@ BETWEEN_NIGHTLIES: Final = timedelta(hours=12)
 """After a pause of this length, runs no longer belong to the same nightly run, nor repeat it."""
 
 Expect = Literal["holds", "shows", "may break"]
-"""What a nightly run expects of a configuration.
+"""The expected outcome of a configuration in a nightly run.
 
 - "holds": no run shows a violation, not even of a property that the system does not guarantee.
 - "shows": some run shows one of certain anomalies.
@@ -55,12 +55,12 @@ class RecordedAnomaly(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class RunConfiguration(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What was tested, apart from versions, faults, seeds and the load.
+    """The tested configuration, apart from versions, faults, seeds and the load.
 
     Attributes:
         system: Its name, without a version.
         workload, on: As in the plan.
-        settings: What differs from the defaults.
+        settings: The non-default settings.
     """
 
     system: str
@@ -96,7 +96,8 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         configuration: What was tested.
         outcome: See `Outcome`.
         faults: The fault types, sorted; empty for none.
-        variant: What may differ between the plans of one configuration, such as the version and the load.
+        variant: The parameters that may differ between the plans of one configuration, such as the version and the
+            load.
         headline: The result in one sentence.
         reason: Why the run has no verdict, if so.
         caveat: The partial coverage of a hunt without a finding: "covered 4/33 fault scenarios"; else "".
@@ -106,8 +107,8 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         runs: How many runs this stands for.
         decided: How many of them reached a verdict.
         failed_runs: How many runs of a batch crashed or hung. `reason` then says why.
-        kind: What it stands for.
-        expect: What its nightly run expects of it.
+        kind: The type of run.
+        expect: Its expected outcome in the nightly run.
         finds: With "shows": the anomalies of which the nightly run expects one.
         nightly: The nightly run of its batch; "" for the date of `at`.
         page: The file in `run` to show; "" once it was removed to save space.

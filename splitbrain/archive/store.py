@@ -142,7 +142,7 @@ class Run:
         """Read the stored plan.
 
         Raises:
-            UsageError: There is none, or it is broken.
+            UsageError: There is none, or it is malformed.
         """
         plan = self.decode("plan.json", Plan)
         if max(plan.nodes, plan.concurrency) > _MEMBERS_MAX:
@@ -153,12 +153,12 @@ class Run:
         """Read the stored verdict.
 
         Raises:
-            UsageError: There is none, or it is broken.
+            UsageError: There is none, or it is malformed.
         """
         return self.decode("verdict.json", Result)
 
     def product(self) -> dict[str, str]:
-        """Read what exactly was tested: product, version, image and digest; {} where that was not recorded."""
+        """Read the tested product, version, image and digest; {} where that was not recorded."""
         try:
             return self.decode("product.json", dict[str, str])
         except UsageError:

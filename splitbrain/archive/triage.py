@@ -150,7 +150,7 @@ class _RunSeries:
             by_variant.setdefault(variant, []).append(record)
         untested = []
         for records in by_variant.values():
-            if not _prove_enough(records):
+            if not _are_conclusive(records):
                 untested += records
         return untested
 
@@ -184,8 +184,8 @@ class _RunSeries:
             failures.why_allowed = why_allowed
 
 
-def _prove_enough(records: Sequence[Record]) -> bool:
-    """Whether the runs of one plan are evidence: one shows what it should, or else half of them are decided."""
+def _are_conclusive(records: Sequence[Record]) -> bool:
+    """Whether the runs of one plan suffice: one shows the expected anomaly, or else half of them are decided."""
     if records[0].finds:
         return any(record.shows_expected for record in records)
     decided = sum(record.decided for record in records)
@@ -194,7 +194,7 @@ def _prove_enough(records: Sequence[Record]) -> bool:
 
 
 def triage(records: Iterable[Record], known_findings: Iterable[KnownFinding] = (), until: str = "9999") -> Triage:
-    """Sort the findings of a store by what a reader has to do about them.
+    """Classify the findings of a store by triage state.
 
     Args:
         records: All runs, the oldest first.
@@ -259,7 +259,8 @@ def _triage_anomalies(
             if finding is not None:
                 candidates.append(finding)
         if candidates:
-            # Take the one that failed last. Within a nightly run, an allowed failure must not hide a broken guarantee.
+            # Take the one that failed last. Within a nightly run, an allowed failure must not hide a violated
+            # guarantee.
             yield max(candidates, key=lambda finding: (finding.last, finding.state in URGENT))
 
 

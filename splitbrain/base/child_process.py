@@ -1,4 +1,4 @@
-"""A fresh Python interpreter that serves this process over a connection, and can be killed at any moment.
+"""A fresh Python interpreter that serves this process over a connection, and can be killed at any time.
 
     child = ChildProcess("my_package.worker:serve", "an argument")      # there: serve(connection, "an argument")
     child.connection.send(task)
@@ -29,7 +29,7 @@ from splitbrain.base.workers import end_with_parent
 end_with_parent(int(parent))
 resolve_name(entry)(Connection(int(descriptor)), argument)
 """
-"""What the child executes. Its last arguments are the parent's `sys.path`."""
+"""The child's main program. Its last arguments are the parent's `sys.path`."""
 
 
 class ChildProcess:

@@ -1,13 +1,13 @@
-"""Cooperative cancellation: stops a long computation at the first checkpoint after a deadline.
+"""Cooperative cancellation: stops a long computation at the first check after a deadline.
 
     try:
         with deadline_after(3.0):
-            problems = verify(history, verdict)      # its long loops call checkpoint()
-    except TimeIsUp:
+            problems = verify(history, verdict)      # its long loops call check_deadline()
+    except DeadlineExceeded:
         ...
 
 The limit belongs to the current thread or task, so it need not be passed down. Nothing is interrupted: code between two
-checkpoints, such as an import, always finishes. Code without checkpoints runs in a process that can be killed; see
+checks, such as an import, always finishes. Code without such checks runs in a process that can be killed; see
 `checkers.core.separate_process`.
 
 Source: the cancel scopes and checkpoints of Trio.
@@ -25,20 +25,20 @@ from splitbrain.base import clock
 
 now_ns: Callable[[], int] = clock.monotonic_ns
 """The clock of deadlines and of the checkers' time limits. Tests replace it with CPU time."""
-ITEMS_PER_CHECKPOINT: Final = 1024
+ITEMS_PER_CHECK: Final = 1024
 OVERTIME_S: Final = 1.0
 
 T = TypeVar("T")
 _deadline_ns: ContextVar[float | None] = ContextVar("deadline_ns", default=None)
 
 
-class TimeIsUp(BaseException):
+class DeadlineExceeded(BaseException):
     """The deadline passed. It is a BaseException, so that `except Exception` does not catch it."""
 
 
 @contextmanager
 def deadline_after(seconds: float | None) -> Iterator[None]:
-    """Make the checkpoints in the block raise `TimeIsUp` after `seconds`; None adds no limit.
+    """Make `check_deadline` in the block raise `DeadlineExceeded` after `seconds`; None adds no limit.
 
     If an enclosing block has an earlier deadline, that one stays.
     """
@@ -67,15 +67,15 @@ def overtime() -> Iterator[None]:
         _deadline_ns.reset(token)
 
 
-def checkpoint() -> None:
-    """Raise `TimeIsUp` if the deadline has passed."""
+def check_deadline() -> None:
+    """Raise `DeadlineExceeded` if the deadline has passed."""
     deadline_ns = _deadline_ns.get()
     if deadline_ns is not None and now_ns() >= deadline_ns:
-        raise TimeIsUp
+        raise DeadlineExceeded
 
 
-def with_checkpoints(items: Iterable[T]) -> Iterator[T]:
-    """Iterate with a checkpoint now and then: for loops whose body is too short for one of its own.
+def with_deadline_checks(items: Iterable[T]) -> Iterator[T]:
+    """Iterate, and check the deadline periodically. Use it in tight loops, where a check per item is too slow.
 
     It reads ahead, so the loop must not change `items`.
     """
@@ -83,6 +83,6 @@ def with_checkpoints(items: Iterable[T]) -> Iterator[T]:
 
 
 def _read_batches(items: Iterator[T]) -> Iterator[list[T]]:
-    while batch := list(islice(items, ITEMS_PER_CHECKPOINT)):
-        checkpoint()
+    while batch := list(islice(items, ITEMS_PER_CHECK)):
+        check_deadline()
         yield batch

@@ -4,7 +4,7 @@
     ├── UsageError                     254    invalid arguments or input
     │   ├── PlanError                         a plan names something unknown or has a wrong type
     │   │   └── PluginImportError             a plugin or its driver cannot be imported
-    │   └── HistoryError                      a history file is missing or has a broken line
+    │   └── HistoryError                      a history file is missing or has a malformed line
     ├── BudgetError                      2    time ran out before there was anything to check
     ├── InfrastructureError            255    Docker, SSH, an image or a node failed
     │   ├── SetupError                        the system under test did not become ready
@@ -45,7 +45,7 @@ class PluginImportError(PlanError):
 
 
 class HistoryError(UsageError):
-    """A history file is missing, or has a broken line."""
+    """A history file is missing, or has a malformed line."""
 
 
 class BudgetError(SplitbrainError):
@@ -104,16 +104,16 @@ def suggest_name(name: str, known: Iterable[str]) -> str:
     (" Did you mean 'kill'?", ' Known: kill, pause.')
     """
     names = sorted(known)
-    meant = find_meant(name, names)
-    if meant:
-        return f" Did you mean {meant!r}?"
+    closest = find_closest_name(name, names)
+    if closest:
+        return f" Did you mean {closest!r}?"
     return f" Known: {', '.join(names) or 'none'}."
 
 
-def find_meant(name: str, known: Iterable[str]) -> str | None:
+def find_closest_name(name: str, known: Iterable[str]) -> str | None:
     """Return the known name that `name` abbreviates or misspells; None if none is close.
 
-    >>> find_meant("--time", ["--twice", "--time-limit"]), find_meant("my_store", ["postgres"])
+    >>> find_closest_name("--time", ["--twice", "--time-limit"]), find_closest_name("my_store", ["postgres"])
     ('--time-limit', None)
     """
 

@@ -1,4 +1,4 @@
-"""Undo functions for the links, namespaces and directories that a run creates on this machine (see `ledger.py`).
+"""Undo functions for the links, namespaces and directories that a run creates on this machine (see `undo_log.py`).
 
 Each returns whether the resource existed, and ignores a name that does not follow splitbrain's naming scheme.
 """
@@ -18,14 +18,14 @@ from typing import Final
 from splitbrain.base import commands
 from splitbrain.base.clock import sleep_s
 from splitbrain.base.errors import InfrastructureError
-from splitbrain.base.ledger import LedgerEntry
+from splitbrain.base.undo_log import UndoEntry
 
 MOUNTS: Final = Path("/proc/self/mountinfo")
 RETRIES_S: Final = (0.0, 0.05, 0.2, 0.5)
 """Pauses before each attempt to remove a directory: a process that is being killed may still write to it."""
 
 
-def remove_link(entry: LedgerEntry) -> bool:
+def remove_link(entry: UndoEntry) -> bool:
     """Delete a network link."""
     name = entry.name
     if not re.fullmatch(r"sb[0-9a-f]{6}\d{1,3}", name) or commands.find_program("ip") is None:
@@ -33,7 +33,7 @@ def remove_link(entry: LedgerEntry) -> bool:
     return commands.run(["ip", "link", "delete", name]).returncode == 0
 
 
-def remove_namespace(entry: LedgerEntry) -> bool:
+def remove_namespace(entry: UndoEntry) -> bool:
     """Kill the processes in a network namespace, such as the packet queue, and delete it."""
     name = entry.name
     if not re.fullmatch(r"splitbrain-[\w.-]+", name) or commands.find_program("ip") is None:
@@ -44,7 +44,7 @@ def remove_namespace(entry: LedgerEntry) -> bool:
     return commands.run(["ip", "netns", "delete", name]).returncode == 0
 
 
-def remove_directory(entry: LedgerEntry) -> bool:
+def remove_directory(entry: UndoEntry) -> bool:
     """Remove a directory of this user, after unmounting its file systems and detaching its loop devices."""
     if not re.fullmatch(r"/(?:.*/)?splitbrain-[\w.-]+", entry.name):
         return False

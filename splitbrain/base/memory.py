@@ -43,7 +43,7 @@ def check_size(file: IO[bytes], bytes_max: int = FILE_BYTES_MAX) -> int:
 def gc_paused() -> Iterator[None]:
     """Pause the cyclic garbage collector. Works as a decorator, too.
 
-    A long history becomes millions of small, long-lived objects. The collector scans them again and again, frees
+    A long history becomes millions of small, long-lived objects. The collector scans them repeatedly, frees
     nothing, and takes a third of the time. Don't use this around long work that creates reference cycles.
     """
     was_on = gc.isenabled()
@@ -55,13 +55,13 @@ def gc_paused() -> Iterator[None]:
             new_objects, _, _ = gc.get_count()
             # If other code has frozen objects, `unfreeze` would release those too.
             if new_objects > _MANY_OBJECTS and gc.get_freeze_count() <= _FROZEN_BY_PYTHON_MAX:
-                # This moves them to the oldest generation at once. On the usual way there, each is scanned three times.
+                # This moves them to the oldest generation directly. Otherwise each is scanned three times.
                 gc.freeze()
                 gc.unfreeze()
             gc.enable()
 
 
-def keep_pages() -> None:
+def retain_freed_memory() -> None:
     """Make glibc reuse large blocks instead of returning them to the kernel. Call it before reading block by block.
 
     The kernel zeroes every page that it hands out, which costs a sixth of the reading time. Freeing one large block

@@ -9,7 +9,7 @@ secrets.
 
 The escapes are the same as in JSON, so a JSON document keeps its meaning.
 
-A reader that goes away (`splitbrain run | head -1`) does not stop the program or change its exit code: the rest of the
+A closed pipe (`splitbrain run | head -1`) does not stop the program or change its exit code: the rest of the
 text is dropped. Only `terminal.console` may style text; it escapes the text itself, and writes to `styled`.
 """
 
@@ -82,24 +82,24 @@ class Output:
 
     Args:
         is_escaped: Whether the text is escaped already, and may contain the escape sequences of our own styles.
-        vital: Whether a failed write, on a full disk for example, is an error.
+        is_required: Whether a failed write, on a full disk for example, is an error.
     """
 
-    def __init__(self, stream: TextIO, *, is_escaped: bool = False, vital: bool = False) -> None:
+    def __init__(self, stream: TextIO, *, is_escaped: bool = False, is_required: bool = False) -> None:
         self._stream = stream
         self._is_escaped = is_escaped
-        self._vital = vital
+        self._is_required = is_required
 
     @property
     def styled(self) -> TextIO:
         """The same stream, for text that is escaped already."""
-        return cast("TextIO", Output(self._stream, is_escaped=True, vital=self._vital))
+        return cast("TextIO", Output(self._stream, is_escaped=True, is_required=self._is_required))
 
     def write(self, text: str) -> int:
         """Write the text, escaping characters that the stream cannot encode.
 
         Raises:
-            StoreError: The stream is vital, and cannot be written.
+            StoreError: The stream is required, and cannot be written.
         """
         redacted = redact_report(text)
         escaped = redacted if self._is_escaped else escape_multiline(redacted)
@@ -131,7 +131,7 @@ class Output:
                 null_device = os.open(os.devnull, os.O_WRONLY)
                 os.dup2(null_device, self._stream.fileno())
                 os.close(null_device)
-            if self._vital and not is_reader_gone:
+            if self._is_required and not is_reader_gone:
                 raise StoreError(f"Standard output cannot be written: {error.strerror}.") from error
 
     def __getattr__(self, name: str) -> Any:
@@ -164,7 +164,7 @@ def guard_streams(*names: str) -> None:
             continue
         if stream is None:
             stream = os.fdopen(os.open(os.devnull, os.O_WRONLY), "w", encoding="utf-8")
-        setattr(sys, name, Output(stream, vital=name == "stdout"))
+        setattr(sys, name, Output(stream, is_required=name == "stdout"))
 
 
 @contextlib.contextmanager

@@ -22,7 +22,7 @@ NAME: Final = re.compile(
     r"|api[_-]?key|(?<![a-z])(?<!cluster[_-])(?<!fencing[_-])token|(?<!client)[_-]auth)",
     re.IGNORECASE,
 )
-"""How the name of an option or a variable ends if it holds a password. etcd's --initial-cluster-token is a name."""
+"""Suffixes of option and variable names that hold a password. etcd's --initial-cluster-token is a name."""
 _CREDENTIAL_WORDS: Final = (
     r"passw|passphrase|passcode|secret|token|credential|requirepass|masterauth"
     r"|\b(?:\w*(?<!by)(?<!com)pass|(?!oldpwd)\w*pwd|pw)\b"
@@ -32,7 +32,7 @@ _CREDENTIAL_WORDS: Final = (
     r"|\b(?:o?auth|creds?|session|sid|sig|salt|hmac|otp|pin))"
     r"(?: (?:id|code|value|data|string|header|assertion))?$"
 )
-"""What makes a name credential-like, once it is split into words in lower case. A bare "key" names a user's datum."""
+"""Matches credential-like names, split into lower-case words. A bare "key" is a database key."""
 _OTHER_WORDS: Final = (
     r"\b(?:file|path|dir|sock|socket|url|uri|host|port|address|endpoint|server|name|type|class|desktop|method"
     r"|mode|mechanisms?|source|database|plugin|provider|algorithm|encryption|enabled?|required|timeout|ttl|ms|seconds"
@@ -40,7 +40,7 @@ _OTHER_WORDS: Final = (
     r"|(?:issuer|audience|backend|store|level)$|^(?:xdg|desktop)\b|idempot"
     r"|(?:^primary|\b(?:partition|routing|shard|sort|row|cache|public|ssl|tls|gpg)) key$|\b(?:cluster|fencing) token$"
 )
-"""What makes such a name that of something else, as in PASSWORD_FILE or Idempotency-Key."""
+"""Matches names that only resemble a credential's, such as PASSWORD_FILE or Idempotency-Key."""
 # A value in a shell command. The last group that matches is the password.
 _VALUE: Final = (
     r"""(?:'(?P<single>(?:'\\''|[^'\n])+)'"""  # 'X'
@@ -128,7 +128,7 @@ def is_credential_name(name: str) -> bool:
 
 
 def mentions_credential(name: str) -> bool:
-    """Whether a name has a word such as "password", even if it seems to be that of something else."""
+    """Whether a name has a word such as "password", even if it does not seem to name a credential."""
     return name != "PWD" and re.search(_CREDENTIAL_WORDS, _split_words(name)) is not None
 
 

@@ -30,7 +30,7 @@ VARIABLE: Final = "SPLITBRAIN_PLUGINS"
 
 @contextlib.contextmanager
 def using(files: Sequence[str]) -> Iterator[None]:
-    """Add these files to the variable for the length of a block.
+    """Add these files to the variable for the duration of a block.
 
     Raises:
         PlanError: A path contains the character that separates the files.

@@ -57,7 +57,7 @@ _NEAR_CREDENTIALS: Final = r"(?i)auth|key|token|secret|pass|cookie|session|jwt|h
 """A variable with one of these may hold a credential in a syntax that we do not know."""
 _COLOUR: Final = re.compile(r"\x1b\[[\d;]*m")
 _SEPARATORS: Final = " \t:=>[\\\"'"
-"""What may appear between a label and its value, as in `password=`, `"X-Token": "` or `--password `."""
+"""The separators between a label and its value, as in `password=`, `"X-Token": "` or `--password `."""
 _NAME_CHARACTERS: Final = f"{string.ascii_letters}{string.digits}_.-"
 
 
@@ -86,13 +86,13 @@ class _Secret:
 
     def find_in_external_text(self, text: str) -> Iterator[Span]:
         for match in self._pattern.finditer(text):
-            if self.is_distinctive or self._is_meant(text, *match.span()):
+            if self.is_distinctive or self._is_secret_occurrence(text, *match.span()):
                 yield match.span()
         for pattern in self._base64:
             yield from (match.span() for match in pattern.finditer(text))
         yield from self._find_fragments(text)
 
-    def _is_meant(self, text: str, start: int, end: int) -> bool:
+    def _is_secret_occurrence(self, text: str, start: int, end: int) -> bool:
         """Whether an occurrence of a word or a number is the secret."""
         if end - start >= LONG_WORD and not self.is_common:
             return True

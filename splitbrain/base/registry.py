@@ -33,7 +33,7 @@ DRIVERS: Final = {
 """For each module that a product needs: its package on PyPI."""
 
 _declared: dict[tuple[str, str], Any] = {}
-"""What plans have declared, by group and name."""
+"""The plugins that plans have declared, by group and name."""
 
 
 def declare(group: str, name: str, plugin: object) -> None:
@@ -77,7 +77,7 @@ def load(group: str, name: str) -> Any:
     entry = entries[name]
     try:
         return entry.load()
-    except (Exception, SystemExit) as error:  # a plugin runs code of its own when it is imported
+    except (Exception, SystemExit) as error:  # a plugin runs arbitrary code when it is imported
         raise PluginImportError(f"The {noun} {name!r} {_describe_import_error(entry, error)}.") from error
 
 

@@ -1,9 +1,9 @@
-"""Runs a shell command that the user wrote, and that may leave a program behind, such as a server that it restarts.
+"""Runs a shell command that the user wrote, and that may leave a background process, such as a server that it restarts.
 
     with ShellCommand("kubectl apply -f chaos.yaml") as command:
         status = command.wait(30.0)
 
-The command has its own session, so Ctrl-C does not reach it. Its output goes to a file without a name, because a
+The command has its own session, so Ctrl-C does not reach it. Its output goes to an anonymous temporary file, because a
 pipe would stay open as long as any program that it has started.
 """
 
@@ -76,7 +76,7 @@ class ShellCommand:
         self._output.close()
 
     def wait(self, timeout_s: float) -> int | None:
-        """Return its exit status; None if it still runs after this time."""
+        """Return its exit status; None if it is still running after the timeout."""
         with suppress(subprocess.TimeoutExpired):
             return self.process.wait(timeout_s)
         return None

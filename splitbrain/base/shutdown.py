@@ -3,8 +3,8 @@
 Signal handlers start the graceful shutdown: they raise KeyboardInterrupt or cancel the run, which is then torn down,
 checked and reported. But handlers run only between two instructions of the main thread, and the shutdown can hang in a
 library call, an image build or an unreachable machine. So a watchdog thread, woken by `signal.set_wakeup_fd`, exits the
-process after ENDS_S. By then the history is on disk, and any leftover resource is in the ledger
-(`splitbrain.base.ledger`) or carries our label.
+process after EXIT_TIMEOUT_S. By then the history is on disk, and any leftover resource is in the undo log
+(`splitbrain.base.undo_log`) or carries our label.
 
 The second Ctrl-C starts the same countdown. So does SIGHUP, from a terminal that closes, unless it is ignored.
 """
@@ -23,16 +23,16 @@ from typing import Any, Final
 
 from splitbrain.base import clock, output
 
-ENDS_S: Final = 9.0
+EXIT_TIMEOUT_S: Final = 9.0
 """The time from the signal to the exit."""
 REPEAT_DELAY_S: Final = 0.001
 exit_code = 130
 """The exit code of an interrupted process. It becomes 1 once a violation is known."""
 leftovers: dict[object, str] = {}
-"""A message for each change to the user's system that this process has yet to undo. The ledger maintains it."""
+"""A message for each change to the user's system that this process has yet to undo. The undo log maintains it."""
 manual_undos: dict[str, str] = {}
-"""For each change that splitbrain has no way to undo, how the user can. Unlike `leftovers`, these are not a failure."""
-_ends_ns: int | None = None
+"""Manual undo instructions for each change that splitbrain cannot undo. Unlike `leftovers`, these are not a failure."""
+_exit_deadline_ns: int | None = None
 
 
 def describe_leftovers() -> str:
@@ -46,9 +46,9 @@ def describe_leftovers() -> str:
 
 def get_time_left_s() -> float:
     """Return the seconds until the watchdog exits this process; infinite until a signal starts the countdown."""
-    if _ends_ns is None:
+    if _exit_deadline_ns is None:
         return math.inf
-    return max(0.0, (_ends_ns - clock.monotonic_ns()) / 1e9)
+    return max(0.0, (_exit_deadline_ns - clock.monotonic_ns()) / 1e9)
 
 
 def repeat_lost_interrupts(handler: Callable[[int, FrameType | None], object]) -> None:
@@ -89,16 +89,16 @@ def start_watchdog() -> None:
 
 
 def _exit_after_signal(signal_pipe: int) -> None:
-    global _ends_ns
+    global _exit_deadline_ns
     interrupts = 0
     while interrupts < 2:
         numbers = os.read(signal_pipe, 64)  # one byte for each signal
         interrupts += numbers.count(signal.SIGINT)
         if signal.SIGTERM in numbers or signal.SIGHUP in numbers:
             break
-    _ends_ns = clock.monotonic_ns() + int(ENDS_S * 1e9)
-    clock.sleep_s(ENDS_S)
-    message = f"splitbrain: Forced to exit: still running {ENDS_S:g} s after the termination signal.\n"
+    _exit_deadline_ns = clock.monotonic_ns() + int(EXIT_TIMEOUT_S * 1e9)
+    clock.sleep_s(EXIT_TIMEOUT_S)
+    message = f"splitbrain: Forced to exit: still running {EXIT_TIMEOUT_S:g} s after the termination signal.\n"
     with suppress(OSError):  # the terminal may be gone
         os.write(2, output.escape_multiline(message + describe_leftovers()).encode())
     os._exit(exit_code)

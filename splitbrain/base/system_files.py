@@ -30,7 +30,7 @@ from splitbrain.base.output import escape_line
 VARIABLE: Final = "SPLITBRAIN_SYSTEM_FILES"
 """The allowed files, one absolute path on each line."""
 PROGRAMMING_ERRORS: Final = (NameError, AttributeError, TypeError, ImportError, SystemExit)
-"""Errors that no fault of a cluster explains."""
+"""Exception types that indicate a bug, not a cluster fault."""
 
 _loaded: dict[str, Any] = {}
 _newly_allowed: set[str] = set()

@@ -28,10 +28,10 @@ def join_words(words: Sequence[str], conjunction: str = "and") -> str:
     return f"{', '.join(words[:-1])} {conjunction} {words[-1]}"
 
 
-def name_some(names: Sequence[str], limit: int) -> str:
+def format_abridged(names: Sequence[str], limit: int) -> str:
     """List the first `limit` names, which may contain commas, and count the others.
 
-    >>> name_some(["a", "b", "c", "d"], limit=2)
+    >>> format_abridged(["a", "b", "c", "d"], limit=2)
     'a; b; and 2 more'
     """
     text = "; ".join(names[:limit])

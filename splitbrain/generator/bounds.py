@@ -25,7 +25,7 @@ def repeat(generator: Generator, count: int | None = None) -> Generator:
 
 
 def until_ok(generator: Generator) -> Generator:
-    """Stop once an operation succeeds. Operations that are already running continue."""
+    """Stop once an operation succeeds. Operations in flight continue."""
     return UntilOk(generator, frozenset())
 
 

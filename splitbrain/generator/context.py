@@ -29,7 +29,7 @@ Thread = int | str
 
 
 class ThreadTable:
-    """What all contexts of a run share: the number of workers, the mask of all threads, and a cache of other masks."""
+    """State shared by a run's contexts: the number of workers, the mask of all threads, and a cache of other masks."""
 
     __slots__ = ("_masks", "concurrency", "full")
 

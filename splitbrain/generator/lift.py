@@ -16,7 +16,7 @@ from splitbrain.generator.protocol import BUSY, Context, Generator, Pending, Ste
 from splitbrain.history.op import Op
 
 Next: TypeAlias = tuple[Op | Pending, Generator] | None
-"""What `Step.op` returns."""
+"""The return type of `Step.op`."""
 
 ANY_PROCESS: Final = -1
 """The default of `Op.process`. In a template, it lets any free thread take the operation."""
@@ -153,7 +153,7 @@ class FunctionCalls(msgspec.Struct, frozen=True):
 
 
 class Concat(msgspec.Struct, frozen=True):
-    """Runs generators in sequence, without waiting for running operations in between.
+    """Runs generators in sequence, without waiting for operations in flight in between.
 
     Attributes:
         position: The index of the generator whose turn it is.

@@ -102,7 +102,7 @@ Generator: TypeAlias = Step | Op | Callable[["Context"], "Generator"] | Sequence
 """A `Step`, or plain data:
 
 - An `Op` is a template. It is emitted once, with its process and time filled in.
-- A function of the context returns a generator. It is called again and again, until it returns None.
+- A function of the context returns a generator. It is called repeatedly, until it returns None.
 - A sequence runs its generators one after another.
 - None emits nothing.
 """

@@ -5,7 +5,7 @@
     >>> [(op.process, op.type, op.time) for op in history[:3]]
     [(0, 'invoke', 0), (1, 'invoke', 0), (0, 'ok', 10)]
 
-Limitations: a generator that stays pending for `PATIENCE` polls in a row counts as stuck.
+Limitations: a generator that stays pending for `IDLE_POLLS_MAX` polls in a row counts as stuck.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ Complete = Callable[[Op], tuple[Op, int]]
 
 LATENCY_NS: Final = 10
 POLL_NS: Final = 1_000_000
-PATIENCE: Final = 100_000
+IDLE_POLLS_MAX: Final = 100_000
 
 
 def simulate(
@@ -101,7 +101,7 @@ class _DryRun:
 
     def _wait(self, until_ns: int) -> None:
         self.idle_polls += 1
-        if until_ns == BUSY.until_ns or self.idle_polls > PATIENCE:
+        if until_ns == BUSY.until_ns or self.idle_polls > IDLE_POLLS_MAX:
             raise SplitbrainError("The generator is stuck: it waits for an event, but no operation is running.")
         self.ctx = self.ctx.at(max(until_ns, self.ctx.time_ns))
 

@@ -85,11 +85,11 @@ class Delay(Wrapper, frozen=True):
         if step is None:
             return None
         op, rest = step
-        moment_ns = ctx.time_ns if self.next_ns is None else self.next_ns
+        scheduled_ns = ctx.time_ns if self.next_ns is None else self.next_ns
         if isinstance(op, Pending):
-            return op, Delay(rest, self.gap_ns, moment_ns)
-        begin_ns = max(op.time or 0, moment_ns)
-        return copy_op(op, op.process, begin_ns), Delay(rest, self.gap_ns, moment_ns + self.gap_ns)
+            return op, Delay(rest, self.gap_ns, scheduled_ns)
+        begin_ns = max(op.time or 0, scheduled_ns)
+        return copy_op(op, op.process, begin_ns), Delay(rest, self.gap_ns, scheduled_ns + self.gap_ns)
 
 
 class Rush(Wrapper, frozen=True):

@@ -44,14 +44,14 @@ class Explanation(NamedTuple):
 
 @dataclass(frozen=True)
 class RunGuarantees:
-    """What a system guarantees with the settings of one run.
+    """A system's guarantees under the settings of one run.
 
     Violating a guarantee violates the stronger ones: if the table does not guarantee read-your-writes, it does not
     guarantee sequential consistency either.
 
     Attributes:
         system: The name of the system.
-        table: What it guarantees with which settings.
+        table: Its guarantee table.
         settings: The value of each of its options, by the system's own names.
         checked: The guarantees that the run checks. Others do not count against a stronger one: a
             session that stays with the primary reads its own writes, whatever standbys return.
@@ -86,22 +86,24 @@ class RunGuarantees:
             names.update(alike or plainer or [kind])
         return frozenset(names)
 
-    def explain_anomaly(self, faults: Collection[str], kind: AnomalyKind, broken: Sequence[str]) -> Explanation | None:
+    def explain_anomaly(
+        self, faults: Collection[str], kind: AnomalyKind, violated: Sequence[str]
+    ) -> Explanation | None:
         """Explain whether the system rules out this anomaly type; None if the table does not specify it.
 
         Args:
             faults: The run's fault types.
-            broken: The guarantees that the anomaly violates, the most specific first.
+            violated: The guarantees that the anomaly violates, the most specific first.
         """
         if kind.cause == "missing at the end" and "durability" in self.guarantees:
-            return self._explain_missing(faults, kind, broken)
-        guarantee = find_covering(broken, self.guarantees)
+            return self._explain_missing(faults, kind, violated)
+        guarantee = find_covering(violated, self.guarantees)
         if guarantee is None:
             return None
         if guarantee == TRANSACTIONS:
-            guarantee = name_isolation_level(broken)
+            guarantee = name_isolation_level(violated)
         explanation = self.explain_guarantee(faults, guarantee, kind)
-        if explanation is not None and explanation.guaranteed and is_only_presumed(guarantee, broken):
+        if explanation is not None and explanation.guaranteed and is_only_presumed(guarantee, violated):
             return None
         return explanation
 
@@ -186,7 +188,9 @@ class RunGuarantees:
                     return _format_option(name, self.settings[name]), _format_option(name, value)
         return "", ""
 
-    def _explain_missing(self, faults: Collection[str], kind: AnomalyKind, broken: Sequence[str]) -> Explanation | None:
+    def _explain_missing(
+        self, faults: Collection[str], kind: AnomalyKind, violated: Sequence[str]
+    ) -> Explanation | None:
         """Explain data that is missing from a final read.
 
         If durability is guaranteed but stale reads are allowed, there is no explanation: the read may show a loss,
@@ -195,7 +199,7 @@ class RunGuarantees:
         durability = self.explain_guarantee(faults, "durability")
         if durability is None or not durability.guaranteed:
             return durability
-        guarantee = find_covering(broken, self.guarantees)
+        guarantee = find_covering(violated, self.guarantees)
         if guarantee is None:
             return None
         freshness = self.explain_guarantee(faults, guarantee, replace(kind, cause="stale read"))

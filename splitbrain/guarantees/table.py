@@ -1,4 +1,4 @@
-"""What a system guarantees, as a table: every guarantee holds, apart from the listed exceptions (`Break`).
+"""A system's guarantees, as a table: every guarantee holds, apart from the listed exceptions (`AllowedViolation`).
 
     GuaranteeTable(
         {"read": ("linearizable", "serializable")},
@@ -39,7 +39,7 @@ class GuaranteeStatus(msgspec.Struct, frozen=True):
     reason: str
 
 
-class Break:
+class AllowedViolation:
     """An exception: a condition under which a system does not provide some guarantees.
 
     Args:
@@ -86,11 +86,11 @@ class Break:
         return kind.cause != "corruption"
 
 
-def stale_reads(**options: Collection[Setting]) -> Break:
+def stale_reads(**options: Collection[Setting]) -> AllowedViolation:
     """Declare that with these options a node serves reads from its local, possibly stale copy."""
     guarantees = "linearizability read-your-writes monotonic-reads transactions"
     reason = "a node serves reads from its local copy, which may be stale"
-    return Break(guarantees, reason, faults="", anomalies="", needs_replicas=False, **options)
+    return AllowedViolation(guarantees, reason, faults="", anomalies="", needs_replicas=False, **options)
 
 
 class GuaranteeTable:
@@ -98,11 +98,11 @@ class GuaranteeTable:
 
     Args:
         dimensions: The options that matter, each with its values, safest first.
-        breaks: What is not guaranteed.
+        allowed_violations: The exceptions to the guarantees.
         faults: Fault types to run, alone and together ("partition+kill"), beside the usual ones and those
-            that a break names.
+            that an `AllowedViolation` lists.
         workloads: The workloads that test the guarantees.
-        guarantees: What the system guarantees. Each is named after the checker that checks it.
+        guarantees: The system's guarantees. Each is named after the checker that checks it.
         durability: The one of these that rules out the loss of acknowledged writes.
         isolation: The isolation level of its transactions, or the level for each value of the dimension `isolation`.
         possible: Returns whether the system accepts a configuration. By default, it accepts all.
@@ -114,7 +114,7 @@ class GuaranteeTable:
     def __init__(
         self,
         dimensions: Mapping[str, Sequence[Setting]],
-        *breaks: Break,
+        *allowed_violations: AllowedViolation,
         faults: Sequence[str] = (),
         workloads: Sequence[str] = ("register", "session"),
         guarantees: Sequence[str] = GUARANTEES,
@@ -126,11 +126,13 @@ class GuaranteeTable:
         self.workloads = workloads
         self.guarantees = guarantees
         self.durability = durability
-        self.breaks = breaks
+        self.allowed_violations = allowed_violations
         self.possible = possible
         self._isolation = isolation
-        named_by_breaks = sorted(kind for exception in breaks for needed in exception.faults for kind in needed)
-        combinations = map(_parse_faults, [*FAULTS, *faults, *named_by_breaks])
+        named_by_exceptions = sorted(
+            kind for exception in allowed_violations for needed in exception.faults for kind in needed
+        )
+        combinations = map(_parse_faults, [*FAULTS, *faults, *named_by_exceptions])
         self.faults = tuple(dict.fromkeys(combinations))  # without repetitions, in order
         for value in dimensions.get("isolation", ("",)):
             level = isolation if isinstance(isolation, str) else isolation.get(str(value), "")
@@ -154,9 +156,11 @@ class GuaranteeTable:
         return narrowed
 
     def for_one_node(self) -> GuaranteeTable:
-        """Return the table without the breaks that need replicas."""
+        """Return the table without the allowed violations that need replicas."""
         alone = copy(self)
-        alone.breaks = tuple(exception for exception in self.breaks if not exception.needs_replicas)
+        alone.allowed_violations = tuple(
+            exception for exception in self.allowed_violations if not exception.needs_replicas
+        )
         return alone
 
     def level(self, configuration: Configuration) -> str:
@@ -168,21 +172,21 @@ class GuaranteeTable:
     def status(
         self, configuration: Configuration, faults: Faults, guarantee: str, kind: AnomalyKind | None = None
     ) -> GuaranteeStatus:
-        """Return whether a guarantee holds. It does, unless a break applies; the first such break gives the reason.
+        """Return whether a guarantee holds. If not, the first matching `AllowedViolation` gives the reason.
 
         Args:
             guarantee: One of `guarantees`. If "transactions" is among them, it may also be an isolation level.
             kind: Consider only this anomaly type; None for all.
         """
         # A transaction checker reports the violated isolation level, instead of a guarantee.
-        broken = None if guarantee in self.guarantees else level_of(guarantee)
-        if broken is not None:
-            kept = level_of(self.level(configuration))
-            assert kept is not None, "checked when the table was made"
-            if not _forbids(kept, broken, kind):
-                return GuaranteeStatus(holds=False, reason=f"transactions guarantee only {kept.name}")
+        violated = None if guarantee in self.guarantees else level_of(guarantee)
+        if violated is not None:
+            guaranteed = level_of(self.level(configuration))
+            assert guaranteed is not None, "checked when the table was made"
+            if not _forbids(guaranteed, violated, kind):
+                return GuaranteeStatus(holds=False, reason=f"transactions guarantee only {guaranteed.name}")
             guarantee = "transactions"
-        for exception in self.breaks:
+        for exception in self.allowed_violations:
             if exception.applies(configuration, faults, guarantee) and (kind is None or exception.explains(kind)):
                 return GuaranteeStatus(holds=False, reason=exception.reason)
         return GuaranteeStatus(holds=True, reason="no setting weakens it under these faults")
@@ -197,11 +201,11 @@ def _parse_faults(combination: str) -> Faults:
     return frozenset(FAULT_ALIASES.get(kind, kind) for kind in combination.split("+") if kind)
 
 
-def _forbids(level: Level, broken: Level, kind: AnomalyKind | None) -> bool:
-    """Whether an isolation level forbids an anomaly of this type, for which a checker has named the level `broken`."""
+def _forbids(level: Level, violated: Level, kind: AnomalyKind | None) -> bool:
+    """Whether an isolation level forbids an anomaly of this type, which a checker reported as violating `violated`."""
     if kind is None:
-        return level.implies(broken)
+        return level.implies(violated)
     weakest = level_of(kind.forbidden_from)
     if weakest is not None:
         return level.strength >= weakest.strength
-    return kind.cause == "corruption" or level.implies(broken)
+    return kind.cause == "corruption" or level.implies(violated)

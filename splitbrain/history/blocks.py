@@ -8,7 +8,7 @@
 The file is read twice. The first pass makes sure that `splitbrain.history.normalize` would change nothing, because that
 needs the whole file, and finds the model. The second validates the events as every reader does, with the same errors.
 
-Limitations: one block, its events, and one entry for each running operation are in memory.
+Limitations: one block, its events, and one entry for each pending operation are in memory.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from typing import Any, BinaryIO, Final, NamedTuple
 import msgspec
 import numpy as np
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.base.errors import HistoryError
 from splitbrain.history.fields import HarmlessFields
 from splitbrain.history.files import LINE_BYTES_MAX, open_history
@@ -33,7 +33,7 @@ from splitbrain.history.normalize import TimeCheck, is_in_order
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.reader import (
     describe_truncation,
-    drop_cut_line,
+    drop_truncated_line,
     find_event_line,
     override_header,
     read_header,
@@ -42,14 +42,14 @@ from splitbrain.history.repeated_names import find_other_names
 from splitbrain.history.ties import ABSENT
 from splitbrain.history.validate import (
     ASKS,
-    BrokenLine,
     EventCheck,
     MalformedError,
+    MalformedLine,
     OverlapError,
     WrittenEvent,
     decode_events,
     decode_plain_lines,
-    has_steps,
+    has_micro_ops,
     number_lines,
 )
 
@@ -65,7 +65,7 @@ class _Block(NamedTuple):
     """The events of some lines. If one of the lines is malformed, only those before it."""
 
     events: list[WrittenEvent]
-    broken: BrokenLine | None
+    broken: MalformedLine | None
 
 
 class BlockReader:
@@ -73,7 +73,7 @@ class BlockReader:
 
     Args:
         changes: Header fields to override.
-        bytes_max: How much of the file fits into memory at once. At least 1 MiB is assumed.
+        bytes_max: How much of the file fits into memory. At least 1 MiB is assumed.
 
     Attributes:
         header: The file's header or the default one, with the changes and the model.
@@ -159,12 +159,12 @@ class BlockReader:
             while text := file.read(BLOCK_BYTES) + file.readline(self.bytes_max):
                 if len(text) == BLOCK_BYTES + self.bytes_max:
                     raise NeedsWholeFileError("one of its lines alone does not fit into --memory")
-                checkpoint()
-                text, is_cut = drop_cut_line(text)
+                check_deadline()
+                text, is_truncated = drop_truncated_line(text)
                 block = self._decode(text, line)
                 line += text.count(b"\n")
                 event_count += len(block.events)
-                if is_cut:
+                if is_truncated:
                     self.truncated = describe_truncation(self.path, line, event_count)
                 yield block
                 if block.broken is not None:
@@ -230,7 +230,7 @@ def _require_plain_events(header: Header, examples: Sequence[WrittenEvent]) -> N
             raise NeedsWholeFileError("its values may be [key, value]; --convert-to separates the keys")
         if is_invocation and event.f == "write" and event.value is msgspec.UNSET:
             raise NeedsWholeFileError("a write is invoked without its value")
-        is_misnamed_transaction = event.f in ("", "write") and has_steps(event.value)
+        is_misnamed_transaction = event.f in ("", "write") and has_micro_ops(event.value)
         if is_misnamed_transaction or (event.f in ("init", "broadcast") and not header.splitbrain):
             raise NeedsWholeFileError("its operations must be translated; --convert-to does that")
     if types and "invoke" not in types:

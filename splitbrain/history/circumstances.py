@@ -72,7 +72,7 @@ class ClusterStatus:
         claimants: Other nodes that believe that they are the leader.
         catching_up: Nodes that are missing entries which others have had for a while, and are receiving them.
         is_known: False if the nodes cannot be queried. Faults then record neither roles nor a phase.
-        lease_holder: The second leader of a system that `has_lease`; None if nobody is known to hold the lease.
+        lease_holder: The second leader of a system that `has_lease`; None if no node is known to hold the lease.
         answers: For a system that may have several leaders: by each responding node, the leader that it reports. That
             is itself if it is the leader, and "" if it only reports that it is not.
         shards: Empty unless there are several concurrent leaders. `faults/leaders.py` derives them from `answers`, and
@@ -88,7 +88,7 @@ class ClusterStatus:
     shards: tuple[Shard, ...] = ()
 
     @classmethod
-    def from_answers(cls, answers: Mapping[str, str], node_count: int) -> ClusterStatus:
+    def from_reported_leaders(cls, answers: Mapping[str, str], node_count: int) -> ClusterStatus:
         """Choose the leader that most nodes report. If several claim leadership, it needs a majority."""
         votes = Counter(leader for leader in answers.values() if leader)
         leader = max(votes, key=votes.__getitem__, default=None)

@@ -34,11 +34,11 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.base.deadline import checkpoint
-from splitbrain.base.memory import gc_paused, keep_pages
+from splitbrain.base.deadline import check_deadline
+from splitbrain.base.memory import gc_paused, retain_freed_memory
 from splitbrain.history.events import Events
 from splitbrain.history.fields import HarmlessFields
-from splitbrain.history.files import open_for_jumps
+from splitbrain.history.files import open_seekable
 from splitbrain.history.header import Header
 from splitbrain.history.history import History
 from splitbrain.history.infer_model import EVENTUAL_MODELS, guess_model
@@ -57,7 +57,7 @@ BLOCK: Final = 2 << 20
 """How many bytes are parsed at once."""
 SKELETONS_MAX: Final = 200
 """With more distinct skeletons than this, the rest of the file is decoded line by line."""
-PATIENCE: Final = 4
+SKELETON_MISSES_MAX: Final = 4
 """After this many blocks in a row that were decoded line by line, skeletons are tried only on every nth block."""
 
 _EVENTS: Final = msgspec.json.Decoder(WrittenEvent)
@@ -341,7 +341,7 @@ class _BlockParser:
 
     def parse(self, text: bytes, first_index: int) -> _BlockColumns | None:
         """Parse a block of whole lines. Returns None if it is malformed."""
-        is_worth_trying = self._misses < PATIENCE or self._misses % PATIENCE == 0
+        is_worth_trying = self._misses < SKELETON_MISSES_MAX or self._misses % SKELETON_MISSES_MAX == 0
         if is_worth_trying and len(self._skeleton_ids) < SKELETONS_MAX:
             block = self._parse_by_skeletons(text, first_index)
             if block is not None:
@@ -585,7 +585,7 @@ def read_columns(path: Path, start: int, header: Header) -> History | None:
         start: The byte offset of the first event.
         header: The file's header. If it names no model, the result has the guessed one.
     """
-    keep_pages()
+    retain_freed_memory()
     with gc_paused():
         parser = _BlockParser()
         parsed = _read_blocks(path, start, parser)
@@ -603,10 +603,10 @@ def _read_blocks(path: Path, offset: int, parser: _BlockParser) -> tuple[_BlockC
     first_indexes: list[int] = []
     event_count = 0
     with ExitStack() as opened:
-        file = opened.enter_context(open_for_jumps(path))
+        file = opened.enter_context(open_seekable(path))
         file.seek(offset)
         while text := file.read(BLOCK):
-            checkpoint()
+            check_deadline()
             if not text.endswith(b"\n"):
                 text += file.readline()
                 if not text.endswith(b"\n"):
@@ -718,13 +718,13 @@ def _pair_events(columns: _BlockColumns, is_fault: Mask, parser: _BlockParser, e
     #   last_event   [2,  1, 4]
     invoke = np.flatnonzero(is_invoke & ~is_fault)
     completion = completion_of[invoke]
-    is_answered = completion >= 0
-    last_event = completion if is_answered.all() else np.where(is_answered, completion, invoke)
+    has_response = completion >= 0
+    last_event = completion if has_response.all() else np.where(has_response, completion, invoke)
     if not np.array_equal(columns["f"][invoke], columns["f"][last_event]):
         return None
 
     status = columns["kind"][last_event]
-    status[~is_answered] = INFO
+    status[~has_response] = INFO
     values, value_codes = ValueTable.of(columns["tag"], columns["first"], columns["second"], parser.other_values.values)
     process = _encode_processes(columns["process"][invoke], parser)
     session = process
@@ -733,7 +733,7 @@ def _pair_events(columns: _BlockColumns, is_fault: Mask, parser: _BlockParser, e
         session = np.where(own_session < 0, process, own_session)
     response_ns = columns.select("time", last_event)
     if "time" in columns.columns:
-        response_ns[~is_answered] = -1
+        response_ns[~has_response] = -1
     return Operations(
         invoke=invoke,
         response=np.where(status == INFO, NEVER, completion),

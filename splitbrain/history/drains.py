@@ -66,15 +66,15 @@ def expand_drains(events: Sequence[Op]) -> list[Op]:
 
 def _find_drains(events: Sequence[Op]) -> Iterator[tuple[int, int | None]]:
     """Yield the positions of each drain's invocation and completion; the second is None if it never completed."""
-    running: dict[int | str, int] = {}
+    pending: dict[int | str, int] = {}
     for row, op in enumerate(events):
         if op.f != DRAIN or not op.is_client():
             continue
         if op.type == "invoke":
-            running[op.process] = row
-        elif op.process in running:
-            yield running.pop(op.process), row
-    yield from ((row, None) for row in running.values())
+            pending[op.process] = row
+        elif op.process in pending:
+            yield pending.pop(op.process), row
+    yield from ((row, None) for row in pending.values())
 
 
 def _list_results(completion: Op | None, missing: int) -> Sequence[Any]:

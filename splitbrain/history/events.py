@@ -11,7 +11,7 @@ from weakref import finalize
 
 import msgspec
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.base.errors import HistoryError
 from splitbrain.base.memory import gc_paused
 from splitbrain.history.op import Op
@@ -34,7 +34,7 @@ class Events(Sequence[Op]):
 
         Args:
             path: Its name, for messages.
-            file: From `open_for_jumps`; closed together with this object.
+            file: From `open_seekable`; closed together with this object.
             starts, ends: The bytes where each block of lines begins and ends.
             firsts: The index of each block's first event.
             count: The total number of events.
@@ -79,7 +79,7 @@ class Events(Sequence[Op]):
 
     @gc_paused()
     def _decode(self, block: int) -> list[Op]:
-        checkpoint()
+        check_deadline()
         if self._read_stamp() != self._stamp:
             raise HistoryError(f"{self._path}: the file was changed while it was checked.")
         # Threads and forked processes share the file's position, so each read says where it begins.

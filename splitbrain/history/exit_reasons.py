@@ -1,4 +1,4 @@
-"""Finds the log line that explains why a server exited, and reduces it to what is the same in every run.
+"""Finds the log line that explains why a server exited, and reduces it to a signature that is stable across runs.
 
 Two exits are the same finding if these signatures are equal.
 

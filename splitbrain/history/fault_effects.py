@@ -35,7 +35,7 @@ SLOWDOWN_MIN_NS: Final = 10_000_000
 DEVIATIONS_MIN: Final = 4
 """It also affected them if their errors exceed the usual number by this many standard deviations."""
 ORDINARY_REJECTIONS: Final = (MISMATCH, "empty")
-UNFELT: Final = "it affected only bystanders, and clients saw no errors or delays"
+NO_VISIBLE_EFFECT: Final = "it affected only bystanders, and clients saw no errors or delays"
 
 
 def assess_faults(history: History, exits: Sequence[ServerExit] = ()) -> list[FaultWindow]:
@@ -48,9 +48,9 @@ def assess_faults(history: History, exits: Sequence[ServerExit] = ()) -> list[Fa
             faults.append(replace(fault, refutation=refutation, evidence=(*fault.evidence, refutation)))
         elif exits and _had_no_target(history, fault, exits):
             sentence = f"{', '.join(fault.nodes)} had exited already"
-            faults.append(replace(fault, hit_nothing=True, evidence=(sentence, *fault.evidence)))
+            faults.append(replace(fault, had_no_live_target=True, evidence=(sentence, *fault.evidence)))
         elif fault.only_bystanders and not _affected_clients(history, fault, windows):
-            faults.append(replace(fault, reached=False, is_unmet=True, evidence=(*fault.evidence, UNFELT)))
+            faults.append(replace(fault, reached=False, is_unmet=True, evidence=(*fault.evidence, NO_VISIBLE_EFFECT)))
         else:
             faults.append(fault)
     return faults
@@ -70,8 +70,8 @@ def _affected_clients(history: History, fault: FaultWindow, faults: Sequence[Fau
     succeeded = operations.status == OK
     indeterminate = ~succeeded & (operations.status != FAIL)
     # Counted apart, so that routine aborts do not hide a few timeouts.
-    for went_wrong in (_select_failures(history), indeterminate):
-        if _are_more_frequent(went_wrong[during], went_wrong[undisturbed]):
+    for unsuccessful in (_select_failures(history), indeterminate):
+        if _are_more_frequent(unsuccessful[during], unsuccessful[undisturbed]):
             return True
 
     latencies_ns = operations.response_ns - operations.invoke_ns

@@ -51,7 +51,7 @@ class FaultWindow:
         kind: Such as "partition" or "kill".
         nodes: The nodes that it targeted.
         program: The only program of these nodes that it targeted; "" for whole nodes.
-        crash_point: The file call that it waited for, as in "just after `dump` is renamed"; else "".
+        crash_point: The file system call that it waited for, as in "just after `dump` is renamed"; else "".
         file_damage: Each node and what a power loss rolled back or tore there, as in ("n1", "log is torn").
         killed_to_heal: The nodes whose servers had to be killed to heal it.
         detail: A human-readable description, such as "n1 n2 | n3 n4 n5".
@@ -66,14 +66,15 @@ class FaultWindow:
         reached: Whether the servers ran into it; None if that isn't counted (`harness.faults.encounters`).
         is_unmet: Whether the servers' encounters with it were counted, and there was none. If it was too short to
             expect one, `reached` is None all the same.
-        only_bystanders: Whether all packets that met it were from or to services that are neither called nor targeted.
+        only_bystanders: Whether all packets that met it were from or to services that are neither client-facing nor
+            targeted.
         healing_ns: When the first attempt to heal it began; 0 if there was none.
         is_cut_short: Whether a crash point in its phase came before its injection was complete.
-        hit_nothing: Whether the servers that it was to kill or pause had all exited already.
+        had_no_live_target: Whether the servers that it was to kill or pause had all exited already.
         certain_from, certain_until: It was certainly in force between these two events: the completion of the
             injection, and the first attempt to heal it (None if there was none).
         refutation: A sentence that refutes the evidence, from `splitbrain.history.fault_effects`; else "".
-        stored_facts: The facts of its kind, if the history brings them. Use `facts`.
+        stored_facts: The properties of its fault type, if the history records them. Use `facts`.
     """
 
     id: str
@@ -101,18 +102,18 @@ class FaultWindow:
     only_bystanders: bool = False
     healing_ns: int = 0
     is_cut_short: bool = False
-    hit_nothing: bool = False
+    had_no_live_target: bool = False
     stored_facts: FaultFacts | None = None
 
     @property
     def facts(self) -> FaultFacts:
-        """What its kind does. If the history does not record it, it comes from the registry."""
+        """The properties of its fault type. If the history does not record them, they come from the registry."""
         return self.stored_facts or find_facts(self.kind)
 
     @property
     def had_effect(self) -> bool:
         """Whether the injection is verified, and nothing shows that the system was unaffected."""
-        is_in_vain = self.reached is False or self.is_unmet or self.hit_nothing
+        is_in_vain = self.reached is False or self.is_unmet or self.had_no_live_target
         return self.injected_proven and not is_in_vain and not self.refutation
 
     @property
@@ -155,7 +156,7 @@ class _WindowBuilder:
         self.windows: dict[int, FaultWindow] = {}  # by the number of the injection
         self._injections = 0
         self._open: dict[str, int] = {}  # the numbers of the open windows, by fault id, oldest first
-        self._invocations: dict[str, Op] = {}  # the running ones, by function
+        self._invocations: dict[str, Op] = {}  # the pending ones, by function
 
     def add(self, op: Op) -> None:
         if op.f == LEADER_SEEN and _read_fields(op).get("node") is None:
@@ -216,7 +217,7 @@ class _WindowBuilder:
         self._open[window.id] = number
 
     def _complete_healing(self, invocation: Op, op: Op, kind: str) -> None:
-        """Close the window that the completion names; without a name, the newest open one of its kind, or all."""
+        """Close the window that the completion names; without a name, the newest open one of its type, or all."""
         if op.type == "fail" and _parse_error_code(op) != NOTHING_TO_HEAL:
             return  # the fault is still active
         fields = _read_fields(op)

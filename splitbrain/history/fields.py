@@ -33,7 +33,7 @@ from splitbrain.history.validate import (
     UNREADABLE,
     MalformedError,
     WrittenEvent,
-    has_steps,
+    has_micro_ops,
     quote_value,
     shows_keys,
 )
@@ -115,7 +115,7 @@ _NUMBER_TEXT: Final = re.compile(r"\d+(\.\d+)?")
 
 
 class Names(NamedTuple):
-    """What a file calls things, as `--names` says: our word for each of its fields, functions and types."""
+    """The `--names` mapping from a file's field, function and type names to ours."""
 
     fields: Mapping[str, str] = {}
     functions: Mapping[str, str] = {}
@@ -154,7 +154,7 @@ def parse_names(pairs: Iterable[str]) -> Names:
 
 
 def separate_types(records: Sequence[Record], given: Names) -> Names:
-    """Settle `ok=X` and `unknown=X`: X is a field if a record has that field, and else a value of the field `type`."""
+    """Resolve `ok=X` and `unknown=X`: X is a field if a record has that field, and else a value of the field `type`."""
     names = set().union(*records)
     types = {word: _TYPES[role] for word, role in given.fields.items() if role in _TYPES and word not in names}
     fields = {name: role for name, role in given.fields.items() if name not in types}
@@ -309,7 +309,7 @@ def quote_name(name: str) -> str:
 # ── fields that may decide the verdict ───────────────────────────────────────────────────────────────────────────────
 
 
-class Doubts(NamedTuple):
+class AmbiguousFields(NamedTuple):
     """The fields without a role that could decide the verdict, by what they look like."""
 
     times: list[str]
@@ -317,13 +317,13 @@ class Doubts(NamedTuple):
     answers: list[str]
 
 
-def find_doubts(records: Sequence[Record], roles: Mapping[str, str]) -> Doubts:
+def find_ambiguous_fields(records: Sequence[Record], roles: Mapping[str, str]) -> AmbiguousFields:
     """Find the fields without a role that look like a time, a key or an outcome."""
     unread = sorted(list_ignored(records, roles) - roles.keys())
     if not unread:
-        return Doubts([], [], [])
+        return AmbiguousFields([], [], [])
     review = _FieldReview(records, roles)
-    doubts = Doubts([], [], [])
+    doubts = AmbiguousFields([], [], [])
     for name in unread:
         is_time = review.may_be_time(name)
         if is_time or review.may_be_key(name):
@@ -332,13 +332,13 @@ def find_doubts(records: Sequence[Record], roles: Mapping[str, str]) -> Doubts:
                 doubts.answers.append(name)
             else:
                 (doubts.times if is_time else doubts.keys).append(name)
-        elif review.may_be_answer(name):
+        elif review.may_be_outcome(name):
             doubts.answers.append(name)
     return doubts
 
 
 class _FieldReview:
-    """Says what a field without a role may be, given what the other fields of the file already say."""
+    """Infers the possible roles of an unmapped field from the file's other fields."""
 
     def __init__(self, records: Sequence[Record], roles: Mapping[str, str]) -> None:
         self._roles = roles
@@ -375,7 +375,7 @@ class _FieldReview:
             by_process[repr(event.get("process"))].append(float(record[name]))
         steps = [later - earlier for values in by_process.values() for earlier, later in pairwise(values)]
         line_steps = {float(later[name]) - float(earlier[name]) for (earlier, _), (later, _) in pairwise(self._sample)}
-        # A number that two events of one operation share stands still at every second step.
+        # A number that two events of one operation share repeats at every second event.
         mostly_grows = 2 * steps.count(0) < len(steps) and min(steps) >= 0
         return mostly_grows and set(steps) != {1} and line_steps != {1}
 
@@ -426,7 +426,7 @@ class _FieldReview:
         }
         return {name for name in names if _MEASURE_WORDS.isdisjoint(split_words(name))}
 
-    def may_be_answer(self, name: str) -> bool:
+    def may_be_outcome(self, name: str) -> bool:
         """Whether the field may hold an operation's argument or outcome."""
         if all(value == "" for value in self._list_values(name)):
             return False
@@ -442,8 +442,8 @@ class _FieldReview:
             return not _OUTCOME_WORDS.isdisjoint(words) and not is_measure
         if _simplify(name) not in ("result", "output"):
             return False
-        answered_reads = [event for record, event in self._sample if record.get(name) is not None and _is_read(event)]
-        return bool(answered_reads) and all(event.get("value") is None for event in answered_reads)
+        completed_reads = [event for record, event in self._sample if record.get(name) is not None and _is_read(event)]
+        return bool(completed_reads) and all(event.get("value") is None for event in completed_reads)
 
     def _may_be_status(self, name: str) -> bool:
         """Whether the field has a short name for a status, or a value that says that an operation did not succeed."""
@@ -470,7 +470,7 @@ def _is_read(event: Record) -> bool:
 
 def _has_key(event: Record) -> bool:
     value = event.get("value")
-    return event.get("key") is not None or has_steps(value) or shows_keys(str(event.get("f")), "invoke", value)
+    return event.get("key") is not None or has_micro_ops(value) or shows_keys(str(event.get("f")), "invoke", value)
 
 
 def _is_place(name: str) -> bool:
@@ -540,7 +540,7 @@ class HarmlessFields:
             roles = choose_roles(records, NO_NAMES)
         except MalformedError:
             return False
-        if any(find_doubts(records, roles)):
+        if any(find_ambiguous_fields(records, roles)):
             return False
         ignored = list_ignored(records, roles)
         needs_translation = any(name != role or role not in OURS for name, role in roles.items())

@@ -1,7 +1,7 @@
 """Opens history files, whether or not they are compressed with gzip.
 
     with open_history(path) as file:         the history from its beginning, for one pass
-    with open_for_jumps(path) as file:       the same, for readers that come back to a part of it
+    with open_seekable(path) as file:       the same, for readers that come back to a part of it
     size_of(path), digest_of(path)           of the uncompressed history, whichever way it is stored
 
 A run records to `history.jsonl`, which stays readable if the harness is killed, and compresses it at the end.
@@ -11,7 +11,7 @@ A history is untrusted. Every function here reads it through `open_history`, whi
 overlong line, a decompression bomb, or a sparse file.
 
 Level 3 of gzip makes a history six times smaller at 56 MB/s, and unpacks 280 MB/s. That is a thirtieth of what parsing
-takes. Zstandard is two to three times as fast, which nobody would notice, and needs a package.
+takes. Zstandard is two to three times as fast, which would not be noticeable, and adds a dependency.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ def open_history(path: Path) -> BinaryIO:
     return cast(BinaryIO, io.BufferedReader(_BoundedReader(path, file), _CHUNK))
 
 
-def open_for_jumps(path: Path) -> BinaryIO:
+def open_seekable(path: Path) -> BinaryIO:
     """Open a history to read parts of it in any order. A compressed one is unpacked into a temporary file.
 
     Raises:

@@ -1,4 +1,4 @@
-"""Finds the nodes that should have responded the final reads, and did not.
+"""Finds the nodes that should have responded to the final reads, and did not.
 
 A rejected read alone proves nothing: many followers never serve reads, and a former leader is a follower. It counts
 only where the history shows that the node served reads concurrently with others, before the first fault.
@@ -66,7 +66,7 @@ def find_final_responses(events: Sequence[Op]) -> FinalResponses:
     return FinalResponses(serving=serving, rejections={node: rejections[node] for node in rejecting_nodes})
 
 
-def find_lapsed(events: Sequence[Op], answers: FinalResponses) -> list[str]:
+def find_no_longer_serving(events: Sequence[Op], answers: FinalResponses) -> list[str]:
     """Find the nodes that served reads alongside others before the first fault, but none of the final reads."""
     if not answers.rejections:
         return []

@@ -20,27 +20,27 @@ CONSUMER_FUNCTIONS: Final = frozenset({"assign", "subscribe", "poll"})
 """Functions of a log's consumers. They can succeed without a server."""
 READ_ONLY: Final = CONSUMER_FUNCTIONS | {"read", "read-at", "get", "contains", "committed", "watch", "events"}
 """Functions that change no data, so that they can succeed without a leader."""
-READING_STEPS: Final = ("r", "rr", "rp", "read", "poll", "rebalance")
-"""The steps of a transaction that change nothing."""
+READING_MICRO_OPS: Final = ("r", "rr", "rp", "read", "poll", "rebalance")
+"""The read-only micro-operations of a transaction."""
 
 OPENING_BALANCE: Final = 100
-"""What an account of the workload `bank` holds until it is first written."""
+"""The initial balance of each account in the `bank` workload."""
 
 
-def list_steps(value: Any) -> list[Sequence[Any]]:
-    """List the well-formed steps in the value of a transaction, such as ["r", key, None]."""
+def list_micro_ops(value: Any) -> list[Sequence[Any]]:
+    """List the well-formed micro-operations in the value of a transaction, such as ["r", key, None]."""
     if not isinstance(value, list | tuple):
         return []
-    return [step for step in value if isinstance(step, list | tuple) and step]
+    return [micro_op for micro_op in value if isinstance(micro_op, list | tuple) and micro_op]
 
 
-def find_first_steps(events: Iterable[Op], functions: Container[str]) -> list[Sequence[Any]]:
-    """Return the steps of the first event that has one of these functions and any steps; [] if there is none."""
+def find_first_micro_ops(events: Iterable[Op], functions: Container[str]) -> list[Sequence[Any]]:
+    """Return the first non-empty list of micro-operations among events with these functions; [] if there is none."""
     for event in events:
         if event.f in functions:
-            steps = list_steps(event.value)
-            if steps:
-                return steps
+            micro_ops = list_micro_ops(event.value)
+            if micro_ops:
+                return micro_ops
     return []
 
 
@@ -48,8 +48,8 @@ def is_read_only(op: Op) -> bool:
     """Whether this event certainly belongs to an operation that changes no data."""
     if op.f != "txn":
         return op.f in READ_ONLY
-    steps = list_steps(op.value)
-    return bool(steps) and all(step[0] in READING_STEPS for step in steps)
+    micro_ops = list_micro_ops(op.value)
+    return bool(micro_ops) and all(micro_op[0] in READING_MICRO_OPS for micro_op in micro_ops)
 
 
 def may_write(op: Op) -> bool:

@@ -21,10 +21,10 @@ class Header(msgspec.Struct, frozen=True, omit_defaults=True):
         splitbrain: The version of our format; 0 for a file from another tool.
         model: The data type, such as "register" or "queue"; "" if unspecified.
         initial: The state of every object before its first operation.
-        fail_cas: What a failed compare-and-set means. "drop": nothing. "mismatch": at some point during the operation,
-            the state differed from the expected value. "returned": the third element of the value is the state that was
-            seen instead, so it counts as a read.
-        nil_reads: What a read of null means. "null": the object was empty. "unknown": the value is unknown.
+        fail_cas: The meaning of a failed compare-and-set. "drop": nothing. "mismatch": at some point during the
+            operation, the state differed from the expected value. "returned": the third element of the value is the
+            state that was seen instead, so it counts as a read.
+        nil_reads: The meaning of a null read. "null": the object was empty. "unknown": the value is unknown.
         workload: The workload that produced the history.
         plan: A digest of the plan.
         source: Where a history from another tool came from.
@@ -35,7 +35,7 @@ class Header(msgspec.Struct, frozen=True, omit_defaults=True):
         final_reads: "guessed" if the reads marked `final?` are only the last ones of a run that may have been
             interrupted. Then they can show that the nodes converged, but not that they failed to.
         expected: The verdict that the file's author expects. Checkers ignore it.
-        fault_kinds: What each fault type in the history does. A run stores this in `faults.json` instead.
+        fault_kinds: The properties of each fault type in the history. A run stores this in `faults.json` instead.
         initial_unknown: Whether each object may start with an arbitrary value. Then `initial` is not used.
         truncated: A sentence if the file was converted from a truncated one; see `History.truncated`.
     """
@@ -56,8 +56,8 @@ class Header(msgspec.Struct, frozen=True, omit_defaults=True):
     initial_unknown: bool = False
     truncated: str = ""
 
-    def is_start_open(self) -> bool:
-        """Whether this is another tool's history of single values, and nothing says what they are at first."""
+    def is_initial_unspecified(self) -> bool:
+        """Whether this is another tool's history of single values, whose initial value is unspecified."""
         is_given = self.splitbrain or self.initial is not None or self.initial_unknown
         return not is_given and self.model in ("register", "cas-register", "kv")
 

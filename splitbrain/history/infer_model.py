@@ -15,7 +15,7 @@ from collections import defaultdict
 from collections.abc import Sequence, Set
 from typing import Any, Final, NamedTuple
 
-from splitbrain.history.functions import find_first_steps
+from splitbrain.history.functions import find_first_micro_ops
 from splitbrain.history.op import NEMESIS, Op
 
 DRAIN: Final = "drain"
@@ -168,11 +168,11 @@ def _choose_preferred(candidates: tuple[str, ...], preferred: Sequence[str]) -> 
 
 
 def _guess_transactions(events: Sequence[Op]) -> Guess:
-    """Three models have a txn. The steps of the first one tell them apart."""
-    steps = find_first_steps(events, ["txn"])
-    if any(step[0] in ("send", "poll") for step in steps):
+    """Three models have a txn. The first transaction's micro-operations distinguish them."""
+    micro_ops = find_first_micro_ops(events, ["txn"])
+    if any(micro_op[0] in ("send", "poll") for micro_op in micro_ops):
         return Guess(("kafka",))
-    if any(step[0] in ("read", "write") for step in steps):
+    if any(micro_op[0] in ("read", "write") for micro_op in micro_ops):
         return Guess(("multi-register",))
     return Guess(("transactions",))
 

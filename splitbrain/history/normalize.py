@@ -3,8 +3,8 @@
 The reader applies these steps before `splitbrain.history.validate.EventCheck` validates the events one by one:
 
 1. Order: sort by `index` if every event has one, else by `time` if every event has one, else keep the file's order.
-   At equal times, a process follows itself, and operations of different processes overlap. Indexes that contradict
-   the times, or that count for each client, are rejected.
+   At equal times, each process keeps its own order, and operations of different processes overlap. Indexes that
+   contradict the times, or that count for each client, are rejected.
 2. Names: give transactions the `f` that Elle's own files leave out.
 3. Keys: split Jepsen's `[key, value]` pairs. A read that is invoked with `[key, null]` shows that a file uses them.
 4. Invocations: if the file has only completions, start each operation when its process finished the previous one.
@@ -30,7 +30,7 @@ from splitbrain.history.validate import (
     NO_EVENT,
     MalformedError,
     WrittenEvent,
-    has_steps,
+    has_micro_ops,
     is_pair,
     shows_keys,
 )
@@ -188,9 +188,9 @@ def name_transactions(events: list[WrittenEvent]) -> list[WrittenEvent]:
     """
     clients = [event for event in events if event.process != NEMESIS]
     for event in clients:
-        if not event.f and event.process == ABSENT and event.type == "invoke" and not has_steps(event.value):
+        if not event.f and event.process == ABSENT and event.type == "invoke" and not has_micro_ops(event.value):
             raise ArrangementError(event, NO_EVENT)
-    if any(event.f for event in clients) or not any(has_steps(event.value) for event in clients):
+    if any(event.f for event in clients) or not any(has_micro_ops(event.value) for event in clients):
         return events
     return [event if event.process == NEMESIS else msgspec.structs.replace(event, f="txn") for event in events]
 
@@ -245,19 +245,19 @@ def add_processes(events: list[WrittenEvent]) -> list[WrittenEvent]:
     Raises:
         ArrangementError: It is not clear to which invocation a completion belongs.
     """
-    running: list[WrittenEvent] = []
+    pending: list[WrittenEvent] = []
     named: list[WrittenEvent] = []
     next_process = 0
     for event in events:
         if event.process == ABSENT and event.type == "invoke":
             event = msgspec.structs.replace(event, process=next_process)
             next_process += 1
-            running.append(event)
+            pending.append(event)
         elif event.process == ABSENT:
-            position = _find_invocation(event, running)
+            position = _find_invocation(event, pending)
             if position is None:
                 raise ArrangementError(event, "no event names its process, and no single invocation fits this one")
-            event = msgspec.structs.replace(event, process=running.pop(position).process)
+            event = msgspec.structs.replace(event, process=pending.pop(position).process)
         named.append(event)
     return named
 
@@ -304,28 +304,28 @@ def _make_invocation(completion: WrittenEvent) -> WrittenEvent:
 
 def _without_results(value: Any) -> Any:
     """Blank the results of a transaction's reads. Other values are returned unchanged."""
-    if not has_steps(value):
+    if not has_micro_ops(value):
         return value
-    return [[*step[:2], None] if step[0] in _READS else step for step in value]
+    return [[*micro_op[:2], None] if micro_op[0] in _READS else micro_op for micro_op in value]
 
 
 def separate_overlaps(events: list[WrittenEvent]) -> list[WrittenEvent] | None:
     """Move overlapping operations of one process to separate processes.
 
-    A completion belongs to the running operation with the same function. If there are several, the value decides.
+    A completion belongs to the pending operation with the same function. If there are several, the value decides.
 
     Returns:
-        None if a completion matches no operation or several, or if a process leaves several operations open.
+        None if a completion matches no operation or several, or if a process leaves several operations pending.
     """
     next_process = 1 + max((event.process for event in events if isinstance(event.process, int)), default=-1)
-    # By the process in the file: its running invocations, each with the process that it was given.
-    running: dict[int | str, list[WrittenEvent]] = {}
+    # By the process in the file: its pending invocations, each with the process that it was given.
+    pending: dict[int | str, list[WrittenEvent]] = {}
     separated: list[WrittenEvent] = []
     for event in events:
         if event.process == NEMESIS:
             separated.append(event)
             continue
-        invocations = running.setdefault(event.process, [])
+        invocations = pending.setdefault(event.process, [])
         if event.type == "invoke":
             if invocations:
                 event = msgspec.structs.replace(event, process=next_process)
@@ -337,19 +337,19 @@ def separate_overlaps(events: list[WrittenEvent]) -> list[WrittenEvent] | None:
                 return None
             event = msgspec.structs.replace(event, process=invocations.pop(position).process)
         separated.append(event)
-    if any(len(invocations) > 1 for invocations in running.values()):
+    if any(len(invocations) > 1 for invocations in pending.values()):
         return None
     return separated
 
 
-def _find_invocation(completion: WrittenEvent, running: Sequence[WrittenEvent]) -> int | None:
-    """Return the position of the only running operation that matches a completion, or None."""
-    matches = [index for index, op in enumerate(running) if op.f == completion.f]
+def _find_invocation(completion: WrittenEvent, pending: Sequence[WrittenEvent]) -> int | None:
+    """Return the position of the only pending operation that matches a completion, or None."""
+    matches = [index for index, op in enumerate(pending) if op.f == completion.f]
     if completion.key is not None:
-        matches = [index for index in matches if running[index].key == completion.key]
+        matches = [index for index in matches if pending[index].key == completion.key]
     if len(matches) > 1:
-        same_value = [index for index in matches if running[index].value == completion.value]
+        same_value = [index for index in matches if pending[index].value == completion.value]
         request = _without_results(completion.value)
-        same_request = [index for index in matches if _without_results(running[index].value) == request]
+        same_request = [index for index in matches if _without_results(pending[index].value) == request]
         matches = same_value or same_request
     return matches[0] if len(matches) == 1 else None

@@ -27,7 +27,7 @@ Version = tuple[Bounded, Bounded]
 """(generation, log index), compared lexicographically."""
 
 NEMESIS: Final = "nemesis"
-"""The process of every fault event; clients are whole numbers."""
+"""The process of every fault event; clients are integers."""
 MISMATCH: Final = "mismatch"
 """The error prefix of a compare-and-set that found another value."""
 INTERRUPTED: Final = "interrupted"
@@ -36,7 +36,7 @@ ENDED_EARLY: Final = "ended-early"
 """The `f` of the event that records that a monitor stopped it early. Its value describes what failed."""
 FINAL_READS: Final = "final-reads"
 """The `f` of the event after which clients only do the workload's last operations, on a cluster without faults."""
-READS_CUT: Final = "final-reads-cut"
+FINAL_READS_TIMED_OUT: Final = "final-reads-cut"
 """The `f` of the event that records that the final reads timed out. Its value describes what was skipped."""
 LEADER_SEEN: Final = "leader"
 """The `f` of the event that names a new leader: `{"node": "n2", "known_by": "traffic"}` (`faults/leaders.py`).

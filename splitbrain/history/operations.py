@@ -15,7 +15,7 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.base.deadline import checkpoint, with_checkpoints
+from splitbrain.base.deadline import check_deadline, with_deadline_checks
 from splitbrain.history.op import NEMESIS, Op, encode_canonical
 
 NEVER: Final = np.iinfo(np.int64).max
@@ -64,7 +64,7 @@ class Interner:
 class Operations:
     """Columns of the shape (operations,), ordered by `invoke`.
 
-    For a write of 5 that succeeds, a read that times out, and a read that is still running at the end:
+    For a write of 5 that succeeds, a read that times out, and a read that is still pending at the end:
 
         invoke       [0,   1,       4]
         completion   [2,   3,      -1]
@@ -136,7 +136,7 @@ def pair(events: Sequence[Op]) -> Operations:
     errors = Interner()
 
     def column(numbers: Iterable[int], dtype: Any) -> Any:
-        checkpoint()
+        check_deadline()
         return np.fromiter(numbers, dtype=dtype, count=len(calls))
 
     def find_session(op: Op) -> Any:
@@ -172,14 +172,14 @@ def _pair_events(events: Sequence[Op]) -> tuple[list[Op], list[Op]]:
     """Return the invocations, and the last event of each operation: its completion, or else the invocation again."""
     calls: list[Op] = []
     ends: list[Op] = []
-    running: dict[int | str, int] = {}  # by process, the row of its operation
-    for op in with_checkpoints(events):
+    pending: dict[int | str, int] = {}  # by process, the row of its operation
+    for op in with_deadline_checks(events):
         if op.process == NEMESIS:
             continue
         if op.type == "invoke":
-            running[op.process] = len(calls)
+            pending[op.process] = len(calls)
             calls.append(op)
             ends.append(op)
-        elif op.process in running:
-            ends[running.pop(op.process)] = op
+        elif op.process in pending:
+            ends[pending.pop(op.process)] = op
     return calls, ends

@@ -7,7 +7,7 @@
 
 Events keep their indices, so an anomaly in a part needs no translation. Every part has all fault events.
 
-The file has no name, so the system removes it however the process ends. It is about as large as the history, and lies
+The file is anonymous, so the system removes it however the process ends. It is about as large as the history, and lies
 in the directory that TMPDIR names.
 """
 
@@ -41,7 +41,7 @@ That is 20 for short lines of 60 bytes, and less for longer ones.
 PART_MEMORY_PER_BYTE: Final = 16
 """The same for a part. It takes less, because only one process decodes it."""
 KEYS_IN_TURN: Final = 50_000
-"""So many keys go to the parts in turn, which spreads a few large keys well. Further ones go by their hash."""
+"""This many keys are assigned to parts round-robin, which spreads a few large keys well. The rest are hashed."""
 CHUNK_BYTES: Final = 16 << 10
 """The lines of a part are written when there are this many."""
 
@@ -98,7 +98,7 @@ class Parts:
         self.event_count = 0
         self._count = count
         self._number_by_key: dict[Any, int] = {}
-        self._number_by_process: dict[int | str, int] = {}  # of the running operations: a completion may lack the key
+        self._number_by_process: dict[int | str, int] = {}  # of the pending operations: a completion may lack the key
         self._unwritten: defaultdict[int, bytes] = defaultdict(bytes)
         self._chunks: defaultdict[int, list[_Chunk]] = defaultdict(list)
         with _explaining_errors():

@@ -40,7 +40,7 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         elections_s: From a fault on the leader until a successor was seen.
         recoveries_s: From the end of all faults until a write that began afterwards was acknowledged.
-        leader_known_by: A key of `KNOWN_BY`; "" if nobody looked for a leader.
+        leader_known_by: A key of `KNOWN_BY`; "" if no leader was looked for.
         shard_count: The number of concurrent leaders; 0 if there were never several.
         hit_shards: The shards whose leader a fault has targeted. Each is named by its first leader.
     """
@@ -72,7 +72,7 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
         )
 
     def describe(self) -> str:
-        """Describe the measurements, in sentences; "" if nobody looked for a leader."""
+        """Describe the measurements, in sentences; "" if no leader was looked for."""
         if self.leader_known_by not in KNOWN_BY:
             return ""
         sentences = [KNOWN_BY[self.leader_known_by]]
@@ -90,21 +90,21 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
         return " ".join(sentences)
 
 
-def list_sightings(events: Iterable[Op]) -> list[Op]:
+def list_leader_observations(events: Iterable[Op]) -> list[Op]:
     """List the events that identify a leader, without retracted guesses."""
-    sightings: list[Op] = []
+    observations: list[Op] = []
     for op in events:
         if op.process != NEMESIS or op.f != LEADER_SEEN or not isinstance(op.value, dict):
             continue
         if op.value.get("node") is None:
-            sightings = [earlier for earlier in sightings if earlier.value.get("known_by") not in INFERRED]
-        sightings.append(op)
-    return sightings
+            observations = [earlier for earlier in observations if earlier.value.get("known_by") not in INFERRED]
+        observations.append(op)
+    return observations
 
 
-def read_shard_leaders(sighting: Op) -> dict[str, int]:
+def read_shard_leaders(observation: Op) -> dict[str, int]:
     """Return the shard of each leader, according to one event; {} if there is only one leader."""
-    leaders = sighting.value.get("leaders")
+    leaders = observation.value.get("leaders")
     if not isinstance(leaders, dict):
         return {}
     return {node: shard for node, shard in leaders.items() if isinstance(shard, int)}
@@ -113,44 +113,44 @@ def read_shard_leaders(sighting: Op) -> dict[str, int]:
 def learn_profile(events: Sequence[Op]) -> Profile:
     """Measure a system in the whole history of a run."""
     windows = fault_windows(events)
-    sightings = list_sightings(events)
+    observations = list_leader_observations(events)
     leader_known_by = ""
-    if sightings:
-        leader_known_by = str(sightings[-1].value.get("known_by", ""))
+    if observations:
+        leader_known_by = str(observations[-1].value.get("known_by", ""))
     return Profile(
-        elections_s=tuple(_measure_elections(windows, sightings[-SAMPLES_MAX:])),
+        elections_s=tuple(_measure_elections(windows, observations[-SAMPLES_MAX:])),
         recoveries_s=tuple(_measure_recoveries(events)[-SAMPLES_MAX:]),
         leader_known_by=leader_known_by,
-        shard_count=max((len(read_shard_leaders(sighting)) for sighting in sightings), default=0),
-        hit_shards=_find_hit_shards(windows, sightings),
+        shard_count=max((len(read_shard_leaders(observation)) for observation in observations), default=0),
+        hit_shards=_find_hit_shards(windows, observations),
     )
 
 
-def _find_hit_shards(windows: Sequence[FaultWindow], sightings: Sequence[Op]) -> tuple[str, ...]:
+def _find_hit_shards(windows: Sequence[FaultWindow], observations: Sequence[Op]) -> tuple[str, ...]:
     names: dict[int, str] = {}  # by shard
     hit = set()
-    sightings = [sighting for sighting in sightings if read_shard_leaders(sighting)]
-    for sighting, following in zip_longest(sightings, sightings[1:]):
+    observations = [observation for observation in observations if read_shard_leaders(observation)]
+    for observation, following in zip_longest(observations, observations[1:]):
         until = math.inf if following is None else following.index
-        meanwhile = [window for window in windows if sighting.index < window.start_index < until]
-        for leader, shard in read_shard_leaders(sighting).items():
+        meanwhile = [window for window in windows if observation.index < window.start_index < until]
+        for leader, shard in read_shard_leaders(observation).items():
             name = names.setdefault(shard, leader)
             if any(window.had_effect and leader in window.nodes for window in meanwhile):
                 hit.add(name)
     return tuple(sorted(hit))
 
 
-def _measure_elections(windows: Sequence[FaultWindow], sightings: Iterable[Op]) -> list[float]:
+def _measure_elections(windows: Sequence[FaultWindow], observations: Iterable[Op]) -> list[float]:
     """Time each new leader from the first fault that targeted its predecessor and was still in force."""
     times_s = []
     previous_index = 0
-    for sighting in sightings:
+    for observation in observations:
         for window in windows:
             is_cause = LEADER in window.roles and previous_index < window.start_index
-            if is_cause and window.overlaps(sighting.index, sighting.index):
-                times_s.append(((sighting.time or 0) - window.start_ns) / 1e9)
+            if is_cause and window.overlaps(observation.index, observation.index):
+                times_s.append(((observation.time or 0) - window.start_ns) / 1e9)
                 break
-        previous_index = sighting.index
+        previous_index = observation.index
     return times_s
 
 

@@ -29,7 +29,7 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.base.deadline import with_checkpoints
+from splitbrain.base.deadline import with_deadline_checks
 from splitbrain.base.errors import HistoryError
 from splitbrain.base.memory import gc_paused
 from splitbrain.base.output import escape_unencodable
@@ -43,9 +43,9 @@ from splitbrain.history.op import Op
 from splitbrain.history.ties import order_by_time
 from splitbrain.history.validate import (
     UNREADABLE,
-    BrokenLine,
     EventCheck,
     MalformedError,
+    MalformedLine,
     OverlapError,
     WrittenEvent,
     check_header,
@@ -101,7 +101,7 @@ class _ParsedFile:
     events: list[WrittenEvent]
     find_line: Callable[[int], int]
     header: Header = field(default_factory=Header)
-    broken: BrokenLine | None = None
+    broken: MalformedLine | None = None
     truncated: str = ""
     lines: Sequence[int] = ()
     notes: tuple[str, ...] = ()
@@ -129,7 +129,7 @@ def read_history(
         path: A history file, or the directory of a splitbrain or Jepsen run.
         changes: Header fields to override.
         preferred: Models to choose from, if the operations leave the model open.
-        names: What the file calls our fields and functions.
+        names: The file's names for our fields and functions.
         bytes_max: As for `read_content`.
 
     Raises:
@@ -305,7 +305,7 @@ def _describe_directory(path: Path) -> str:
 
 def _read_lines(path: Path, raw: bytes, names: Names) -> _ParsedFile:
     """Parse one JSON object per line; the first may be a header."""
-    whole, is_cut = drop_cut_line(raw)
+    whole, is_truncated = drop_truncated_line(raw)
 
     # `body` is the text of the events. It begins in line `body_line`, after any blank lines and the header.
     body = whole.lstrip()
@@ -327,7 +327,7 @@ def _read_lines(path: Path, raw: bytes, names: Names) -> _ParsedFile:
             notes=other_fields.notes,
         )
     truncated = ""
-    if is_cut:
+    if is_truncated:
         if not file.events and header is None:
             raise _LineError(1, "the file has no complete operation; expected a history")
         truncated = describe_truncation(path, whole.count(b"\n") + 1, len(file.events))
@@ -356,11 +356,11 @@ def _read_json_objects(texts: Sequence[tuple[int, bytes]], names: Names) -> _Par
     """Parse (line number, JSON text) pairs, up to the first malformed one."""
     objects = []
     broken = None
-    for line, text in with_checkpoints(texts):
+    for line, text in with_deadline_checks(texts):
         try:
             objects.append(decode_json(text))
         except MalformedError as error:
-            broken = BrokenLine(line, error)
+            broken = MalformedLine(line, error)
             break
     file = _read_objects(objects, [line for line, _ in texts], names)
     return replace(file, broken=file.broken or broken, lines=())
@@ -389,11 +389,11 @@ def _read_objects(objects: Sequence[Any], lines: Sequence[int], names: Names) ->
 
     events: list[WrittenEvent] = []
     broken = None
-    for position, fields in enumerate(with_checkpoints(objects)):
+    for position, fields in enumerate(with_deadline_checks(objects)):
         try:
             events.append(parse_event(fields))
         except MalformedError as error:
-            broken = BrokenLine(lines[position], error)
+            broken = MalformedLine(lines[position], error)
             break
     return _ParsedFile(
         events=events, find_line=lines.__getitem__, header=header, broken=broken, lines=lines, notes=notes
@@ -412,7 +412,7 @@ def _split_array(raw: bytes) -> list[tuple[int, bytes]]:
     elements: list[tuple[int, bytes]] = []
     end = 0  # of the previous element
     line = 1
-    for item in with_checkpoints(items):
+    for item in with_deadline_checks(items):
         text = bytes(item)
         start = raw.index(text, end)
         line += raw.count(b"\n", end, start)
@@ -422,7 +422,7 @@ def _split_array(raw: bytes) -> list[tuple[int, bytes]]:
     return elements
 
 
-def drop_cut_line(raw: bytes) -> tuple[bytes, bool]:
+def drop_truncated_line(raw: bytes) -> tuple[bytes, bool]:
     """Drop a last line that has no line feed and is not JSON. Returns the rest, and whether a line was dropped."""
     end = raw.rfind(b"\n") + 1
     last_line = raw[end:]
@@ -495,8 +495,8 @@ def _read_edn(path: Path, raw: bytes, names: Names, ignored_fields: Sequence[str
         names = names._replace(fields=dict.fromkeys(present, IGNORE) | dict(names.fields))
     file = _read_objects(operations, _find_lines(text, map(edn.start, operations)), names)
     truncated = ""
-    if edn.cut_at is not None:
-        truncated = describe_truncation(path, line_at(edn.cut_at), len(file.events))
+    if edn.truncated_at is not None:
+        truncated = describe_truncation(path, line_at(edn.truncated_at), len(file.events))
     return replace(file, header=header or file.header, truncated=truncated)
 
 
@@ -507,7 +507,7 @@ def _find_lines(text: str, offsets: Iterable[int]) -> list[int]:
     previous = 0
     for offset in offsets:
         line += text.count("\n", previous, offset)
-        previous = max(previous, offset)  # what is no map has the offset 0
+        previous = max(previous, offset)  # anything but a map has the offset 0
         lines.append(line)
     return lines
 
@@ -532,7 +532,9 @@ def _read_text(path: Path, raw: bytes) -> _ParsedFile:
         last_line = text.rstrip().count("\n") + 1
         raise _LineError(last_line, "this Jepsen log ends before any operation, so there is nothing to check")
     header = Header(fail_cas="mismatch") if parsed.is_porcupines else Header()
-    truncated = "" if parsed.cut_line is None else describe_truncation(path, parsed.cut_line, len(parsed.events))
+    truncated = (
+        "" if parsed.truncated_line is None else describe_truncation(path, parsed.truncated_line, len(parsed.events))
+    )
     return _ParsedFile(
         events=parsed.events,
         find_line=parsed.lines.__getitem__,
@@ -569,7 +571,7 @@ def _build_history(file: _ParsedFile, header: Header, preferred: Sequence[str]) 
             raise _LineError(*file.broken) from error
         raise _LineError(file.find_line(error.index), error) from error
 
-    # Parsing stops at a broken line. An error in an earlier line is reported first, unless the events were
+    # Parsing stops at a malformed line. An error in an earlier line is reported first, unless the events were
     # rearranged: then that error may be due to the unread rest.
     if file.broken and (is_reordered or len(events) > len(file.events)):
         raise _LineError(*file.broken)
@@ -607,9 +609,9 @@ def _validate(file: _ParsedFile, events: list[WrittenEvent], header: Header) -> 
     """Validate the events. Returns them, and the indexes of the writes whose value was not recorded."""
     check = EventCheck(header, lambda index: f"line {file.find_line(index)}")
     ops: list[Op] = []
-    valueless_writes: dict[int | str, int] = {}  # by process, the position of a running write without a value
+    valueless_writes: dict[int | str, int] = {}  # by process, the position of a pending write without a value
     unknown_writes: list[int] = []
-    for position, written in enumerate(with_checkpoints(events)):
+    for position, written in enumerate(with_deadline_checks(events)):
         try:
             event = check.take(written)
         except MalformedError as error:

@@ -1,4 +1,4 @@
-"""Finds JSON objects that have a name twice, as in `{"value": 7, "value": null}`.
+"""Finds JSON objects with duplicate names, as in `{"value": 7, "value": null}`.
 
 Which of the two counts is undefined (RFC 8259, section 4), and msgspec silently takes the last. Python's `json` shows
 both, but is slow. So it only gets the lines with more colons than their fields need. The same pass finds the fields
@@ -22,7 +22,7 @@ _RAW: Final = msgspec.json.Decoder(msgspec.Raw)
 
 
 def find_repeated_name(text: bytes | bytearray) -> str | None:
-    """Find a name that an object in a JSON text has twice; None if there is none, or if the text is not JSON."""
+    """Find a duplicate name in an object of a JSON text; None if there is none, or if the text is not JSON."""
     repeated: list[str] = []
 
     def inspect(pairs: list[tuple[str, Any]]) -> None:
@@ -45,7 +45,7 @@ def _build_decoder(names: frozenset[str]) -> msgspec.json.Decoder[Any]:
 
 
 def find_other_names(lines: bytes, known: frozenset[str] = _OP_FIELDS) -> set[str] | None:
-    """Return the fields of JSON lines that are not known; None if a name is repeated, or a line is no object."""
+    """Return the fields of JSON lines that are not known; None if a name is repeated, or a line is not an object."""
     other_names: set[str] = set()
     try:
         try:

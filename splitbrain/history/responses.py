@@ -20,8 +20,8 @@ from splitbrain.history.shapes import fits
 from splitbrain.history.validate import MODELS, EventCheck, quote_value
 
 MALFORMED: Final = "malformed-answer: "
-WITH_STEPS: Final = ("txn", "send", "poll")
-WRITING_STEPS: Final = ("w", "write", "append", "put", "send")
+WITH_MICRO_OPS: Final = ("txn", "send", "poll")
+WRITING_MICRO_OPS: Final = ("w", "write", "append", "put", "send")
 POLL: Final = encode_canonical(["poll"])
 COUNT: Final = int | float | None
 REPEATING: Final = ("watch", "compact", "assign", "subscribe", "commit")
@@ -72,11 +72,11 @@ class ResponseCheck:
         """Describe how a well-formed `ok` of a built-in model differs from what was `requested`; "" if it fits."""
         if f == "increment" and not fits(COUNT, op.value):
             return f"the value of an increment that succeeded must be a number, not {quote_value(op.value)}"
-        if f in WITH_STEPS and _list_requests(op.value, is_response=True) != _list_requests(
+        if f in WITH_MICRO_OPS and _list_requests(op.value, is_response=True) != _list_requests(
             requested, is_response=False
         ):
             return f"the response to {f} must have the steps of its request, {_contrast(requested, op.value)}"
-        if f == "txn" and any(step[0] == "r" and len(step) < 3 for step in op.value):
+        if f == "txn" and any(micro_op[0] == "r" and len(micro_op) < 3 for micro_op in op.value):
             return f"every read of a txn that succeeded needs its result, even if that is null: {quote_value(op.value)}"
         if self._model == "bank" and f == "read" and isinstance(requested, list) and set(op.value) != set(requested):
             return (
@@ -110,12 +110,12 @@ def _describe_other_cas(requested: Any, op: Op) -> str:
     return ""
 
 
-def _list_requests(steps: Any, *, is_response: bool) -> list[bytes]:
-    """Reduce the well-formed steps of a request or a response to their function, key and written value."""
+def _list_requests(micro_ops: Any, *, is_response: bool) -> list[bytes]:
+    """Reduce the well-formed micro-operations of a request or a response to their function, key and written value."""
     requests: list[bytes] = []
-    for step in steps:
-        f = step[0]
-        if f == "rebalance":  # a note of the consumer, which matches no step
+    for micro_op in micro_ops:
+        f = micro_op[0]
+        if f == "rebalance":  # a note of the consumer, which matches no micro-operation
             continue
         if f == "poll":
             if requests[-1:] != [POLL]:  # a rebalance splits the response to one poll in two
@@ -123,10 +123,10 @@ def _list_requests(steps: Any, *, is_response: bool) -> list[bytes]:
         elif f == "commit":  # the request need not know its offsets
             requests.append(encode_canonical([f]))
         elif f == "send" and is_response:
-            _offset, message = step[2]
-            requests.append(encode_canonical([f, step[1], message]))
-        elif f in WRITING_STEPS:
-            requests.append(encode_canonical(step[:3]))
+            _offset, message = micro_op[2]
+            requests.append(encode_canonical([f, micro_op[1], message]))
+        elif f in WRITING_MICRO_OPS:
+            requests.append(encode_canonical(micro_op[:3]))
         else:
-            requests.append(encode_canonical(step[:2]))
+            requests.append(encode_canonical(micro_op[:2]))
     return requests

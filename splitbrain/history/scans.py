@@ -1,4 +1,4 @@
-"""Scans: the steps of a transaction that read a range of keys, or all keys whose value matches a predicate.
+"""Scans: micro-operations that read a range of keys, or all keys whose value matches a predicate.
 
 >>> rows = {"a": 1, "b": None, "c": 150, "e": 200}
 >>> select_rows(["rr", ["a", "d"], None], rows)
@@ -18,9 +18,9 @@ WRITES: Final = ("w", "append")
 COMPARISONS: Final = {"<": operator.lt, "<=": operator.le, "=": operator.eq, ">=": operator.ge, ">": operator.gt}
 
 
-def list_queries(steps: Any) -> list[Any]:
-    """Return what the scans among a transaction's steps request, such as [["rr", ["a", "d"]]]."""
-    return [step[:2] for step in steps or () if step[0] in SCANS]
+def list_queries(micro_ops: Any) -> list[Any]:
+    """Return the queries of a transaction's scans, such as [["rr", ["a", "d"]]]."""
+    return [micro_op[:2] for micro_op in micro_ops or () if micro_op[0] in SCANS]
 
 
 def matches(predicate: Sequence[Any], value: Any) -> bool:

@@ -49,7 +49,7 @@ Ending = Literal["passed", "timed out", "crash loop", "abandoned"]
 
 
 class Limit(msgspec.Struct, frozen=True, kw_only=True):
-    """How long servers may take for a lifecycle step (`interfaces/lifecycle.py`).
+    """How long servers may take for a lifecycle phase (`interfaces/lifecycle.py`).
 
     Attributes:
         kind: "set" by a plan or a system's file; a file's "estimate"; or our "default", if neither specifies one.
@@ -155,7 +155,7 @@ class Servers(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         are_nodes_assumed: Whether the client never reported the responding node, so that the history names the
             requested one.
         leaders: The observed leaders, in order. The harness queries them at each fault and at the end.
-        only_leader_answers: What the system declares.
+        only_leader_answers: As in `System`.
         audits: The comparisons of the replicas, in order.
         events: The length of the history; None if the run did not complete its phases.
     """

@@ -1,8 +1,8 @@
 """The possible orders of events that have the same time.
 
-A process follows itself, and operations of different processes overlap wherever they can. So at each timestamp, the
-operations that only begin come first, and those that only end come last. In between are the *turns*, at which a process
-ends an operation and begins its next:
+Each process keeps its own order, and operations of different processes overlap wherever they can. So at each timestamp,
+the operations that only begin come first, and those that only end come last. In between are the *turns*, at which a
+process ends an operation and begins its next:
 
     p0: a write ends at 5 ms, and a read begins        p1: a read ends at 5 ms, and a write begins
 
@@ -57,11 +57,11 @@ def order_by_time(events: Sequence[_Op]) -> tuple[list[_Op], bool]:
     Returns:
         The events, and whether there is a tie.
     """
-    moments = _group_by_time(sorted(events, key=lambda event: event.time or 0))
+    groups = _group_by_time(sorted(events, key=lambda event: event.time or 0))
     ordered: list[_Op] = []
-    for moment in moments:
-        ordered += moment.arrange(chain(*moment.turns))
-    return ordered, any(moment.is_tie for moment in moments)
+    for tied in groups:
+        ordered += tied.arrange(chain(*tied.turns))
+    return ordered, any(tied.is_tie for tied in groups)
 
 
 class Ties:
@@ -69,15 +69,15 @@ class Ties:
 
     def __init__(self, history: History) -> None:
         self._history = history
-        self._moments = _group_by_time(history.events)
+        self._tied_events = _group_by_time(history.events)
 
     def has_more_orders_than(self, limit: int) -> bool:
         """Whether `list_orders` would yield more than `limit` histories."""
         orders = 1
-        for moment in self._moments:
+        for tied in self._tied_events:
             # The turns of a process keep their order, so they only choose their places among those counted so far.
             total_turns = 0
-            for process_events in moment.turns:
+            for process_events in tied.turns:
                 own_turns = len(process_events) // 2
                 total_turns += own_turns
                 orders *= math.comb(total_turns, own_turns)
@@ -87,31 +87,31 @@ class Ties:
 
     def list_orders(self) -> Iterator[History]:
         """Yield the history with each order of the turns. Any other order of the events only has fewer overlaps."""
-        orders_by_moment = []
-        for moment in self._moments:
-            orders_by_moment.append([moment.arrange(middle) for middle in _interleave(moment.turns)])
-        for chosen in product(*orders_by_moment):
+        orders_by_timestamp = []
+        for tied in self._tied_events:
+            orders_by_timestamp.append([tied.arrange(middle) for middle in _interleave(tied.turns)])
+        for chosen in product(*orders_by_timestamp):
             yield self._renumber(chain(*chosen))
 
     def reverse(self) -> History:
         """Return the history in which, at every tie, the processes take their turns in the opposite order."""
         events: list[Op] = []
-        for moment in self._moments:
-            events += moment.arrange(chain(*reversed(moment.turns)))
+        for tied in self._tied_events:
+            events += tied.arrange(chain(*reversed(tied.turns)))
         return self._renumber(events)
 
     def loosen(self) -> History:
         """Return the history in which all operations at a tie overlap, even those of one process.
 
-        What precedes an operation here does so in every possible order. An operation that overlaps an earlier
+        Every precedence in it holds in all possible orders. An operation that overlaps an earlier
         one of its process moves to a new process and session: from p0 to "p0+1", "p0+2" and so on.
         """
         events: list[Op] = []
-        for moment in self._moments:
-            middle = list(chain(*moment.turns))
-            if moment.is_tie:
+        for tied in self._tied_events:
+            middle = list(chain(*tied.turns))
+            if tied.is_tie:
                 middle.sort(key=lambda event: event.type != "invoke")
-            events += moment.arrange(middle)
+            events += tied.arrange(middle)
         return self._renumber(_separate(events))
 
     def _renumber(self, events: Iterable[Op]) -> History:
@@ -125,30 +125,30 @@ class Ties:
 def _group_by_time(events: Sequence[_Op]) -> list[_TiedEvents[_Op]]:
     """Group events that are sorted by time by their timestamp."""
     ranks = _rank_processes(events)
-    running = Counter[int | str]()
-    moments = []
+    pending = Counter[int | str]()
+    groups = []
     for time, simultaneous in groupby(events, lambda event: event.time):
-        moment = _TiedEvents[_Op]()
-        moments.append(moment)
+        tied = _TiedEvents[_Op]()
+        groups.append(tied)
         if time is None:
-            moment.first += simultaneous
+            tied.first += simultaneous
             continue
         by_process = sorted(simultaneous, key=lambda event: ranks[event.process])
         for process, group in groupby(by_process, lambda event: event.process):
             if process in (NEMESIS, ABSENT):
-                moment.first += group
+                tied.first += group
                 continue
             # Take the leading invocations and the trailing completions of this process. What remains are its turns.
-            own_events = _alternate(list(group), running)
+            own_events = _alternate(list(group), pending)
             while own_events and own_events[0].type == "invoke":
-                moment.first.append(own_events.popleft())
+                tied.first.append(own_events.popleft())
             ending: deque[_Op] = deque()
             while own_events and own_events[-1].type != "invoke":
                 ending.appendleft(own_events.pop())
-            moment.last += ending
+            tied.last += ending
             if own_events:
-                moment.turns.append(list(own_events))
-    return moments
+                tied.turns.append(list(own_events))
+    return groups
 
 
 def _rank_processes(events: Sequence[Op]) -> dict[int | str, int]:
@@ -161,23 +161,23 @@ def _rank_processes(events: Sequence[Op]) -> dict[int | str, int]:
     return {process: rank for rank, process in enumerate(ranked)}
 
 
-def _alternate(events: Sequence[_Op], running: Counter[int | str]) -> deque[_Op]:
+def _alternate(events: Sequence[_Op], pending: Counter[int | str]) -> deque[_Op]:
     """Order the simultaneous events of one process so that it ends an operation before it begins the next.
 
-    `running` counts the open operations of each process, and is updated.
+    `pending` counts the pending operations of each process, and is updated.
     """
     process = events[0].process
     invocations = deque(event for event in events if event.type == "invoke")
     completions = deque(event for event in events if event.type != "invoke")
     ordered: deque[_Op] = deque()
     while invocations and completions:
-        if running[process] > 0:
+        if pending[process] > 0:
             ordered.append(completions.popleft())
-            running[process] -= 1
+            pending[process] -= 1
         else:
             ordered.append(invocations.popleft())
-            running[process] += 1
-    running[process] += len(invocations) - len(completions)
+            pending[process] += 1
+    pending[process] += len(invocations) - len(completions)
     return ordered + invocations + completions
 
 
@@ -194,7 +194,7 @@ def _interleave(turns: Sequence[list[Op]]) -> Iterator[list[Op]]:
 
 def _separate(events: Iterable[Op]) -> Iterator[Op]:
     """Rename processes so that none overlaps itself. The operations of one end in the order in which they began."""
-    # By process, the numbers that its running operations use: 0 for "p0" itself, 1 for "p0+1", and so on.
+    # By process, the numbers that its pending operations use: 0 for "p0" itself, 1 for "p0+1", and so on.
     busy: defaultdict[int | str, deque[int]] = defaultdict(deque)
     for event in events:
         if event.process == NEMESIS:

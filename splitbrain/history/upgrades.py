@@ -4,7 +4,7 @@ The process `NEMESIS` records each step as an `info` with the `f` "upgrade":
 
     {"node": "n2", "step": "before", "version": "3.6.17"}       for every node, when the history begins
     {"node": "n2", "step": "stopping"}
-    {"node": "n2", "step": "started", "version": "3.7.4"}       the version that was meant
+    {"node": "n2", "step": "started", "version": "3.7.4"}       the intended version
     {"node": "n2", "step": "confirmed", "version": "3.7.4"}     the node reports the new version
     {"node": "n2", "step": "refuted", "version": "3.6.17"}      it reports another version
 

@@ -25,7 +25,7 @@ from typing import Any, Final, Literal, NamedTuple, TypeVar
 import msgspec
 
 from splitbrain.base import registry
-from splitbrain.base.deadline import with_checkpoints
+from splitbrain.base.deadline import with_deadline_checks
 from splitbrain.base.errors import PlanError
 from splitbrain.base.output import escape_line
 from splitbrain.history import shapes
@@ -61,7 +61,7 @@ class WrittenEvent(Op, frozen=True, gc=False):
 _EVENTS: Final = msgspec.json.Decoder(WrittenEvent)
 
 
-class BrokenLine(NamedTuple):
+class MalformedLine(NamedTuple):
     """The line number of a malformed event, and the error."""
 
     line: int
@@ -92,7 +92,7 @@ _WANTED: Final[Mapping[str, str]] = {
     "initial_unknown": "true or false",
     "expected": "true, false or null",
 }
-"""What each field must be, for error messages. The default is "a name"."""
+"""The expected type of each field, for error messages. The default is "a name"."""
 
 _EVENT_FIELDS: Final = frozenset({"process", "type", "f", "client", "op", "operation", "key", "value", "input"})
 """In lower case. These show that a line is an event, in our format or another."""
@@ -209,14 +209,14 @@ def decode_json(text: bytes) -> Any:
 
 
 def decode_plain_lines(text: bytes) -> list[WrittenEvent] | None:
-    """Decode whole lines at once, ignoring other fields. Returns None if a field needs converting, or is malformed."""
+    """Decode lines in bulk, ignoring other fields. Returns None if a field needs converting, or is malformed."""
     try:
         return _EVENTS.decode_lines(text)
     except UNREADABLE:
         return None
 
 
-def decode_event_lines(text: bytes, line: int) -> tuple[list[WrittenEvent], BrokenLine | None]:
+def decode_event_lines(text: bytes, line: int) -> tuple[list[WrittenEvent], MalformedLine | None]:
     """Decode whole lines, stopping at the first malformed one. `line` is the number of the first line."""
     events = None if find_other_names(text) is None else decode_plain_lines(text)
     if events is not None:
@@ -230,14 +230,14 @@ def number_lines(text: bytes, first: int) -> list[tuple[int, bytes]]:
     return [(number, content) for number, content in enumerate(text.split(b"\n"), first) if content.strip()]
 
 
-def decode_events(texts: Iterable[tuple[int, bytes]]) -> tuple[list[WrittenEvent], BrokenLine | None]:
+def decode_events(texts: Iterable[tuple[int, bytes]]) -> tuple[list[WrittenEvent], MalformedLine | None]:
     """Decode (line number, JSON text) pairs, stopping at the first malformed one."""
     events: list[WrittenEvent] = []
-    for line, text in with_checkpoints(texts):
+    for line, text in with_deadline_checks(texts):
         try:
             events.append(parse_event(decode_json(text)))
         except MalformedError as error:
-            return events, BrokenLine(line, error)
+            return events, MalformedLine(line, error)
     return events, None
 
 
@@ -287,35 +287,37 @@ class FunctionRule(NamedTuple):
         return None
 
 
-def _require_steps(functions: tuple[str, ...], example: str, short: str = "", scans: bool | None = None) -> ValueRule:
-    """Require a list of transaction steps, each `[function, key, value]`.
+def _require_micro_ops(
+    functions: tuple[str, ...], example: str, short: str = "", scans: bool | None = None
+) -> ValueRule:
+    """Require a list of micro-operations, each `[function, key, value]`.
 
     Args:
-        functions: The functions that a step may have.
-        example: Valid steps, for error messages.
-        short: A function whose steps may leave out the value.
+        functions: The functions that a micro-operation may have.
+        example: Valid micro-operations, for error messages.
+        short: A function whose micro-operations may leave out the value.
         scans: Whether range and predicate reads must have a result; None if they aren't allowed.
     """
 
-    def is_step(step: Any) -> bool:
-        if not isinstance(step, list):
+    def is_micro_op(micro_op: Any) -> bool:
+        if not isinstance(micro_op, list):
             return False
-        if scans is not None and step and step[0] in SCANS:
-            return _is_scan(step, needs_result=scans)
-        has_all_parts = len(step) == 3 or (len(step) == 2 and step[0] == short)
-        return has_all_parts and step[0] in functions
+        if scans is not None and micro_op and micro_op[0] in SCANS:
+            return _is_scan(micro_op, needs_result=scans)
+        has_all_parts = len(micro_op) == 3 or (len(micro_op) == 2 and micro_op[0] == short)
+        return has_all_parts and micro_op[0] in functions
 
-    def are_steps(value: Any) -> bool:
-        return isinstance(value, list) and all(map(is_step, value))
+    def are_micro_ops(value: Any) -> bool:
+        return isinstance(value, list) and all(map(is_micro_op, value))
 
-    return ValueRule(f"a list of steps such as {example}", are_steps)
+    return ValueRule(f"a list of steps such as {example}", are_micro_ops)
 
 
-def _is_scan(step: list[Any], needs_result: bool) -> bool:
-    """Whether a step is `["rr", [first, last], {key: value}]` or `["rp", [">", 100], {key: value}]`."""
-    if len(step) != 3:
+def _is_scan(micro_op: list[Any], needs_result: bool) -> bool:
+    """Whether this is `["rr", [first, last], {key: value}]` or `["rp", [">", 100], {key: value}]`."""
+    if len(micro_op) != 3:
         return False
-    f, query, rows = step
+    f, query, rows = micro_op
     if not is_pair(query):
         return False
     if f == "rr":
@@ -351,21 +353,21 @@ _TEXT: Final = ValueRule("a string", lambda value: isinstance(value, str))
 _TOKEN: Final = ValueRule("a whole number, the token of the lock", lambda value: type(value) is int)
 _BOOLEAN: Final = ValueRule("true or false", lambda value: isinstance(value, bool))
 _BALANCES: Final = ValueRule("an object with the balance of each account", lambda value: isinstance(value, dict))
-_ITEM_STEPS: Final = ("r", "w", "append")
+_ITEM_MICRO_OPS: Final = ("r", "w", "append")
 _EXAMPLE: Final = '["r", key, null], ["w", key, value]'
-_TXN_CALL: Final = _require_steps(
-    _ITEM_STEPS,
+_TXN_CALL: Final = _require_micro_ops(
+    _ITEM_MICRO_OPS,
     example=f'{_EXAMPLE}, ["rp", [">", number], null] or ["rr", [first key, last key], null]',
     short="r",
     scans=False,
 )
-_TXN_RESULT: Final = _require_steps(
-    _ITEM_STEPS,
+_TXN_RESULT: Final = _require_micro_ops(
+    _ITEM_MICRO_OPS,
     example=f'{_EXAMPLE}, ["rp", [">", number], {{key: value}}] or ["rr", [first key, last key], {{key: value}}]',
     short="r",
     scans=True,
 )
-_REGISTER_STEPS: Final = _require_steps(("read", "r", "write", "w"), example='["read", name, null]')
+_REGISTER_MICRO_OPS: Final = _require_micro_ops(("read", "r", "write", "w"), example='["read", name, null]')
 _KEYS: Final = _require_shape("a list of keys, which are strings", list[str])
 _OFFSETS: Final = _require_shape('{"key": offset}', dict[str, shapes.Offset])
 _OFFSETS_OR_NULLS: Final = _require_shape('{"key": offset or null}', dict[str, shapes.Offset | None])
@@ -447,7 +449,7 @@ MODELS: Final[Mapping[str, Functions]] = {
     "lock": _LOCK,
     "log": _LIST,
     "long-fork": _TRANSACTIONS,
-    "multi-register": {"txn": FunctionRule(invoke=_REGISTER_STEPS, ok=_REGISTER_STEPS)},
+    "multi-register": {"txn": FunctionRule(invoke=_REGISTER_MICRO_OPS, ok=_REGISTER_MICRO_OPS)},
     "mutex": {"acquire": _UNCONSTRAINED, "release": _UNCONSTRAINED},
     "queue": _QUEUE,
     "register": _REGISTER,
@@ -484,23 +486,25 @@ def find_functions(model: str) -> Functions:
         declared = registry.load("models", model)
     except PlanError:  # the unknown model is reported when the history is checked
         return {}
-    return dict.fromkeys(getattr(declared, "fs", ()), _UNCONSTRAINED)  # and so is one that is no `Model`
+    return dict.fromkeys(getattr(declared, "fs", ()), _UNCONSTRAINED)  # and so is one that is not a `Model`
 
 
 # ── events, one after another ────────────────────────────────────────────────────────────────────────────────────────
 
 ASKS: Final = frozenset({"read", "get", "dequeue", "pop", "drain", "acquire"})
-"""Functions whose invocation has no value of its own."""
+"""Functions whose invocation takes no argument."""
 NO_EVENT: Final = "the event names neither its process nor what was done; only the first line can be a header"
 _EVENT_TYPES: Final[tuple[OpType, ...]] = ("invoke", "ok", "fail", "info")
-_ALL_STEPS: Final = (*_ITEM_STEPS, *SCANS)
+_ALL_MICRO_OPS: Final = (*_ITEM_MICRO_OPS, *SCANS)
 
 
-def has_steps(value: Any) -> bool:
-    """Whether a value is clearly the list of steps of a transaction."""
+def has_micro_ops(value: Any) -> bool:
+    """Whether a value is clearly a list of micro-operations."""
     if not isinstance(value, list) or not value:
         return False
-    return all(isinstance(step, list) and len(step) in (2, 3) and step[0] in _ALL_STEPS for step in value)
+    return all(
+        isinstance(micro_op, list) and len(micro_op) in (2, 3) and micro_op[0] in _ALL_MICRO_OPS for micro_op in value
+    )
 
 
 def shows_keys(f: str, event_type: OpType, value: Any) -> bool:
@@ -532,7 +536,7 @@ class EventCheck:
         self.functions = find_functions(header.model)
         self._nil_reads = header.nil_reads
         self._place = place
-        self._running: dict[int | str, WrittenEvent] = {}
+        self._pending: dict[int | str, WrittenEvent] = {}
         # The (type, f) pairs that accept any value. Most events are among them, and skip the check of the value.
         self._unconstrained: set[tuple[OpType, str]] = set()
         for f, rule in self.functions.items():
@@ -555,14 +559,14 @@ class EventCheck:
 
         # The sequence: each process alternates between invocations and completions.
         if event.type == "invoke":
-            running = self._running.setdefault(process, event)
-            if running is not event:
-                since = f"its {running.f or 'operation'} of {self._place(running.index)} is still running"
+            pending = self._pending.setdefault(process, event)
+            if pending is not event:
+                since = f"its {pending.f or 'operation'} of {self._place(pending.index)} is still running"
                 raise OverlapError(
                     f"process {_shorten(process)} invokes {_shorten(event.f or 'an operation')} while {since}"
                 )
         else:
-            call = self._running.pop(process, None)
+            call = self._pending.pop(process, None)
             if call is None:
                 f = _shorten(event.f or "an operation")
                 raise SequenceError(f"process {_shorten(process)} completes {f} that it never invoked")
@@ -629,7 +633,7 @@ class EventCheck:
         if self._may_scan(f) and list_queries(value):
             return False  # only `take` compares the two events
         if event_type == "invoke":
-            may_be_transaction = f in ("read", "write") and has_steps(value)
+            may_be_transaction = f in ("read", "write") and has_micro_ops(value)
             is_valueless_write = f == "write" and value is msgspec.UNSET
             return not may_be_transaction and not is_valueless_write
         # `take` turns these two into failures.

@@ -1,10 +1,10 @@
 """The value table of a long history. Integers and pairs of integers stay in NumPy arrays.
 
-Code 0 is null. Then come all whole numbers in order, then pairs of them, then everything else.
+Code 0 is null. Then come all integers in order, then pairs of them, then everything else.
 
     table, codes = ValueTable.of(tag, first, second, others)
     table[code]          the JSON value
-    table.numbers        the whole numbers, also those that occur in pairs only
+    table.numbers        the integers, also those that occur in pairs only
 
 Limitations: creating a million Python objects takes longer than most checks, so it is put off until a caller iterates
 or looks up more than `FEW` values. To look up many codes, use `list(table)`.

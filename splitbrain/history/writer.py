@@ -4,8 +4,8 @@ In EDN, keys are written as `[key value]`, as in Jepsen's independent tests. EDN
 would be checked differently, the first line is a comment with the header, which other tools skip. Reading an export
 back gives the same operations and the same verdict.
 
-Limitations: strings are written as EDN strings, except for `:type`, `:f`, `:nemesis` and the functions of transaction
-steps.
+Limitations: strings are written as EDN strings, except for `:type`, `:f`, `:nemesis` and the functions of
+micro-operations.
 """
 
 from __future__ import annotations
@@ -29,8 +29,8 @@ _SPECIAL_FLOATS: Final = {"nan": "##NaN", "inf": "##Inf", "-inf": "##-Inf"}
 TUPLE: Final = "jepsen.independent/tuple"
 _EVIDENT_MODELS: Final = ("", "cas-register", "kv", "register", "transactions")
 """Models whose operations mean the same in the files of other tools."""
-_STEP_FUNCTIONS: Final = frozenset({"r", "rr", "rp", "w", "append", "read", "write"})
-"""Words that begin a step of a transaction; Jepsen has them as keywords."""
+_MICRO_OP_FUNCTIONS: Final = frozenset({"r", "rr", "rp", "w", "append", "read", "write"})
+"""The functions of micro-operations; Jepsen has them as keywords."""
 
 
 def write_jsonl(history: History, stream: BinaryIO) -> None:
@@ -110,9 +110,9 @@ def _format_fields(op: Op, pair_prefix: str | None) -> Iterator[tuple[str, str]]
         if op.key is not None:
             yield "key", format_edn(op.key)
     elif pair_prefix is not None and op.process != NEMESIS:
-        yield "value", pair_prefix + format_edn([op.key, op.value], steps=op.f == "txn")
+        yield "value", pair_prefix + format_edn([op.key, op.value], micro_ops=op.f == "txn")
     else:
-        yield "value", format_edn(op.value, steps=op.f == "txn")
+        yield "value", format_edn(op.value, micro_ops=op.f == "txn")
     for name in ("node", "session", "version", "error", "token", "applied"):
         value = getattr(op, name)
         if value is not None:
@@ -121,8 +121,8 @@ def _format_fields(op: Op, pair_prefix: str | None) -> Iterator[tuple[str, str]]
         yield "final?", "true"
 
 
-def format_edn(value: Any, *, steps: bool = False) -> str:
-    """Format a JSON value as EDN. With `steps`, the first word of each step of a transaction is a keyword."""
+def format_edn(value: Any, *, micro_ops: bool = False) -> str:
+    """Format a JSON value as EDN. With `micro_ops`, the function of each micro-operation is a keyword."""
     if value is None:
         return "nil"
     if isinstance(value, bool):
@@ -134,11 +134,11 @@ def format_edn(value: Any, *, steps: bool = False) -> str:
         return json.dumps(value, ensure_ascii=False)
     if isinstance(value, dict):
         return "{" + ", ".join(f"{format_edn(key)} {format_edn(item)}" for key, item in value.items()) + "}"
-    format_element = _format_step if steps else format_edn
+    format_element = _format_micro_op if micro_ops else format_edn
     return "[" + " ".join(map(format_element, value)) + "]"
 
 
-def _format_step(step: Any) -> str:
-    if isinstance(step, list) and step and isinstance(step[0], str) and step[0] in _STEP_FUNCTIONS:
-        return "[" + " ".join([f":{step[0]}", *map(format_edn, step[1:])]) + "]"
-    return format_edn(step)
+def _format_micro_op(micro_op: Any) -> str:
+    if isinstance(micro_op, list) and micro_op and isinstance(micro_op[0], str) and micro_op[0] in _MICRO_OP_FUNCTIONS:
+        return "[" + " ".join([f":{micro_op[0]}", *map(format_edn, micro_op[1:])]) + "]"
+    return format_edn(micro_op)

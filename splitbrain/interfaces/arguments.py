@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 import msgspec
 
-from splitbrain.base.errors import HelpShown, UsageError, find_meant, suggest_name
+from splitbrain.base.errors import HelpShown, UsageError, find_closest_name, suggest_name
 from splitbrain.base.output import warn
 from splitbrain.plan.flags import format_flag, format_setting
 
@@ -164,9 +164,9 @@ class Parser(argparse.ArgumentParser):
             name, value, listed = invalid.groups()
             choices = [word.strip(" '") for word in listed.split(",")]
             return f"{name} cannot be {value!r}.{suggest_name(value, choices)}"
-        refused = re.match(r"argument ([^:]+): (.*)", message, re.DOTALL)
-        if refused is not None:
-            name, complaint = refused.groups()
+        rejected = re.match(r"argument ([^:]+): (.*)", message, re.DOTALL)
+        if rejected is not None:
+            name, complaint = rejected.groups()
             return f"{name} {complaint}."
         return f"{message}."
 
@@ -177,8 +177,8 @@ class Parser(argparse.ArgumentParser):
         if typed in REMOVED_FLAGS:
             return f"unknown option {typed}. {REMOVED_FLAGS[typed]}"
         flags = [*self.list_flags(), *self.other_flags]
-        meant = RENAMED_FLAGS[typed] if RENAMED_FLAGS.get(typed) in flags else find_meant(typed, flags)
-        hint = f"Did you mean {meant!r}?" if meant else "See --help."
+        closest = RENAMED_FLAGS[typed] if RENAMED_FLAGS.get(typed) in flags else find_closest_name(typed, flags)
+        hint = f"Did you mean {closest!r}?" if closest else "See --help."
         return f"unknown option {typed}. {hint}"
 
 
@@ -246,7 +246,7 @@ def add_options(parser: Parser, title: str, options: Sequence[Option]) -> None:
 def _choose_parser(option: Option) -> Callable[[str], Any]:
     value_type = type(option.default)
     if value_type is bool:
-        return parse_truth
+        return parse_boolean
     if value_type is int and option.name.endswith("_ms"):
         return milliseconds
     if value_type is float and option.metavar == "TIME":
@@ -266,7 +266,7 @@ def collect_given_options(given: argparse.Namespace) -> dict[str, Setting]:
 # ── values for `type=` of argparse. Each raises `ArgumentTypeError` for a text that it does not accept. ──────────────
 
 
-def parse_truth(text: str) -> bool:
+def parse_boolean(text: str) -> bool:
     """Parse true/false, on/off, yes/no or 1/0."""
     if text.lower() in ("true", "on", "yes", "1"):
         return True
@@ -306,7 +306,7 @@ def share(text: str) -> float:
 
 
 def count(text: str) -> int:
-    """Parse a whole number of at least one."""
+    """Parse a positive integer."""
     if not text.isdecimal() or int(text) < 1:
         raise argparse.ArgumentTypeError(f"must be a whole number of at least 1, not {text!r}")
     if int(text) > sys.maxsize:

@@ -1,4 +1,4 @@
-"""When an option applies. The option declares a `Condition`, and `runs/ignored_options.py` evaluates it.
+"""Preconditions of options. An option declares a `Condition`, and `runs/ignored_options.py` evaluates it.
 
 Option("lease_ms", 250, "length of a lease", applies=when_option("lease", "monotonic", "wall"))
 """
@@ -15,12 +15,12 @@ from splitbrain.plan.flags import format_flag, format_setting
 
 @dataclass(frozen=True, kw_only=True)
 class RunTraits:
-    """What a condition can know about a run before it starts.
+    """The properties of a run that a condition can test before the run starts.
 
     Attributes:
         plan: The resolved plan.
         operations: The `f` values that the workload can send.
-        fault_needs: What the plan's faults need, as in `FaultKind.needs`.
+        fault_needs: The requirements of the plan's faults, as in `FaultKind.needs`.
         is_simulated: As in `EnvironmentKind`.
         has_processes: Whether the environment controls the servers' processes.
     """
@@ -34,11 +34,11 @@ class RunTraits:
 
 @dataclass(frozen=True)
 class Condition:
-    """What a run must have for an option to apply.
+    """A precondition for an option to apply to a run.
 
     Attributes:
         needs: Completes the warning "--option does not apply: it needs …".
-        holds: Whether a run has that.
+        holds: Tests whether a run satisfies it.
         option: The other option that it depends on, if any. A hunt may vary that one.
     """
 

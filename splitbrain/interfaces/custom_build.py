@@ -20,7 +20,7 @@ SPECIAL_CHARACTERS: Final = ":*?[{$"
 """These have a meaning in a search path. The build would not be found there, and the installed product would run."""
 
 
-def names_directory(version: str) -> bool:
+def is_directory_path(version: str) -> bool:
     """Whether what follows "@" is the directory of a build, and not a version."""
     return "/" in version or version in (".", "..")
 
@@ -32,7 +32,7 @@ def make_absolute(system: str) -> str:
     ('etcd@/src/etcd', 'etcd@3.5')
     """
     product, _, version = system.partition("@")
-    if not names_directory(version):
+    if not is_directory_path(version):
         return system
     return f"{product}@{os.path.realpath(os.path.expanduser(version))}"  # noqa: PTH111 - Path raises for an unknown user
 
@@ -66,7 +66,7 @@ class CustomBuild:
         return [str(self.directory / name / "*") for name in JAR_DIRECTORIES]
 
     def locate(self, product: str, executables: Sequence[str]) -> list[str]:
-        """Return what a node needs to run this build, given what it needs to run an installed product.
+        """Return the executables that a node needs for this build, given those of an installed product.
 
         The first entry is the server, as a path in the build even if it is not there. Otherwise an empty directory
         would silently test the installed product.

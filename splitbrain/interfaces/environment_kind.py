@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
     from contextlib import AbstractAsyncContextManager
 
-    from splitbrain.base.ledger import Ledger
+    from splitbrain.base.undo_log import UndoLog
     from splitbrain.interfaces.protocols import Cluster, Option
     from splitbrain.interfaces.system import System
     from splitbrain.plan import Setting
@@ -37,9 +37,9 @@ class Environment:
         name: The name of its entry point.
         options: Its command-line options. `cluster` receives their values together with the system's.
         report_progress: Receives progress reports while a cluster is prepared; building images takes minutes.
-        needs: Which of `faults` the plan uses. What costs time or changes the servers is set up only if it is needed.
-        system: What the plan tests, for rejections that depend on it; None without a plan.
-        ledger: The run's undo log, for changes to the user's system; None outside a run.
+        needs: The subset of `faults` that the plan uses. Slow or intrusive features are set up only if needed.
+        system: The system under test, for validation that depends on it; None without a plan.
+        undo_log: The run's undo log, for changes to the user's system; None outside a run.
     """
 
     name: str = ""
@@ -47,7 +47,7 @@ class Environment:
     report_progress: ProgressCallback = staticmethod(ignore_progress)
     needs: frozenset[str] = frozenset()
     system: System | None = None
-    ledger: Ledger | None = None
+    undo_log: UndoLog | None = None
 
     @property
     def faults(self) -> frozenset[str]:
@@ -99,7 +99,7 @@ class Environment:
         """Check quickly whether it can run the system here, without starting anything.
 
         Raises:
-            InfrastructureError: What is missing, and what to do about it.
+            InfrastructureError: A prerequisite is missing. The message includes a remedy.
         """
 
     def new_event_loop(self) -> asyncio.AbstractEventLoop:
@@ -115,11 +115,11 @@ class Environment:
 
 @dataclass(frozen=True)
 class CleanupRequest:
-    """What `splitbrain cleanup` asks an environment to remove.
+    """The resources that `splitbrain cleanup` requests an environment to remove.
 
     Attributes:
-        run_id: Only what belongs to this run; None for all runs.
-        everything: Also what belongs to live runs.
+        run_id: Only the resources of this run; None for all runs.
+        everything: Also the resources of live runs.
         images: Also the images that were built.
         options: The options that the user gave to a remote environment, such as its machines.
         skipped: The environment adds the ids of the runs that it left alone, because they may be alive.

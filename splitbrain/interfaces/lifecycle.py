@@ -25,7 +25,7 @@ from splitbrain.interfaces.protocols import Option
 from splitbrain.plan.flags import format_flag
 
 DEFAULT_LIMITS_S: Final[Mapping[LimitName, float]] = {"start": 60.0, "recovery": 15.0, "stop": 30.0}
-"""How long a run waits where no limit is set."""
+"""The default timeouts, used where no limit is set."""
 DEFAULT_GRACE_S: Final = 60.0
 """How long a run waits for a server after the final reads, if no limit is set for a recovery."""
 ESTIMATED_STOP_S: Final = 5.0
@@ -33,14 +33,16 @@ ESTIMATED_STOP_S: Final = 5.0
 RUN_S_MIN: Final = 30.0
 LIMIT_S_MAX: Final = 86_400
 STATUSES: Final = range(256)
-WATCHED: Final = Condition("an environment that monitors the server processes", lambda run: run.has_processes)
-STOPPED: Final = Condition(
+HAS_PROCESSES: Final = Condition("an environment that monitors the server processes", lambda run: run.has_processes)
+CAN_STOP_SERVERS: Final = Condition(
     "real servers that splitbrain can stop", lambda run: run.has_processes and not run.is_simulated
 )
 
 
 def _build_time_option(name: str, summary: str, applies: Condition | None = None) -> Option:
-    return Option(name, 0.0, f"{summary}; 0: the system's", least=0, most=LIMIT_S_MAX, metavar="TIME", applies=applies)
+    return Option(
+        name, 0.0, f"{summary}; 0: the system's", minimum=0, maximum=LIMIT_S_MAX, metavar="TIME", applies=applies
+    )
 
 
 NORMAL_EXITS: Final = Option(
@@ -48,18 +50,20 @@ NORMAL_EXITS: Final = Option(
     "",
     "allowed exit statuses, such as 0,75, or any; the server is restarted",
     separator=",",
-    applies=WATCHED,
+    applies=HAS_PROCESSES,
 )
 OPTIONS: Final = (
     _build_time_option("start_limit", "time limit for a new cluster to become ready"),
     _build_time_option("recovery_limit", "time limit for reads and writes to recover after the last fault"),
-    _build_time_option("stop_limit", "time limit for a graceful shutdown", STOPPED),
+    _build_time_option("stop_limit", "time limit for a graceful shutdown", CAN_STOP_SERVERS),
     _build_time_option("election_time", "time that faults wait for a new leader", FAULTS),
     Option("elects", True, "false if there is no automatic failover", applies=FAULTS),
     Option("converges", True, "false if replicas may diverge permanently; disables replica audits"),
     NORMAL_EXITS,
-    Option("crash_log", "", "regular expression for additional log lines that indicate a crash", applies=WATCHED),
-    Option("harmless_log", "", "regular expression for log lines to exclude from crash detection", applies=WATCHED),
+    Option("crash_log", "", "regular expression for additional log lines that indicate a crash", applies=HAS_PROCESSES),
+    Option(
+        "harmless_log", "", "regular expression for log lines to exclude from crash detection", applies=HAS_PROCESSES
+    ),
 )
 """The options that every system has. A plan stores only those that it sets."""
 

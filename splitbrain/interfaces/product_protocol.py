@@ -30,8 +30,8 @@ class Start:
             runs, and every program of the node sees them.
         before: Commands that run to completion first: initdb, pg_basebackup, format.
         environment: Variables of the program and of the commands before it.
-        user: Who runs all of these; "" means root. The data directory and the files belong to the user of the node's
-            first program. A harness that is not root runs local processes as its own user.
+        user: The user that runs these commands; "" means root. The data directory and the files belong to the user of
+            the node's first program. A harness that is not root runs local processes as its own user.
         shared_memory_mib: Size of /dev/shm in a container.
         working_directory: "" means the image's own, and `Node.files` where there is no image.
         ready_port: The name of a port that must accept connections before the node's next program starts.
@@ -55,19 +55,19 @@ class Start:
 
 @dataclass(frozen=True)
 class Status:
-    """What a node reports about itself.
+    """A node's self-reported status.
 
     Attributes:
         is_leader: Whether it believes that it is the leader.
-        term: The generation of the leader that it knows. Of two leaders, the one with the higher term is the real one.
-        missing: Why the node is not ready, in a few words; "" if it is ready.
+        term: Its current leader term (generation). Of two leaders, the one with the higher term is the real one.
+        not_ready_reason: Why the node is not ready, in a few words; "" if it is ready.
         version: The version of the running server.
         follows: The name of the node that it replicates; "" if unknown. With shards, this identifies the node's shard.
     """
 
     is_leader: bool
     term: int = 0
-    missing: str = ""
+    not_ready_reason: str = ""
     version: str = ""
     follows: str = ""
 

@@ -34,7 +34,7 @@ from splitbrain.plan.script import FileOperation, Trigger
 from splitbrain.randomness.streams import Random, Streams
 
 if TYPE_CHECKING:
-    from splitbrain.base.ledger import Ledger
+    from splitbrain.base.undo_log import UndoLog
 
 # ── clients ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -59,7 +59,7 @@ class Client(Protocol):
 
 # ── environments ────────────────────────────────────────────────────────────────────────────────────────────────────
 
-Cut = tuple[str, str]
+Link = tuple[str, str]
 """One direction of a link, as (source, destination). If it is blocked, the destination drops the source's packets."""
 ProcessState = Literal["running", "paused", "stopped", "partly running"]
 """A node is partly running if some of its programs run and others do not."""
@@ -69,7 +69,7 @@ ProcessState = Literal["running", "paused", "stopped", "partly running"]
 class Net(Protocol):
     """Fault interface: the network between nodes. It does not affect clients."""
 
-    async def cut(self, cuts: Iterable[Cut]) -> None:
+    async def cut(self, cuts: Iterable[Link]) -> None:
         """Block exactly these one-way links, each (source, destination), and unblock all others."""
 
     async def heal(self) -> None:
@@ -138,7 +138,7 @@ class MayMissPrograms(Protocol):
 
 
 class Files(Protocol):
-    """Fault interface: the calls that real servers make on their data directories (`FILE_CALLS` of `plan.script`)."""
+    """Fault interface: real servers' system calls on their data directories (`FILE_SYSCALLS` of `plan.script`)."""
 
     async def watch(self, node: str, points: Mapping[int, Trigger]) -> Sequence[int]:
         """Arm exactly these crash points, by their numbers, and wait up to a second for a thread to reach one.
@@ -148,11 +148,11 @@ class Files(Protocol):
         """
 
     async def count(self, node: str) -> Sequence[FileOperation]:
-        """Return the file calls that have succeeded since the last count."""
+        """Return the file system calls that have succeeded since the last count."""
 
 
 CRASH_POINTS: Final = "crash-points"
-"""In `Environment.faults`: a fault can wait for a file call, through `Files` or `ObservesNodes`."""
+"""In `Environment.faults`: a fault can wait for a file system call, through `Files` or `ObservesNodes`."""
 
 
 # ── capabilities: optional protocols, which code tests for with isinstance ──────────────────────────────────────
@@ -187,7 +187,7 @@ class ShapesLinks(Net, Protocol):
     def shapes(self) -> frozenset[str]:
         """Return the fields of `LinkShape` that this environment supports."""
 
-    async def shape(self, links: Mapping[Cut, LinkShape]) -> None:
+    async def shape(self, links: Mapping[Link, LinkShape]) -> None:
         """Replace all active shapes with these; {} removes all."""
 
     async def round_trip_ms(self, source: str, destination: str, count: int) -> list[float | None]:
@@ -196,9 +196,9 @@ class ShapesLinks(Net, Protocol):
 
 @runtime_checkable
 class ClogsLinks(Net, Protocol):
-    """On `net`: links that hold back all messages, then deliver them at once."""
+    """On `net`: links that hold back all messages, then deliver them in a burst."""
 
-    async def clog(self, links: Iterable[Cut]) -> None:
+    async def clog(self, links: Iterable[Link]) -> None:
         """Clog exactly these links. All other links deliver what they held back."""
 
 
@@ -206,10 +206,10 @@ class ClogsLinks(Net, Protocol):
 class CutsPorts(Net, Protocol):
     """On `net`: partitions of a single port, and partitions that send TCP resets instead of dropping packets."""
 
-    async def cut_port(self, cuts: Iterable[Cut], port: int, *, reset: bool = False) -> None:
+    async def cut_port(self, cuts: Iterable[Link], port: int, *, reset: bool = False) -> None:
         """Block a TCP `port` on exactly these links. Packets are dropped, or get a TCP reset if `reset` is set."""
 
-    async def resets(self, cuts: Iterable[Cut]) -> None:
+    async def resets(self, cuts: Iterable[Link]) -> None:
         """As `Net.cut`, but each connection gets a TCP reset; () heals all links."""
 
     async def connects(self, source: str, destination: str, port: int) -> Literal["open", "refused", "silent"]:
@@ -227,10 +227,10 @@ class Traffic(msgspec.Struct, frozen=True):
 class ReadsFilters(Protocol):
     """On `net`: packet filters that can be read. That is much faster than a probe, which has to time out."""
 
-    async def read_cuts(self, destinations: Iterable[str]) -> frozenset[Cut]:
+    async def read_cuts(self, destinations: Iterable[str]) -> frozenset[Link]:
         """Return the links to these nodes on which the kernel now blocks packets, of all ports or of some."""
 
-    async def count_traffic(self) -> Mapping[Cut, Traffic]:
+    async def count_traffic(self) -> Mapping[Link, Traffic]:
         """Count what has arrived over each link since the first call, or since the last change of a link fault.
 
         Links to a node that cannot be queried are omitted.
@@ -287,7 +287,7 @@ class FreezesMachines(LimitsProcesses, Protocol):
 class BreaksDisks(Disks, Protocol):
     """On `disks`: disk faults other than power loss."""
 
-    def breakages(self) -> frozenset[str]:
+    def failure_types(self) -> frozenset[str]:
         """Return the supported failure types.
 
         They are "full", "read-only", "slow", "hung", "error" and "lying-fsync", and the failures of a single call:
@@ -295,10 +295,10 @@ class BreaksDisks(Disks, Protocol):
         """
 
     async def break_disk(self, node: str, kind: str) -> str:
-        """Break the disk and return evidence as text, such as the error of a test write.
+        """Inject a disk failure and return evidence as text, such as the error of a test write.
 
         Args:
-            kind: One of `breakages()`.
+            kind: One of `failure_types()`.
 
         Raises:
             InfrastructureError: The type is not supported, or the fault did not take effect.
@@ -329,12 +329,12 @@ class DiskRepair(NamedTuple):
 
 
 class PowerLoss(NamedTuple):
-    """What a power loss did to a disk.
+    """The effect of a power loss on a disk.
 
     Attributes:
-        lost_bytes: In each file, the bytes from the first that was lost on.
+        lost_bytes: The total over all files, each counted from its first lost byte to its end.
         damage: The files that were torn and the directory changes that were rolled back, each as a phrase.
-        blind_spot: What could not be done, and why; "" if there is nothing.
+        blind_spot: The part of the power loss that could not be simulated, and why; "" if none.
     """
 
     lost_bytes: int
@@ -391,14 +391,14 @@ CAPABILITIES: Final[Mapping[str, type]] = {
     "stops": StopsProcesses,
     "limits": LimitsProcesses,
     "freezes": FreezesMachines,
-    "breakages": BreaksDisks,
+    "disk-failures": BreaksDisks,
     "rates": DriftsClocks,
 }
 """Capabilities by the name that faults use to require them."""
 CLIENTS: Final = "clients"
-"""What an environment offers if its clients connect over real TCP, so that a proxy can intercept them."""
+"""The capability that clients connect over real TCP, so that a proxy can intercept them."""
 POWER_OFF: Final = "power off"
-"""What an environment lacks if its disks cannot lose unsynced data on this machine."""
+"""The capability to discard unsynced data. An environment reports it as unavailable if this machine cannot."""
 TRACER: Final = "tracer"
 """In `FaultKind.uses`: on real nodes the fault traces the servers, so a plan that has it cannot trace their files."""
 
@@ -421,19 +421,19 @@ class Cluster:
 
     Attributes:
         nodes: Names, in order.
-        net, processes, clocks, disks: The fault interfaces; None where the environment lacks one.
+        net, processes, clocks, disks: The fault interfaces; None where the environment has none.
         files: None unless real servers are traced.
         proxy: None unless the plan has faults between clients and servers. The controller sets it.
-        ledger: The run's undo log; None outside a run. The controller sets it.
+        undo_log: The run's undo log; None outside a run. The controller sets it.
         members: The nodes as the system sees them, for the whole run; None in the simulation.
-        image: What the servers run in; None if the harness did not choose an image.
-        upgrade_image: What a rolling upgrade installs; the same as `image` if it installs no other.
+        image: The servers' container image; None if the harness did not choose an image.
+        upgrade_image: The image that a rolling upgrade installs; the same as `image` if it installs no other.
         faulty_port: The port that the fault `port` blocks; 0 for the client port.
         key_prefix: Separates this run's keys from those of earlier runs; "" for a new cluster.
         aliases: The names by which the servers know each node, if they are not "n1" and "n2".
         offline: The nodes that have no network now, because their server is stopped.
         unlinked: The nodes outside the network in which faults act. Their links cannot be probed.
-        uncalled: The nodes that no client calls, such as the database behind an application.
+        backend_nodes: The nodes that no client connects to, such as the database behind an application.
     """
 
     nodes: tuple[str, ...] = ()
@@ -443,7 +443,7 @@ class Cluster:
     disks: Disks | None = None
     files: Files | None = None
     proxy: Proxy | None = None
-    ledger: Ledger | None = None
+    undo_log: UndoLog | None = None
     members: Members | None = None
     image: Image | None = None
     upgrade_image: Image | None = None
@@ -452,12 +452,12 @@ class Cluster:
     aliases: Mapping[str, Sequence[str]] = MappingProxyType({})
     offline: Set[str] = frozenset()
     unlinked: Set[str] = frozenset()
-    uncalled: Set[str] = frozenset()
+    backend_nodes: Set[str] = frozenset()
 
     @property
-    def called(self) -> tuple[str, ...]:
-        """The nodes that clients call, as in `Plan.called_nodes`."""
-        return tuple(node for node in self.nodes if node not in self.uncalled)
+    def client_facing_nodes(self) -> tuple[str, ...]:
+        """The nodes that clients connect to, as in `Plan.client_facing_nodes`."""
+        return tuple(node for node in self.nodes if node not in self.backend_nodes)
 
     def address(self, node: str) -> tuple[str, int]:
         """Return the host and port where a client reaches the node's server."""
@@ -469,8 +469,8 @@ class Cluster:
 
     @property
     def outlives_run(self) -> bool:
-        """Whether the servers are the user's, so that every change must be recorded in `ledger`."""
-        return self.ledger is not None and bool(self.ledger.targets)
+        """Whether the servers are the user's, so that every change must be recorded in `undo_log`."""
+        return self.undo_log is not None and bool(self.undo_log.targets)
 
     def describe_location(self, node: str) -> Mapping[str, str]:
         """Return what `cleanup` needs to find the node's current address; nothing if its address is permanent."""
@@ -530,10 +530,10 @@ class ObservesNodes(Protocol):
         and "sent".
         """
 
-    def strike(self, node: str, *, power: bool) -> None:
+    def crash_now(self, node: str, *, power: bool) -> None:
         """Kill the node's process in the middle of its current step; with `power`, also lose unsynced data."""
 
-    def sever(self, cuts: Iterable[Cut]) -> None:
+    def block_links_now(self, cuts: Iterable[Link]) -> None:
         """Block these links immediately, until the next `Net.cut`."""
 
 
@@ -553,18 +553,18 @@ class Tunable(Protocol):
     def options(self) -> tuple[Option, ...]:
         """Its options. `cluster` receives their values together with the system's."""
 
-    def refused(self, options: Mapping[str, Any]) -> str | None:
+    def explain_unusable(self, options: Mapping[str, Any]) -> str | None:
         """Return why it cannot start with these options and what to do about it; None if it can start."""
 
-    def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
-        """Return "problem; remedy" for each thing that faults cannot use here with these options.
+    def find_unavailable(self, options: Mapping[str, Any]) -> Mapping[str, str]:
+        """Return "problem; remedy" for each fault requirement that is unavailable here with these options.
 
         A key is a fault interface, a capability, CRASH_POINTS, POWER_OFF, or an entry of `FaultKind.uses`.
         """
 
 
 @runtime_checkable
-class Counted(Protocol):
+class HasFixedNodeCount(Protocol):
     """An environment of existing machines, which determine the number of nodes."""
 
     def count(self, options: Mapping[str, Any]) -> int:
@@ -576,7 +576,7 @@ class HasServices(Protocol):
     """An environment whose nodes may belong to services with different roles."""
 
     def list_services(self, options: Mapping[str, Any]) -> tuple[Service, ...]:
-        """Return the service of each node, those that clients call first; () if these options give no roles."""
+        """Return the service of each node, the client-facing ones first; () if these options give no roles."""
 
 
 @runtime_checkable
@@ -607,20 +607,20 @@ class Option(msgspec.Struct, frozen=True):
         default: Its type is the option's type. An integer whose name ends in "_ms" also takes times such as "2s".
         help: One line for `--help`, which adds the default.
         choices: The allowed values of a string; empty allows any.
-        most, least: The bounds of a number, inclusive.
-        metavar: What `--help` calls the value; by default, the name of its type. A float that is called
+        maximum, minimum: The bounds of a number, inclusive.
+        metavar: The value's placeholder in `--help`; by default, the name of its type. A float with the placeholder
             TIME is in seconds, and also takes times such as "2m".
         is_implicit: Whether a plan omits it while it has its default.
         separator: Between the items of a list-valued string, usually ",". Repeating the flag then adds to the list.
-        applies: What a run must have for the option to matter. A user who sets it for another run gets a warning.
+        applies: The condition under which the option has an effect. A user who sets it for another run gets a warning.
     """
 
     name: str
     default: str | int | float | bool
     help: str
     choices: tuple[str, ...] = ()
-    most: int = 1_000_000_000
-    least: int = -1_000_000_000
+    maximum: int = 1_000_000_000
+    minimum: int = -1_000_000_000
     metavar: str = ""
     is_implicit: bool = False
     separator: str = ""

@@ -30,7 +30,7 @@ from splitbrain.base.blocking_calls import call
 from splitbrain.base.errors import PlanError, SetupError, suggest_name
 from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.history.servers import SERVER
-from splitbrain.interfaces.custom_build import CustomBuild, names_directory
+from splitbrain.interfaces.custom_build import CustomBuild, is_directory_path
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.interfaces.product_protocol import (
     Digest,
@@ -51,8 +51,8 @@ if TYPE_CHECKING:
 STATUS_S: Final = 1.0
 """How long a node may take to report its status."""
 POLL_S: Final = 0.1
-SILENT_S: Final = 15.0
-"""How long to wait for a new cluster before reporting what is missing."""
+WARN_AFTER_S: Final = 15.0
+"""How long to wait for a new cluster before logging why it is not ready."""
 LARGE_VALUE: Final = "large-value"
 """Among a system's operations, this declares support for large string values."""
 SLOW_REQUEST: Final = "slow-request"
@@ -71,7 +71,7 @@ class Recipe:
     """How to build a product's image without a container registry. `harness/products/recipes.py` makes these.
 
     Attributes:
-        dockerfile: Text of the Dockerfile; `ARG BASE` is a Debian. A change rebuilds the image.
+        dockerfile: Text of the Dockerfile; `ARG BASE` is a Debian image. A change rebuilds the image.
         files: Further files of the build context, by name. A change rebuilds the image, too.
         fetch: Downloads more files into the build context. It gets that directory, and the engine's architecture:
             "amd64" or "arm64". It is called only when the image is built.
@@ -102,12 +102,13 @@ class System:
         image: The official image; `{version}` is filled in. "" if there is none.
         data: Where a container has the node's volume, unless its image has a volume in there. So use `Node.data`.
         may_hold_old_data: Whether new servers may find the data of earlier runs. Each run then uses its own keys.
-        keeps_runs_apart: Whether its clients work under a new name in each run, so that their keys need no prefix.
+        isolates_runs: Whether its clients use a new namespace in each run, so that their keys need no prefix.
         ports: Port numbers by name. "client" is required; the fault `port` blocks "peer" if there is one.
         internal_ports: The names of the ports that only nodes connect to. No tunnel or proxy forwards them.
         extra_ports: Ports without a name that this machine connects to. A tunnel forwards them under their own numbers.
         programs: The names of the programs that each node runs, in the order in which they start.
-        executables: What must be installed for local and ssh: names on PATH, or absolute paths, which may be globs.
+        executables: The programs that must be installed for local and ssh: names on PATH, or absolute paths, which may
+            be globs.
         search_path: Directories that local and ssh search before PATH. They may be globs, and `{version}` is filled in.
         lifecycle: How long it may take to start, recover and stop, which exits are normal, and what its logs mean.
         uses_libc_clock: Whether all its programs read the time through libc, which Go programs do not. If not,
@@ -121,11 +122,10 @@ class System:
             names that node, for the target "lease-holder".
         events: Regular expressions of log lines, by the name of the event that they announce ("elected", "deposed").
             Triggers wait for them, and reports show them (`reports/counterexample/logs.py`).
-        kept_directories: Directories below `Node.data` that a run saves with the node's logs. Copying needs the
+        saved_directories: Directories below `Node.data` that a run saves with the node's logs. Copying needs the
             programs sh, test, find, wc, dd and base64 on the node. They are not searched for crashes.
         options: The system's own options.
-        varies: The values that `splitbrain hunt` tries for some of these options, by name; the strongest guarantee
-            first.
+        hunt_options: By option name, the values that `splitbrain hunt` tries, starting with the safest.
         operations: The `f` values that its clients understand; a family sets this. It may also list `LARGE_VALUE`
             and `SLOW_REQUEST`.
         value_bytes_max: The maximum size of a value in bytes, if it lists `LARGE_VALUE`.
@@ -133,17 +133,17 @@ class System:
             reads open a client for each node.
         why_no_proxy: A clause that explains why its clients cannot use a proxy; "" if they can. Hunts and default runs
             then leave out the faults between clients and servers.
-        compares_by_reading: Whether its client learns from a read that a compare-and-set must fail. If reads may be
-            stale, so may that result.
+        compares_by_reading: Whether its client detects a compare-and-set mismatch with a read. If reads may be stale,
+            so may that result.
         reads_ranges: Whether its transactions can read ranges of keys.
-        guarantees: What it guarantees in which configuration; None if unspecified.
+        guarantees: Its guarantees in each configuration; None if unspecified.
         nodes: The default number of nodes. A hunt may try others, unless `defaults` names a number.
         defaults: Fields of a plan for which the usual default does not suit this system, such as the workload.
             The usual environment is the simulation if the system has `program`, and else docker.
-        requested_version: What the user wrote after "@"; "" if nothing, or a directory.
+        requested_version: The version that the user gave after "@"; "" if nothing, or a directory.
         custom_build: The directory that the user wrote after "@", if any. `search_path` and `executables` then lead
             there, so only a product that starts from jars has to look at this.
-        given_clients: The clients from `--client`, which replace its own; None if there are none.
+        custom_clients: The clients from `--client`, which replace its own; None if there are none.
     """
 
     name: str = ""
@@ -155,7 +155,7 @@ class System:
     image: str = ""
     data: str = "/data"
     may_hold_old_data: bool = False
-    keeps_runs_apart: bool = False
+    isolates_runs: bool = False
     ports: Mapping[str, int] = MappingProxyType({"client": 7000})
     internal_ports: Sequence[str] = ("peer",)
     extra_ports: Sequence[int] = ()
@@ -169,9 +169,9 @@ class System:
     has_shards: bool = False
     has_lease: bool = False
     events: Mapping[str, str] = EMPTY
-    kept_directories: Sequence[str] = ()
+    saved_directories: Sequence[str] = ()
     options: tuple[Option, ...] = ()
-    varies: Mapping[str, Sequence[Setting]] = EMPTY
+    hunt_options: Mapping[str, Sequence[Setting]] = EMPTY
     operations: frozenset[str] = frozenset()
     value_bytes_max: int = VALUE_BYTES_MAX
     follows_node: bool = False
@@ -183,7 +183,7 @@ class System:
     defaults: Mapping[str, Any] = EMPTY
     requested_version: str = ""
     custom_build: CustomBuild | None = None
-    given_clients: GivenClients | None = None
+    custom_clients: CustomClients | None = None
 
     # ── what a system implements ─────────────────────────────────────────────────────────────────────────────────────
 
@@ -278,31 +278,31 @@ class System:
 
     def can_read_replicas(self) -> bool:
         """Whether it has `read_replica`. That does not know where the clients of `--client` keep their keys."""
-        return self.given_clients is None and self._overrides("read_replica")
+        return self.custom_clients is None and self._overrides("read_replica")
 
     def can_digest_replicas(self) -> bool:
         """Whether it has `digest_replica`, and its own clients."""
-        return self.given_clients is None and self._overrides("digest_replica")
+        return self.custom_clients is None and self._overrides("digest_replica")
 
     def can_make_leaders(self) -> bool:
         """Whether it has `make_leader`, and its own clients."""
-        return self.given_clients is None and self._overrides("make_leader")
+        return self.custom_clients is None and self._overrides("make_leader")
 
     def find_clients(self) -> Clients:
         """Return the clients through which a run uses it: those of `--client`, or else its own."""
-        return self.given_clients or Clients(self)
+        return self.custom_clients or Clients(self)
 
     def find_operations(self) -> frozenset[str] | None:
         """Return the `f` values that its clients understand; None if they are programs that have not declared them."""
-        return self.operations if self.given_clients is None else self.given_clients.find_operations()
+        return self.operations if self.custom_clients is None else self.custom_clients.find_operations()
 
     def find_value_bytes_max(self) -> int:
         """Return `value_bytes_max`, or the limit of the clients of `--client`."""
-        return self.value_bytes_max if self.given_clients is None else self.given_clients.find_value_bytes_max()
+        return self.value_bytes_max if self.custom_clients is None else self.custom_clients.find_value_bytes_max()
 
     def are_nodes_assumed(self) -> bool:
         """Whether the clients of `--client` cannot tell which node responded."""
-        return self.given_clients is not None and self.given_clients.are_nodes_assumed()
+        return self.custom_clients is not None and self.custom_clients.are_nodes_assumed()
 
     def find_faulty_port(self, name: str = "") -> int:
         """Return the port that the fault `port` blocks: the named one, else "peer" if there is one, else "client".
@@ -328,7 +328,7 @@ class System:
         """
         if not self.versions and not self.image:
             raise PlanError(f"The system {self.name!r} has no versions to choose from.")
-        if names_directory(version):
+        if is_directory_path(version):
             return self._at_custom_build(CustomBuild(Path(version).absolute()))
         if version not in self.versions:
             version = re.sub(r"^v(?=\d)", "", version)
@@ -360,10 +360,10 @@ class System:
         changed.lifecycle = lifecycle
         return changed
 
-    def with_clients(self, clients: GivenClients) -> Self:
+    def with_clients(self, clients: CustomClients) -> Self:
         """Return a copy that uses these clients instead of its own. It still starts the servers."""
         changed = copy.copy(self)
-        changed.given_clients = clients
+        changed.custom_clients = clients
         return changed
 
     def recipe(self) -> Recipe | None:
@@ -378,30 +378,31 @@ class System:
         """Return once the cluster serves with every node in it. The first time, form and prepare it.
 
         Raises:
-            SetupError: A program exited, `form` or `prepare` failed, or something is still missing after `timeout_s`.
+            SetupError: A program exited, `form` or `prepare` failed, or the cluster is still not ready after
+                `timeout_s`.
         """
         members = self.members_of(cluster)
         loop = asyncio.get_running_loop()
         began_s = loop.time()
         has_warned = False
 
-        async def wait_for(find_missing: Callable[[], Awaitable[str]]) -> None:
+        async def wait_for(explain_not_ready: Callable[[], Awaitable[str]]) -> None:
             nonlocal has_warned
-            while missing := await find_missing():
+            while reason := await explain_not_ready():
                 await self.check_servers(cluster)
                 waited_s = loop.time() - began_s
                 if waited_s >= timeout_s:
-                    raise SetupError(f"{self.describe_delay(timeout_s)}: {missing}.")
-                if waited_s >= SILENT_S and not has_warned and not members.formed:
-                    logging.getLogger("servers").warning("Not ready yet, waiting up to %g s: %s.", timeout_s, missing)
+                    raise SetupError(f"{self.describe_delay(timeout_s)}: {reason}.")
+                if waited_s >= WARN_AFTER_S and not has_warned and not members.formed:
+                    logging.getLogger("servers").warning("Not ready yet, waiting up to %g s: %s.", timeout_s, reason)
                     has_warned = True
                 await asyncio.sleep(POLL_S)
 
         if not members.formed and await self.needs_forming(cluster):
-            await wait_for(lambda: _find_silent_nodes([members[node] for node in cluster.called]))
+            await wait_for(lambda: _find_unreachable_nodes([members[node] for node in cluster.client_facing_nodes]))
             left_s = timeout_s - (loop.time() - began_s)
             await self._form(cluster, options, left_s)
-        await wait_for(lambda: self.find_missing(cluster))
+        await wait_for(lambda: self.explain_not_ready(cluster))
         if not members.formed:
             try:
                 await call(self.prepare, members, options)
@@ -418,31 +419,31 @@ class System:
         """Whether `form` is to be called. Externally managed servers may be a cluster already."""
         if not self._overrides("form"):
             return False
-        is_preexisting = bool(cluster.key_prefix)  # only such a cluster keeps the keys of its runs apart
+        is_preexisting = bool(cluster.key_prefix)  # only such a cluster has a key prefix per run
         if is_preexisting:
-            return bool(await self.find_missing(cluster))
+            return bool(await self.explain_not_ready(cluster))
         return True
 
-    async def find_missing(self, cluster: Cluster) -> str:
-        """Query the nodes, and return in a few words why the cluster is not ready; "" if it is."""
-        return self.missing(await self.statuses(self.members_of(cluster)))
+    async def explain_not_ready(self, cluster: Cluster) -> str:
+        """Query the nodes, and explain briefly why the cluster is not ready; "" if it is."""
+        return self.explain_statuses(await self.statuses(self.members_of(cluster)))
 
     async def is_node_ready(self, cluster: Cluster, node: str) -> bool:
         """Whether one node has finished starting, regardless of the others. By default, this probes its client port."""
         return await is_listening(*cluster.address(node))
 
     async def find_stalled(self, cluster: Cluster) -> str:
-        """After the final reads, return a clause on any component that is stalled while clients are served; "" if none.
+        """After the final reads, describe any component that is stalled while clients are served; "" if none.
 
         It is polled until it returns "" or `lifecycle.grace_s` has passed. It may write, since the history has ended.
         """
         return ""
 
-    def missing(self, statuses: Mapping[str, Status]) -> str:
-        """Return in a few words why a cluster with these statuses is not healthy; "" if it is."""
-        missing = [f"{name}: {status.missing}" for name, status in statuses.items() if status.missing]
-        if missing:
-            return "; ".join(missing)
+    def explain_statuses(self, statuses: Mapping[str, Status]) -> str:
+        """Explain briefly why a cluster with these statuses is not healthy; "" if it is."""
+        reasons = [f"{name}: {status.not_ready_reason}" for name, status in statuses.items() if status.not_ready_reason]
+        if reasons:
+            return "; ".join(reasons)
         leaders = [name for name, status in statuses.items() if status.is_leader]
         if not leaders:
             return "there is no leader"
@@ -463,11 +464,11 @@ class System:
     def find_leaders(self, statuses: Mapping[str, Status]) -> ClusterStatus:
         """Find the leader: the node with the highest term among those that claim it. `statuses` are by node."""
         if self.has_shards:
-            answers = {}
+            reported_leaders = {}
             for name, status in statuses.items():
-                if status.is_leader or status.follows or not status.missing:
-                    answers[name] = name if status.is_leader else status.follows
-            return ClusterStatus.from_answers(answers, len(statuses))
+                if status.is_leader or status.follows or not status.not_ready_reason:
+                    reported_leaders[name] = name if status.is_leader else status.follows
+            return ClusterStatus.from_reported_leaders(reported_leaders, len(statuses))
         claims = sorted((status.term, name) for name, status in statuses.items() if status.is_leader)
         if not claims:
             return ClusterStatus(None)
@@ -523,7 +524,7 @@ class System:
         except Exception as error:  # a client library may raise anything when a node is down
             system_files.report_bug_in_file(error)
             return None
-        if status.missing and not status.version:
+        if status.not_ready_reason and not status.version:
             return None  # it may still be starting
         return status.version
 
@@ -531,7 +532,8 @@ class System:
         """Return the names of a node's ports that this machine connects to. Tunnels and proxies forward only these.
 
         Args:
-            is_called: Whether clients call the node. By default it makes no difference: `status` queries every node.
+            is_called: Whether the node is client-facing. By default it makes no difference: `status` queries every
+                node.
         """
         return set(self.ports).difference(self.internal_ports)
 
@@ -552,10 +554,10 @@ class System:
                     status: Status = await call(self.status, node)
                     return status
             except TimeoutError:
-                return Status(is_leader=False, missing="no response")
+                return Status(is_leader=False, not_ready_reason="no response")
             except Exception as error:  # a client library may raise anything when a node is down
                 system_files.report_bug_in_file(error)
-                return Status(is_leader=False, missing=str(error) or type(error).__name__)
+                return Status(is_leader=False, not_ready_reason=str(error) or type(error).__name__)
 
         statuses = await asyncio.gather(*map(query, members.nodes))
         return {node.name: status for node, status in zip(members.nodes, statuses, strict=True)}
@@ -656,7 +658,7 @@ class Clients:
         await self.system.close_clients()
 
 
-class GivenClients(Clients):
+class CustomClients(Clients):
     """The clients given with `--client`. `System` delegates its queries about clients to them."""
 
     def find_operations(self) -> frozenset[str] | None:
@@ -676,11 +678,11 @@ class GivenClients(Clients):
         return ""
 
 
-async def _find_silent_nodes(nodes: Sequence[Node]) -> str:
+async def _find_unreachable_nodes(nodes: Sequence[Node]) -> str:
     """Describe which nodes do not listen on their client port; "" if all do."""
-    answers = await asyncio.gather(*(is_listening(node.host, node.ports["client"]) for node in nodes))
+    listening = await asyncio.gather(*(is_listening(node.host, node.ports["client"]) for node in nodes))
     reasons = []
-    for node, listens in zip(nodes, answers, strict=True):
+    for node, listens in zip(nodes, listening, strict=True):
         if not listens:
             reasons.append(f"{node.name}: nothing listens at {node.host}:{node.ports['client']}")
     return "; ".join(reasons)

@@ -1,6 +1,6 @@
 """The rolling upgrades that a product supports.
 
->>> Upgrades(reach="next-minor").find_objection("3.4.23", "3.6.17")
+>>> Upgrades(reach="next-minor").explain_unsupported("3.4.23", "3.6.17")
 'upstream supports only one minor version at a time'
 """
 
@@ -39,7 +39,7 @@ class Upgrades:
     lacks: str = ""
     version_command: Sequence[str] = ()
 
-    def find_objection(self, old_version: str, new_version: str) -> str:
+    def explain_unsupported(self, old_version: str, new_version: str) -> str:
         """Return a clause on why this upgrade is not supported; "" if it is, or if a version is not numeric."""
         old = parse_version(old_version)
         new = parse_version(new_version)

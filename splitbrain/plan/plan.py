@@ -131,7 +131,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         custom_faults: Fault types that the user's commands inject, by name. If unset, it does not affect the digest.
         operations: An explicit list of client operations, including final reads, instead of the workload's.
         stop_on_violation: Whether the main phase ends when a checker finds a violation in the history so far.
-        watch_files: Whether to count the servers' file calls by phase, even without crash points.
+        watch_files: Whether to count the servers' file system calls by phase, even without crash points.
         thresholds: The required availability.
         world: On `sim`, the simulation settings that differ from the defaults (docs/reference/environments.md).
         services: The service of each node, if they have roles. `resolve` gets them from the environment.
@@ -176,9 +176,9 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
 
     @property
     def traces_files(self) -> bool:
-        """Whether the file calls of the servers are traced: to count them, or for a crash point."""
+        """Whether the servers' file system calls are traced: to count them, or for a crash point."""
         triggers = [fault.after for fault in self.faults or () if fault.after is not None]
-        return self.watch_files or any(trigger.is_file_call for trigger in triggers)
+        return self.watch_files or any(trigger.is_file_syscall for trigger in triggers)
 
     @property
     def upgrade_options(self) -> tuple[str, ...]:
@@ -207,14 +207,14 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
 
     @property
     def has_roles(self) -> bool:
-        """Whether clients call only some nodes. The nodes are then not replicas, and have no majority."""
-        return len(self.called_nodes()) < self.nodes
+        """Whether only some nodes are client-facing. The nodes are then not replicas, and have no majority."""
+        return len(self.client_facing_nodes()) < self.nodes
 
-    def called_nodes(self) -> tuple[str, ...]:
+    def client_facing_nodes(self) -> tuple[str, ...]:
         """Return the nodes to which clients send operations. They come first among the nodes."""
         return tuple(node for node, service in self.find_services().items() if service.is_called) or self.node_names()
 
-    def hit_nodes(self) -> tuple[str, ...]:
+    def fault_targets(self) -> tuple[str, ...]:
         """Return the nodes that faults apply to, unless a target names others."""
         return tuple(node for node, service in self.find_services().items() if service.is_hit) or self.node_names()
 

@@ -21,10 +21,10 @@ A trigger can wait for these events:
 - a message that a node is about to send ("send") or has sent ("sent")
 - "acknowledged": a client has learned that its operation succeeded
 
-At a disk or message event, a kill, a power loss or a partition with explicit cuts takes effect immediately. A kill at
+At a disk or message event, a kill, a power loss or a partition with explicit `cuts` takes effect immediately. A kill at
 "sync" falls between an append and its fsync; a partition at "send" drops that very message.
 
-A fault at one of FILE_CALLS is a crash point. These work on real servers, too:
+A fault at one of FILE_SYSCALLS is a crash point. These work on real servers, too:
 
     after = {event = "rename", file = "snapshot-#", when = "after"}
     after = {event = "create", phase = "start"}   # only while a server restarts; another fault must cause that
@@ -62,14 +62,14 @@ import msgspec
 ACKNOWLEDGED: Final = "acknowledged"
 DISK_EVENTS: Final = ("append", "sync", "write", "rename", "remove", "truncate")
 CREATE: Final = "create"
-FILE_CALLS: Final = {
+FILE_SYSCALLS: Final = {
     CREATE: "created",
     "rename": "renamed",
     "sync": "synced",
     "truncate": "truncated",
     "remove": "deleted",
 }
-"""The disk events that can be seen on real servers, each with its participle. The simulation lacks CREATE."""
+"""The disk events that can be seen on real servers, each with its participle. The simulation has no CREATE."""
 NUMBERS: Final = "|".join(
     (
         r"(?<![^\W_])(?=[^\W_]*[a-z\d])(?=[^\W_]+[A-Z])[^\W_]{7,}",  # a random word: a capital follows its first letter
@@ -78,7 +78,7 @@ NUMBERS: Final = "|".join(
         r"\d+",
     )
 )
-"""What varies in the name of a file."""
+"""Matches the variable parts of a file name."""
 START: Final = "start"
 SERVING: Final = "serving"
 CATCH_UP: Final = "catch-up"
@@ -88,7 +88,7 @@ SEND: Final = "send"
 SENT: Final = "sent"
 EFFECTS: Final = (*DISK_EVENTS, SEND, SENT)
 """The disk and message events, at which a fault can take effect immediately."""
-THERE: Final = "there"
+SAME_NODE: Final = "there"
 """As a fault's target: the node at which its trigger happened; in a scenario, the previous fault's target."""
 Cue = Literal["started", "healed", "replaced", "lagged"]
 Until = Literal["", "elected", "served", "last", "lagged"]
@@ -168,9 +168,9 @@ class Trigger(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fi
         _intern_defaults(self)
 
     @property
-    def is_file_call(self) -> bool:
+    def is_file_syscall(self) -> bool:
         """Whether its fault is a crash point."""
-        return self.event in FILE_CALLS
+        return self.event in FILE_SYSCALLS
 
     @property
     def glob(self) -> str:
@@ -202,20 +202,20 @@ class Trigger(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fi
         """
         phase = f" {describe_phase(self.phase)}" if self.phase else ""
         if self.delay_s:
-            moment = f"{self.delay_s:g} s after"
-        elif self.is_file_call:
-            moment = f"just {self.when}"
+            timing = f"{self.delay_s:g} s after"
+        elif self.is_file_syscall:
+            timing = f"just {self.when}"
         else:
-            moment = "at"
-        if not self.is_file_call:
-            return f'{moment} the event "{self.event}"{phase}'
+            timing = "at"
+        if not self.is_file_syscall:
+            return f'{timing} the event "{self.event}"{phase}'
         special_names = {"": "a file of a new name" if self.only_new else "a file", ".": "the data directory"}
         file = special_names.get(self.file, f"`{self.file}`")
-        return f"{moment} {file} is {FILE_CALLS[self.event]}{phase}"
+        return f"{timing} {file} is {FILE_SYSCALLS[self.event]}{phase}"
 
 
 class FileOperation(msgspec.Struct, frozen=True):
-    """How often the servers of a run made one of FILE_CALLS on a file. The other fields are as in `Trigger`."""
+    """How often the servers of a run made one of FILE_SYSCALLS on a file. The other fields are as in `Trigger`."""
 
     event: str
     file: str
@@ -232,11 +232,11 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
             scenario's first fault from when the cluster serves again.
         after: A trigger to wait for. It counts events from `at_s` on.
         duration_s: Seconds from when it took effect until it is healed; None to keep it until the final heal.
-        target: As in a plan, or `THERE`.
+        target: As in a plan, or `SAME_NODE`.
         partition: The shape, as in a plan.
-        cuts: The one-way cuts of a partition, reset or port fault, instead of target and shape. Each end is a node, or
-            a role that is resolved when the fault fires ("leader", "follower-2"). If faults may overlap, these three
-            types can be active concurrently on different links.
+        cuts: The blocked one-way links of a partition, reset or port fault, instead of target and shape. Each end is a
+            node, or a role that is resolved when the fault fires ("leader", "follower-2"). If faults may overlap, these
+            three types can be active concurrently on different links.
         offset_ms: How far a clock jumps; None for a random offset.
         draw: The seed of the fault's remaining random choices.
         scenario: The scenario that it belongs to; "" for none.

@@ -139,8 +139,8 @@ def parse_memory(text: str) -> dict[str, Draws]:
         name, _, draw = part.rpartition("@")
         if name:
             draws = memory.setdefault(name, {})
-        moment, _, number = draw.partition("=")
-        at_ns, _, turn = moment.partition(".")
+        timestamp, _, number = draw.partition("=")
+        at_ns, _, turn = timestamp.partition(".")
         try:
             draws[int(at_ns), int(turn)] = int(number, 16)
         except ValueError:
@@ -159,11 +159,11 @@ def undo_skips(skips: Sequence[Skip], now_ns: Callable[[], int]) -> Callable[[],
     if not skips:
         return now_ns
 
-    def moment_ns() -> int:
+    def time_ns() -> int:
         at_ns = now_ns()
         return at_ns + sum(skipped_ns for after_ns, skipped_ns in skips if after_ns <= at_ns)
 
-    return moment_ns
+    return time_ns
 
 
 def with_skip(skips: Sequence[Skip], at_ns: int, skipped_ns: int) -> list[Skip]:

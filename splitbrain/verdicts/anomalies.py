@@ -45,7 +45,7 @@ def list_anomalies(result: Result) -> list[NumberedAnomaly]:
 def number_anomalies(verdicts: Iterable[Verdict]) -> list[NumberedAnomaly]:
     """Return every stored anomaly: the worst of each checker, then the second of each, so that none hides another.
 
-    A composed verdict without anomalies of its own contributes its parts' anomalies.
+    A composed verdict with no direct anomalies contributes its parts' anomalies.
     """
     by_checker = [_list_stored(verdict) for verdict in sort_worst_first(verdicts)]
     numbered: list[NumberedAnomaly] = []
@@ -114,7 +114,7 @@ def count_findings(verdicts: Sequence[Verdict], selects: Callable[[Anomaly], boo
     findings = []
     for by_checker in by_kind_and_checker.values():
         candidates = [_count_kind(verdicts, by_name[checker], anomalies) for checker, anomalies in by_checker.items()]
-        # If several checkers found this kind, take the one that found most. In a tie, avoid one that stops at the first
+        # If several checkers found this type, take the one that found most. In a tie, avoid one that stops at the first
         # anomaly of each key.
         findings.append(max(candidates, key=lambda finding: (finding.count, not by_name[finding.checker].per_key)))
     return sorted(findings, key=lambda finding: -finding.kind.severity)
@@ -137,7 +137,7 @@ def count_symptoms(verdicts: Iterable[Verdict], findings: Sequence[Finding]) -> 
     """Describe each symptom as a finding, not yet classified as bug or expected.
 
     Args:
-        findings: Those of the verdicts. A symptom breaks the same guarantees as the anomalies that it stands for.
+        findings: Those of the verdicts. A symptom violates the same guarantees as the anomalies that it stands for.
     """
     findings_by_name = {finding.kind.name: finding for finding in findings}
     counted = []
@@ -161,7 +161,7 @@ def count_symptoms(verdicts: Iterable[Verdict], findings: Sequence[Finding]) -> 
 def merge_symptoms(result: Result) -> list[Finding]:
     """Return the findings for reports. A symptom replaces the anomaly that it stands for, or comes before it.
 
-    If a symptom explains 3 of 5 anomalies of a kind, it comes first, and the other 2 stay under their own name.
+    If a symptom explains 3 of 5 anomalies of a type, it comes first, and the other 2 stay under their own name.
     """
     remaining = {finding.kind.name: finding for finding in result.findings or count_findings(result.verdicts)}
     leading: list[Finding] = []
@@ -195,11 +195,11 @@ def rank_by_guarantee(finding: Finding) -> int:
 
 
 def _count_kind(verdicts: Sequence[Verdict], verdict: Verdict, anomalies: Sequence[Anomaly]) -> Finding:
-    """Count some or all of the anomalies of one kind that one of the verdicts holds."""
+    """Count some or all of the anomalies of one type that one of the verdicts holds."""
     guarantee = anomalies[0].guarantee
     kind = find_kind(anomalies[0].name, guarantee, [verdict, *verdicts])
 
-    # Prefer the checker's own count. Its total of all anomalies will do only if they are all of this kind.
+    # Prefer the checker's own count. Its total of all anomalies will do only if they are all of this type.
     is_only_kind = len(anomalies) == len(verdict.anomalies)
     if len(anomalies) < sum(anomaly.name == kind.name for anomaly in verdict.anomalies):
         count = len(anomalies)

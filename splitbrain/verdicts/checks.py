@@ -1,4 +1,4 @@
-"""What a verifier returns for a verdict. The verifiers and the code that runs them share only this."""
+"""The return type of verifiers. The verifiers and the code that runs them share only this."""
 
 from collections.abc import Callable, Sequence
 from typing import TypeAlias

@@ -1,4 +1,4 @@
-"""What a fault type does, for checkers and reports, which never depend on a fault's name.
+"""The properties of a fault type, for checkers and reports, which never depend on a fault's name.
 
 A `FaultKind` declares these facts. A run writes those of its fault types to `faults.json`, so that it can be checked
 and shown where its plugins are missing:
@@ -65,7 +65,7 @@ USUAL_VERBS: Final[Mapping[Effect, Verbs]] = {
 
 
 class FaultFacts(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What a fault type does.
+    """The properties of a fault type.
 
     Attributes:
         summary: A description in a few words.
@@ -115,7 +115,7 @@ class FaultFacts(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def interrupts(self) -> bool:
-        """Whether servers stop running, if only for a moment."""
+        """Whether servers stop running, if only briefly."""
         return self.crashes or self.silences
 
     def acts_like(self, other: FaultFacts) -> bool:
@@ -150,7 +150,7 @@ NO_KINDS: Final[Mapping[str, FaultFacts]] = MappingProxyType({})
 
 
 def find_facts(kind: str, stored: Mapping[str, FaultFacts] = NO_KINDS) -> FaultFacts:
-    """Return the facts of a kind: those in `stored`, else those in the registry, else UNKNOWN."""
+    """Return the facts of a fault type: those in `stored`, else those in the registry, else UNKNOWN."""
     if kind in stored:
         return stored[kind]
     kind = FAULT_ALIASES.get(kind, kind)
@@ -163,7 +163,7 @@ def find_facts(kind: str, stored: Mapping[str, FaultFacts] = NO_KINDS) -> FaultF
 
 
 def name_fault(kind: str, stored: Mapping[str, FaultFacts] = NO_KINDS) -> str:
-    """Return the noun for one fault of a kind. Its plural is regular.
+    """Return the noun for one fault of a type. Its plural is regular.
 
     >>> [name_fault(kind) for kind in ("kill", "clock-skew", "latency")]
     ['kill', 'clock skew', 'latency fault']
@@ -191,7 +191,7 @@ def require_facts(directory: Path, kinds: Iterable[str]) -> None:
     """Reject a run whose fault facts are missing: anomalies that they exempt would be false positives.
 
     Raises:
-        UsageError: Neither the run directory nor the registry has the facts of one of these kinds.
+        UsageError: Neither the run directory nor the registry has the facts of one of these fault types.
     """
     stored = read_facts(directory)
     for kind in kinds:

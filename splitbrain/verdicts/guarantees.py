@@ -145,7 +145,7 @@ def describe_unknown(name: str) -> str:
     return f"there is no isolation level {name!r}; choose one of {', '.join(_CHECKED)}"
 
 
-def list_broken_levels(strength: int, order: int) -> list[Level]:
+def list_violated_levels(strength: int, order: int) -> list[Level]:
     """List the levels that an anomaly violates, given the weakest strength and order that rule it out."""
     return [level for level in LEVELS if level.strength >= strength and level.order >= order]
 
@@ -160,13 +160,13 @@ def select_weakest(levels: Iterable[Level]) -> list[Level]:
     return weakest_levels
 
 
-def name_isolation_level(broken: Sequence[str]) -> str:
+def name_isolation_level(violated: Sequence[str]) -> str:
     """Name the isolation level among the guarantees that a transactional anomaly violates; else TRANSACTIONS."""
-    if not OF_SNAPSHOTS.isdisjoint(broken):
+    if not OF_SNAPSHOTS.isdisjoint(violated):
         return "snapshot-isolation"
-    if broken[0] == "causal":
+    if violated[0] == "causal":
         return "strong-session-causal"  # a synonym that cannot be taken for the guarantee of single objects
-    return broken[0] if level_of(broken[0]) else TRANSACTIONS
+    return violated[0] if level_of(violated[0]) else TRANSACTIONS
 
 
 def _list_next_weaker(level: Level) -> tuple[str, ...]:
@@ -260,12 +260,12 @@ def _follows_from_linearizability(name: str) -> bool:
     return name in OF_LINEARIZABLE_OBJECTS or is_of_older_runs
 
 
-def is_only_presumed(guarantee: str, broken: Sequence[str]) -> bool:
-    """Whether the `broken` guarantees need `guarantee` and more, so that they may be violated although it holds.
+def is_only_presumed(guarantee: str, violated: Sequence[str]) -> bool:
+    """Whether the `violated` guarantees need `guarantee` and more, so that they may be violated although it holds.
 
     A lock needs linearizability, but also leases and tokens.
     """
-    return "fenced-lock" in broken and guarantee != "fenced-lock"
+    return "fenced-lock" in violated and guarantee != "fenced-lock"
 
 
 def find_tested(checked: Iterable[str], level: Level) -> tuple[set[str], set[str]]:

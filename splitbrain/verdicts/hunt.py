@@ -28,10 +28,10 @@ class HuntFinding(msgspec.Struct, frozen=True, kw_only=True):
     """One anomaly type with one signature, from the first run that showed it. A run can have several.
 
     Attributes:
-        anomaly, signature, guarantee, sentence: As in `Anomaly`. A hunt may add a signature of its own.
+        anomaly, signature, guarantee, sentence: As in `Anomaly`. A hunt may add another signature.
         headline: The name of the type in reports.
         counterexample_headline: The headline of that run's counterexample.
-        guaranteed: True if it breaks a declared guarantee; None if the system declares none.
+        guaranteed: True if it violates a declared guarantee; None if the system declares none.
         run_number: The number of that run, from 1.
         found_s: Seconds from the beginning of the hunt until that run was checked.
         means: The faults that took effect in that run, and its unusual values, in words.
@@ -39,7 +39,7 @@ class HuntFinding(msgspec.Struct, frozen=True, kw_only=True):
         run: The directory of that run.
         plan: A plan for `splitbrain run`: the shrunk one, if there is one.
         reduced: The directory of the shrunk run; "" without one.
-        tried: What the reruns showed, as sentences.
+        tried: The results of the reruns, as sentences.
     """
 
     anomaly: str
@@ -154,8 +154,8 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
             again after its faults counts as "not recovered".
         operations, faults: Client operations, and faults that took effect, in all runs.
         first_finding_s: The `found_s` of the first finding; None without one.
-        learned: What the hunt found out about the system, as sentences.
-        columns, rows: The grid of what was tried.
+        learned: The hunt's measurements of the system, as sentences.
+        columns, rows: The coverage grid.
         values: Everything but faults that runs could sample, including the columns.
         faults_noun: What the rows of faults are: "fault scenarios" or "fault types"; "" if there is no list to try.
         blind_spots: The classes of bugs that it could not detect, and how to change that, as sentences.

@@ -19,7 +19,7 @@ class FaultEvidence(msgspec.Struct, frozen=True):
 
     Attributes:
         fault: Its id, such as "partition-3".
-        kind: Its kind, such as "partition" or "kill".
+        kind: Its type, such as "partition" or "kill".
         nodes: The nodes that it affected.
         detail: A human-readable description, such as the shape of a partition.
         start_ns: When it was injected, from the start of the run.
@@ -35,11 +35,11 @@ class FaultEvidence(msgspec.Struct, frozen=True):
         dip: The fraction by which successes per second dropped during the fault, compared with before.
         sides: The groups of nodes that a complete partition separates; empty for any other fault or shape.
         program: The only program of its nodes that it affected; empty if it affected whole nodes.
-        crash_point: The file call that it waited for, as in "just after `dump` is renamed"; else empty.
+        crash_point: The file system call that it waited for, as in "just after `dump` is renamed"; else empty.
         file_damage: Each node and what a power loss rolled back or tore there, as in ["n1", "log is torn"].
         killed_to_heal: The nodes whose servers had to be killed to heal it.
         offset_ms: The largest clock offset that was measured on its nodes, without a sign; 0 if none was.
-        facts: What its kind does.
+        facts: The properties of its fault type.
     """
 
     fault: str
@@ -142,7 +142,7 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     """All anomalies of one type in a run, and whether they are a bug.
 
     Attributes:
-        kind: What they have in common.
+        kind: The anomaly type.
         count: How many there are. If some of them count, the exempted ones are left out.
         at_least: Whether there may be more.
         out_of: The total, as in "3 of 100 writes are gone"; 0 if there is none.

@@ -15,7 +15,7 @@ from typing import Final, Literal, NamedTuple
 
 from splitbrain.base.words import format_count, format_number
 from splitbrain.verdicts.guarantees import ISOLATION, OBJECTS, TRANSACTIONS, Lattice
-from splitbrain.verdicts.verdict import Verdict, answers_by_guarantee, flatten_verdicts
+from splitbrain.verdicts.verdict import Verdict, flatten_verdicts, results_by_guarantee
 
 State = Literal["held", "broken", "unknown"]
 IMPLIED: Final = "broken below"
@@ -35,7 +35,7 @@ _HELD: Final = LevelState("held", "held")
 
 def choose_lattice(verdicts: Sequence[Verdict]) -> Lattice:
     """Return the lattice that these verdicts belong to: ISOLATION, OBJECTS, or {} for others, such as a queue's."""
-    guarantees = set(answers_by_guarantee(verdicts))
+    guarantees = set(results_by_guarantee(verdicts))
     only_of_transactions = {TRANSACTIONS, *ISOLATION} - {"causal"}  # objects can be causal too
     if guarantees & only_of_transactions:
         return ISOLATION
@@ -52,17 +52,17 @@ def find_level_states(verdicts: Sequence[Verdict]) -> dict[str, LevelState]:
         states.update(_list_isolation_states(verdicts))
     else:
         states.update(_list_object_states(verdicts))
-    broken_by_shared_order = _find_broken_by_shared_order(verdicts) if levels is OBJECTS else set()
-    if broken_by_shared_order and states["linearizability"].state == "unknown":
+    violated_by_shared_order = _find_violated_by_shared_order(verdicts) if levels is OBJECTS else set()
+    if violated_by_shared_order and states["linearizability"].state == "unknown":
         states["linearizability"] = LevelState("broken", IMPLIED)
 
-    # Go from weak to strong: a level is broken if one that it implies is.
+    # Go from weak to strong: a level is violated if one that it implies is.
     for level in reversed(list(levels)):
-        broken_below = {weaker for weaker in levels[level] if states[weaker].state == "broken"}
-        if states[level].state != "broken" and broken_below - broken_by_shared_order:
+        violated_below = {weaker for weaker in levels[level] if states[weaker].state == "broken"}
+        if states[level].state != "broken" and violated_below - violated_by_shared_order:
             states[level] = LevelState("broken", IMPLIED)
         elif states[level].state == "held":
-            states |= dict.fromkeys(broken_below, LevelState("broken", "by a stricter order"))
+            states |= dict.fromkeys(violated_below, LevelState("broken", "by a stricter order"))
 
     # Go from strong to weak: a level held if one that implies it did.
     for level in levels:
@@ -73,12 +73,12 @@ def find_level_states(verdicts: Sequence[Verdict]) -> dict[str, LevelState]:
     return {level: states[level] for level in levels}
 
 
-def find_weakest_broken(verdicts: Sequence[Verdict]) -> list[str]:
-    """Return the broken levels that imply no other broken one."""
-    broken = {name for name, known in find_level_states(verdicts).items() if known.state == "broken"}
-    broken.discard("durability")  # it is neither weaker nor stronger than the others
+def find_weakest_violated(verdicts: Sequence[Verdict]) -> list[str]:
+    """Return the violated levels that imply no other violated one."""
+    violated = {name for name, known in find_level_states(verdicts).items() if known.state == "broken"}
+    violated.discard("durability")  # it is neither weaker nor stronger than the others
     levels = choose_lattice(verdicts)
-    return [level for level in levels if level in broken and broken.isdisjoint(levels[level])]
+    return [level for level in levels if level in violated and violated.isdisjoint(levels[level])]
 
 
 def find_undecided(states: Mapping[str, LevelState]) -> Iterator[str]:
@@ -88,14 +88,14 @@ def find_undecided(states: Mapping[str, LevelState]) -> Iterator[str]:
             yield name
 
 
-def _find_broken_by_shared_order(verdicts: Sequence[Verdict]) -> set[str]:
+def _find_violated_by_shared_order(verdicts: Sequence[Verdict]) -> set[str]:
     """Return the session guarantees that were checked by one order of writes for all sessions, in a check that failed.
 
     The levels above constrain that order less, and may still hold. If p0 writes 1, then p1 writes 2, and p2 reads 2 and
     1, reads are not monotonic in real time, yet the history is sequentially consistent.
     """
     failed = [verdict for verdict in flatten_verdicts(verdicts) if verdict.answer == "invalid" and verdict.shared_order]
-    return set(answers_by_guarantee(failed)) - {"causal-convergent"}
+    return set(results_by_guarantee(failed)) - {"causal-convergent"}
 
 
 def _list_object_states(verdicts: Sequence[Verdict]) -> Iterator[tuple[str, LevelState]]:

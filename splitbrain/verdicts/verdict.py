@@ -18,7 +18,7 @@ Answer = Literal["valid", "unknown", "invalid"]
 _ORDER: Final[dict[Answer, int]] = {"valid": 0, "unknown": 1, "invalid": 2}
 
 Role = Literal["guarantee", "advisory", "measure", "coverage"]
-"""What a checker's result means for the outcome. "invalid" is a violation in every role.
+"""How a checker's result affects the outcome. "invalid" is a violation in every role.
 
     role        valid                        unknown
     guarantee   its guarantees held          the run is inconclusive
@@ -36,11 +36,11 @@ Cause = Literal["stale read", "lost write", "missing at the end", "corruption"]
     cause                 expected if a setting allows              example
     stale read            stale reads, or lost writes               a read misses an acknowledged write
     lost write            lost writes                               two updates contradict each other
-    missing at the end    lost writes; stale reads leave it open    the last read of a set lacks an element
-    corruption            none                                      a value that nobody wrote, a crash
+    missing at the end    lost writes; stale reads leave it open    the last read of a set misses an element
+    corruption            none                                      a value never written, a crash
 """
 Witness = Literal["lost change", "missed change", "other"]
-"""What the operations of an anomaly are: a change that is gone or was missed, and then a read without it."""
+"""The form of an anomaly's witness: a change that is gone or was missed, and then a read without it."""
 
 CHECKER_FAILURES: Final = "checker_failures"
 """The name in `Verdict.counts` that is 1 if the checker raised an error, or its process failed."""
@@ -57,10 +57,10 @@ class AnomalyKind(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True)
 
     Attributes:
         name: As in `Anomaly.name`.
-        headline: Of a run whose worst anomaly is of this kind: "Lost writes".
+        headline: Of a run whose worst anomaly is of this type: "Lost writes".
         one, many: The phrase after a count, in singular and plural: "acknowledged writes are gone".
         single: The headline if there is exactly one such anomaly; "" for the same.
-        severity: From 0 to 100. The most severe kind gives a run its headline.
+        severity: From 0 to 100. The most severe type gives a run its headline.
         counted: The name in `Verdict.counts` of the number of these anomalies; "" if there is none.
         out_of: The name in `Verdict.counts` of the total, as in "3 of 100".
         lower_bound: The name in `Verdict.counts` that is 1 if there may be more of them than were counted.
@@ -161,7 +161,7 @@ class Anomaly(msgspec.Struct, frozen=True, omit_defaults=True):
         if not self.ops:
             return NO_OPERATION
         if witness == "lost change" or self.culprit is None:
-            return self.ops[0]  # the lost change itself, not the read that lacks it
+            return self.ops[0]  # the lost change itself, not the read that misses it
         return self.culprit
 
 
@@ -203,10 +203,10 @@ class Symptom(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
             one of them. "replaces": it stands for all of them; without cases, it only renames them.
         anomaly: The name of those anomalies; "" if it adds.
         cases: Every case that was found.
-        guarantee: If it adds, the guarantee that it breaks.
+        guarantee: If it adds, the guarantee that it violates.
         out_of: The total, as in "8 of 29 appended values are gone"; 0 if there is none.
         yields_to: The name of an anomaly that is more informative than this symptom, and so comes before it.
-        shows_missing_value: Whether the culprit lacks the value that `earlier` wrote.
+        shows_missing_value: Whether the culprit misses the value that `earlier` wrote.
         summary: One case in words.
         ending: The end of the sentence about the culprit; "" for its plain result.
         context_ending: The same for the operation `context`.
@@ -236,7 +236,7 @@ class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
         summary: One human-readable sentence.
         anomalies: Examples, worst first, at most 100; `counts["anomalies"]` has the true number.
         unlisted: The other anomalies, by name. Each is the index of the invocation that shows it, or -1 if none does.
-        counts: Named whole numbers (ops checked, keys decided, ...).
+        counts: Named integers (ops checked, keys decided, ...).
         measures: Named real numbers, units in the name (`unavailable_s_max`).
         reason: For "unknown": why, and how much was decided.
         caveat: For "valid": a doubt that belongs in the headline of a run, as a clause that can follow "but".
@@ -284,7 +284,7 @@ class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
     unlisted: dict[str, tuple[int, ...]] = msgspec.field(default_factory=dict)
 
 
-def pick_worst_answer(answers: Iterable[Answer]) -> Answer:
+def pick_worst_result(answers: Iterable[Answer]) -> Answer:
     """Return the worst result, or "valid" if there are none."""
     return max(answers, key=_ORDER.__getitem__, default="valid")
 
@@ -296,16 +296,16 @@ def flatten_verdicts(verdicts: Iterable[Verdict]) -> Iterator[Verdict]:
         yield from flatten_verdicts(verdict.parts)
 
 
-def answers_by_guarantee(verdicts: Iterable[Verdict]) -> dict[str, Answer]:
+def results_by_guarantee(verdicts: Iterable[Verdict]) -> dict[str, Answer]:
     """Collect the result for each guarantee. Where several checkers checked one, the worst result counts."""
     answers: dict[str, Answer] = {}
     for verdict in flatten_verdicts(verdicts):
         for guarantee, answer in verdict.guarantees.items():
-            answers[guarantee] = pick_worst_answer([answer, answers.get(guarantee, "valid")])
+            answers[guarantee] = pick_worst_result([answer, answers.get(guarantee, "valid")])
     return answers
 
 
-def withdraw_answer(verdict: Verdict, reason: str) -> Verdict:
+def withdraw_result(verdict: Verdict, reason: str) -> Verdict:
     """Withdraw the result of a verdict, for all of its guarantees."""
     guarantees: dict[str, Answer] = dict.fromkeys(verdict.guarantees, "unknown")
     return msgspec.structs.replace(verdict, answer="unknown", reason=reason, guarantees=guarantees, unlisted={})

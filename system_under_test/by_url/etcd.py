@@ -50,17 +50,17 @@ def rename_keys(message: Any, rename: Callable[[bytes], bytes]) -> Any:
 class PrefixedEtcdStore(EtcdStore):
     """A connection that logs in, and sees only the keys of the run."""
 
-    def __init__(self, clients: EtcdByUrl, node: sb.Node, serializable: bool, deadline_s: float) -> None:
+    def __init__(self, clients: EtcdByUrl, node: sb.Node, serializable: bool, timeout_s: float) -> None:
         self._prefix = f"/{clients.url.path}/" if clients.url.path else ""
         self._prefix += f"{node.members.name}/"
         self._headers: dict[str, str] = {}
-        super().__init__(node, serializable=serializable, deadline_s=deadline_s)
+        super().__init__(node, serializable=serializable, timeout_s=timeout_s)
         url = clients.url
         if url.user:
             token = send_request(self.http, "auth/authenticate", name=url.user, password=url.password)["token"]
             self._headers["Authorization"] = token
             self.http.close()
-            self.http = self.open_http(node, deadline_s)
+            self.http = self.open_http(node, timeout_s)
 
     def open_http(self, node: sb.Node, timeout_s: float) -> HTTPConnectionPool:
         return sb.open_http(node, timeout_s=timeout_s, headers=self._headers, tls=node.members.login.get("tls"))
@@ -82,7 +82,7 @@ class EtcdByUrl(UrlClients, WatchableEtcd):
     }
     options = (READ,)
     operations = WatchableEtcd.operations - {"compact"}
-    tells_roles = True
+    reports_roles = True
 
     def find_tls_mode(self) -> TlsMode:
         return TlsMode.VERIFY_NAME if self.url.parameters else TlsMode.OFF
@@ -105,9 +105,9 @@ class EtcdByUrl(UrlClients, WatchableEtcd):
         with sb.open_http(node, timeout_s=STATUS_S, tls=node.members.login.get("tls")) as http:
             return read_status(http)
 
-    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> PrefixedEtcdStore:
-        return PrefixedEtcdStore(self, node, serializable=options["read"] == "serializable", deadline_s=deadline_s)
+    def connect(self, node: sb.Node, options: Mapping[str, Any], timeout_s: float) -> PrefixedEtcdStore:
+        return PrefixedEtcdStore(self, node, serializable=options["read"] == "serializable", timeout_s=timeout_s)
 
     def remove(self, cluster: sb.Members) -> None:
-        with closing(PrefixedEtcdStore(self, cluster.nodes[0], serializable=False, deadline_s=CALL_S)) as store:
+        with closing(PrefixedEtcdStore(self, cluster.nodes[0], serializable=False, timeout_s=CALL_S)) as store:
             store.send_request("kv/deleterange", **encode_range("", "\U0010ffff"))

@@ -34,7 +34,7 @@ MIN_INSYNC_REPLICAS = "min_insync_replicas"
 def _default_to_majority(option: sb.Option) -> sb.Option:
     if option.name != MIN_INSYNC_REPLICAS:
         return option
-    return replace(option, default=0, least=0, help=f"{option.help}; 0: a majority")
+    return replace(option, default=0, minimum=0, help=f"{option.help}; 0: a majority")
 
 
 def _list_brokers(cluster: sb.Members) -> list[int]:

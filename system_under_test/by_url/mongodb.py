@@ -52,7 +52,7 @@ class MongodbByUrl(UrlClients, Mongodb):
         "tlsdisableocspendpointcheck": TlsParameter(choices={"true": ENCRYPTED, "false": VERIFIED}),
     }
     options = (WRITE_CONCERN, READ_CONCERN, CAUSAL_SESSIONS, replace(READ_OPTION, default="primary"))
-    tells_roles = True
+    reports_roles = True
     _is_standalone = False
 
     def __init__(self, url: ClientUrl, options: Mapping[str, Setting]) -> None:
@@ -100,10 +100,10 @@ class MongodbByUrl(UrlClients, Mongodb):
             hello = self._client_pools.get(node).admin.command("hello")
         return sb.Status(is_leader=hello["isWritablePrimary"])
 
-    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> MongodbStore:
+    def connect(self, node: sb.Node, options: Mapping[str, Any], timeout_s: float) -> MongodbStore:
         if self._is_standalone:  # it rejects the stronger read concerns, and does not need them
             options = {**options, "read_concern": "local", "causal_sessions": "off"}
-        store = super().connect(node, options, deadline_s)
+        store = super().connect(node, options, timeout_s)
         store.database = self.url.path or DATABASE
         store.collection = node.members.name
         return store

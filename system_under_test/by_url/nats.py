@@ -18,8 +18,8 @@ REPLICAS = sb.Option(
     name="replicas",
     default=0,
     help="how many servers store the bucket; 0: one for each node",
-    least=0,
-    most=REPLICAS_MAX,
+    minimum=0,
+    maximum=REPLICAS_MAX,
 )
 
 

@@ -37,17 +37,17 @@ WAIT_REPLICAS = sb.Option(
     name="wait_replicas",
     default=0,
     help="how many replicas must acknowledge a write (WAIT)",
-    least=0,
+    minimum=0,
 )
 
 
 class PrefixedRedisStore(RedisStore):
     """Uses only the run's keys, and finds the primary without a Sentinel."""
 
-    def __init__(self, clients: RedisByUrl, node: sb.Node, replicas: int, deadline_s: float) -> None:
-        super().__init__(node, replicas=replicas, deadline_s=deadline_s)
+    def __init__(self, clients: RedisByUrl, node: sb.Node, replicas: int, timeout_s: float) -> None:
+        super().__init__(node, replicas=replicas, timeout_s=timeout_s)
         self.clients = clients
-        self.server = node  # the one to ask first
+        self.server = node  # the one to try first
 
     def name_key(self, key: str) -> str:
         self.clients.used_keys.add(key)
@@ -84,12 +84,12 @@ def _is_primary(connection: Any) -> bool:
 class ShardedStore(PrefixedRedisStore):
     """Follows the redirections of cluster mode, and remembers which server owns a key."""
 
-    def __init__(self, clients: RedisByUrl, node: sb.Node, replicas: int, deadline_s: float) -> None:
-        super().__init__(clients, node, replicas=replicas, deadline_s=deadline_s)
+    def __init__(self, clients: RedisByUrl, node: sb.Node, replicas: int, timeout_s: float) -> None:
+        super().__init__(clients, node, replicas=replicas, timeout_s=timeout_s)
         self.owners: dict[str, sb.Node] = {}
 
     def send(self, key: str, command: Callable[[Any], Any]) -> tuple[Any, Any]:
-        node = self.owners.pop(key, self.node)  # after an error, the client asks its own node again
+        node = self.owners.pop(key, self.node)  # after an error, the client tries its own node again
         is_asking = False
         for _ in range(REDIRECTIONS_MAX):
             connection = self._reach(node, is_asking=is_asking)
@@ -153,7 +153,7 @@ class RedisByUrl(UrlClients, sb.KeyValue):
     operations = Redis.operations
     has_versions = False
     only_leader_answers = True
-    tells_roles = True
+    reports_roles = True
 
     def __init__(self, url: ClientUrl, options: Mapping[str, Setting]) -> None:
         super().__init__(url, options)
@@ -199,9 +199,9 @@ class RedisByUrl(UrlClients, sb.KeyValue):
         name = self.announced.get(f"{host}:{port}", "") if primary is None else primary.name
         return sb.Status(is_leader=False, follows=name)
 
-    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> PrefixedRedisStore:
+    def connect(self, node: sb.Node, options: Mapping[str, Any], timeout_s: float) -> PrefixedRedisStore:
         store = ShardedStore if self.announced else PrefixedRedisStore
-        return store(self, node, replicas=options[WAIT_REPLICAS.name], deadline_s=deadline_s)
+        return store(self, node, replicas=options[WAIT_REPLICAS.name], timeout_s=timeout_s)
 
     def remove(self, cluster: sb.Members) -> None:
         """Several nodes may be primaries, even without cluster mode."""

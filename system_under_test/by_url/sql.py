@@ -1,4 +1,4 @@
-"""What `postgresql://` and `mysql://` have in common: a separate table for each run, and safe defaults."""
+"""Shared by `postgresql://` and `mysql://`: a separate table for each run, and safe defaults."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from splitbrain.interfaces.system import STATUS_S
 TABLE_NAME = re.compile(r"\bsplitbrain\b")
 
 
-class OwnTable:
+class PerRunTable:
     """A connection on which the statements of the `Sql` family use another table."""
 
     def __init__(self, connection: Any, table: str) -> None:
@@ -41,17 +41,17 @@ class SqlByUrl(UrlClients, sb.Sql):
     """
 
     options = (replace(READ_OPTION, default="primary"), replace(ISOLATION_OPTION, default="serializable"))
-    tells_roles = True
+    reports_roles = True
     levels: Mapping[str, str]
     is_primary: str
 
     def status(self, node: sb.Node) -> sb.Status:
         with closing(self.open(node, {}, STATUS_S, writable=False)) as connection:
-            [leads] = connection.execute(self.is_primary).fetchone()
-        return sb.Status(is_leader=bool(leads))
+            [is_primary] = connection.execute(self.is_primary).fetchone()
+        return sb.Status(is_leader=bool(is_primary))
 
-    def open(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float, writable: bool) -> Any:
-        return OwnTable(super().open(node, options, deadline_s, writable), node.members.name)
+    def open(self, node: sb.Node, options: Mapping[str, Any], timeout_s: float, writable: bool) -> Any:
+        return PerRunTable(super().open(node, options, timeout_s, writable), node.members.name)
 
     def remove(self, cluster: sb.Members) -> None:
         with closing(self.open(cluster.nodes[0], {}, CALL_S, writable=True)) as connection:

@@ -18,7 +18,7 @@ class ZooKeeperByUrl(UrlClients, ZooKeeper):
     """A ZooKeeper ensemble."""
 
     options = (replace(READ, default="quorum"),)
-    tells_roles = True
+    reports_roles = True
 
     def build_login(self) -> Mapping[str, Any]:
         if not self.url.user:
@@ -34,8 +34,8 @@ class ZooKeeperByUrl(UrlClients, ZooKeeper):
             with closing(super().connect(node, options, CALL_S)) as store:
                 store.wait(store.session.ensure_path_async(self._find_root(cluster)))
 
-    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> ZooKeeperStore:
-        store = super().connect(node, options, deadline_s)
+    def connect(self, node: sb.Node, options: Mapping[str, Any], timeout_s: float) -> ZooKeeperStore:
+        store = super().connect(node, options, timeout_s)
         store.session.chroot = self._find_root(node.members)
         return store
 

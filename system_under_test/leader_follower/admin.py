@@ -20,7 +20,7 @@ from .connection import request_once
 
 TIMEOUT_S = 5.0
 EXIT_OK = 0
-EXIT_REFUSED = 1
+EXIT_REJECTED = 1
 EXIT_UNKNOWN = 2
 COMMANDS = ("status", "transfer", "add-node", "remove-node")
 HEADER = ("follower", "match", "lag", "lag ms", "heard ms ago", "member")
@@ -72,7 +72,7 @@ def interpret_response(command: str, response: dict[str, Any] | None) -> tuple[s
         text += f"; the leader is {response['leader']}"
     if response["status"] == "indeterminate":
         return text, EXIT_UNKNOWN
-    return text, EXIT_REFUSED
+    return text, EXIT_REJECTED
 
 
 def main() -> int:

@@ -1,7 +1,7 @@
 """Seeded bugs: each is one safeguard of the store that can be disabled by name.
 
     splitbrain run --bug no-fencing --nemesis partition --target leader
-    python benchmarks/runs/planted_bugs.py no-fencing
+    python benchmarks/runs/seeded_bugs.py no-fencing
 
 Seeded bugs test the harness itself. Each entry names a safeguard, a real system that lacked it, and a setting in which
 the bug must be detected. The benchmark checks that every bug is found, and that the correct store passes in the same
@@ -186,13 +186,13 @@ class Bug:
     Attributes:
         name: The value of `--bug`.
         safeguard: One sentence that describes what the store does wrong.
-        made_by: A real system that had this bug, and the report that describes it.
+        seen_in: A real system that had this bug, and the report that describes it.
         setting: The key of the entry in `SETTINGS` with which the bug must be found.
     """
 
     name: str
     safeguard: str
-    made_by: str
+    seen_in: str
     setting: str
 
 
@@ -200,31 +200,31 @@ _ALL_BUGS = (
     Bug(
         name="no-fencing",
         safeguard=("Followers accept entries from any leader, and a leader ignores a newer one or a lost quorum."),
-        made_by="Redis Sentinel: a demoted master kept taking writes beside the new one (Jepsen, Redis, 2013)",
+        seen_in="Redis Sentinel: a demoted master kept taking writes beside the new one (Jepsen, Redis, 2013)",
         setting="leader isolated",
     ),
     Bug(
         name="apply-before-commit",
         safeguard="A follower applies entries when it receives them, before they are committed.",
-        made_by="MongoDB: reads showed writes that were later rolled back (Jepsen, MongoDB stale reads, 2015)",
+        seen_in="MongoDB: reads showed writes that were later rolled back (Jepsen, MongoDB stale reads, 2015)",
         setting="sessions, halves of five",
     ),
     Bug(
         name="reordered-apply",
         safeguard="A follower that has several committed entries to apply applies the newest first.",
-        made_by="MySQL: parallel appliers without slave_preserve_commit_order commit in another order than the source",
+        seen_in="MySQL: parallel appliers without slave_preserve_commit_order commit in another order than the source",
         setting="sessions",
     ),
     Bug(
         name="divergent-tail-kept",
         safeguard="A follower whose log disagrees with the leader's keeps its own entries.",
-        made_by="Apache Kafka: replicas diverged after failover, truncating by high watermark only (KIP-101, 2016)",
+        seen_in="Apache Kafka: replicas diverged after failover, truncating by high watermark only (KIP-101, 2016)",
         setting="sessions, leader isolated",
     ),
     Bug(
         name="ack-on-receive",
         safeguard="A follower acknowledges entries when it receives them, before they are on its disk.",
-        made_by=(
+        seen_in=(
             "NATS JetStream: acknowledged before fsync, lost on coordinated power loss (Jepsen, NATS 2.12.1, 2025)"
         ),
         setting="power loss",
@@ -232,19 +232,19 @@ _ALL_BUGS = (
     Bug(
         name="minority-quorum",
         safeguard="A majority is half of the nodes, rounded down.",
-        made_by="akka-raft: quorum computed wrongly (Scott et al., Minimizing Faulty Executions, NSDI 2016)",
+        seen_in="akka-raft: quorum computed wrongly (Scott et al., Minimizing Faulty Executions, NSDI 2016)",
         setting="contested elections",
     ),
     Bug(
         name="no-up-to-date-check",
         safeguard="A node votes for a candidate whose log is behind its own.",
-        made_by="Apache Kafka: unclean election of a replica that was behind (Jepsen, Kafka, 2013)",
+        seen_in="Apache Kafka: unclean election of a replica that was behind (Jepsen, Kafka, 2013)",
         setting="partitions and kills",
     ),
     Bug(
         name="longest-log-wins",
         safeguard="A voter compares lengths of logs only, not the generations of their last entries.",
-        made_by=(
+        seen_in=(
             "MongoDB: protocol version 0 elected by newest timestamp, without terms (Jepsen, MongoDB 3.4.0-rc3, 2017)"
         ),
         setting="leader isolated and killed",
@@ -252,13 +252,13 @@ _ALL_BUGS = (
     Bug(
         name="votes-twice",
         safeguard="A node votes for more than one candidate in a generation.",
-        made_by="Zeebe: two leaders elected in one term (camunda issue 5356, 2020)",
+        seen_in="Zeebe: two leaders elected in one term (camunda issue 5356, 2020)",
         setting="contested elections",
     ),
     Bug(
         name="vote-not-persisted",
         safeguard="Generation and vote are not persisted, so a restarted node forgets them.",
-        made_by=(
+        seen_in=(
             "PySyncObj: term and vote were reset at every start, and logs diverged (PySyncObj pull request 202, 2026)"
         ),
         setting="contested elections",
@@ -266,7 +266,7 @@ _ALL_BUGS = (
     Bug(
         name="trial-votes-counted",
         safeguard="Late pre-vote responses count as votes in the real election.",
-        made_by="Canonical raft (dqlite): pre-vote results taken for votes (canonical/raft issue 196, 2021)",
+        seen_in="Canonical raft (dqlite): pre-vote results taken for votes (canonical/raft issue 196, 2021)",
         setting="contested elections",
     ),
     Bug(
@@ -274,7 +274,7 @@ _ALL_BUGS = (
         safeguard=(
             "A new leader appends no no-op entry, and commits an older leader's entries once a majority has them."
         ),
-        made_by="PySyncObj: entries of older terms committed by counting (PySyncObj issue 169, 2022)",
+        seen_in="PySyncObj: entries of older terms committed by counting (PySyncObj issue 169, 2022)",
         setting="leader isolated, low load",
     ),
     Bug(
@@ -282,19 +282,19 @@ _ALL_BUGS = (
         safeguard=(
             "A leader serves reads locally, without contacting a majority, and stays the leader without a quorum."
         ),
-        made_by="etcd and Consul: stale reads from a replaced leader (Jepsen, etcd and Consul, 2014)",
+        seen_in="etcd and Consul: stale reads from a replaced leader (Jepsen, etcd and Consul, 2014)",
         setting="leader isolated",
     ),
     Bug(
         name="read-before-own-entry",
         safeguard="A new leader serves reads immediately, before it has committed an entry of its own generation.",
-        made_by="Consul: stale consistent reads while a new leader replays its log (consul issue 2644, 2017)",
+        seen_in="Consul: stale consistent reads while a new leader replays its log (consul issue 2644, 2017)",
         setting="leader killed, busy",
     ),
     Bug(
         name="token-ignored",
         safeguard="A session read is served immediately, ignoring the session's token.",
-        made_by=(
+        seen_in=(
             "MongoDB: causal sessions below majority concern broke session guarantees (Jepsen, MongoDB 3.6.4, 2018)"
         ),
         setting="sessions",
@@ -305,7 +305,7 @@ _ALL_BUGS = (
             "A session read waits only until the node's log reaches its token's index, ignoring the generation"
             " and what has been applied."
         ),
-        made_by="Apache Kafka: positions compared by offset, without leader epoch (KIP-320, 2018)",
+        seen_in="Apache Kafka: positions compared by offset, without leader epoch (KIP-320, 2018)",
         setting="sessions",
     ),
     Bug(
@@ -313,7 +313,7 @@ _ALL_BUGS = (
         safeguard=(
             "A node always redirects to the first leader that it followed, and clients follow such hints indefinitely."
         ),
-        made_by=(
+        seen_in=(
             "CockroachDB: hints to a leader that had crashed, followed in an endless loop (cockroach issue 3163, 2015)"
         ),
         setting="leader isolated occasionally, one client",
@@ -321,97 +321,97 @@ _ALL_BUGS = (
     Bug(
         name="cas-outside-log",
         safeguard="The leader evaluates a compare-and-set when the request arrives, and logs a plain write.",
-        made_by="MariaDB Galera: lost updates in a healthy cluster (Jepsen, MariaDB Galera Cluster 12.1.2, 2026)",
+        seen_in="MariaDB Galera: lost updates in a healthy cluster (Jepsen, MariaDB Galera Cluster 12.1.2, 2026)",
         setting="one key, no faults",
     ),
     Bug(
         name="doubt-told-as-rejection",
         safeguard="A leader that steps down or times out reports a write as failed, although it is in the log.",
-        made_by="Redis-Raft: writes reported as failed were seen later (Jepsen, Redis-Raft 1b3fbf6, 2020)",
+        seen_in="Redis-Raft: writes reported as failed were seen later (Jepsen, Redis-Raft 1b3fbf6, 2020)",
         setting="leader in a one-way partition",
     ),
     Bug(
         name="ack-before-fsync",
         safeguard="An entry counts as durable when it is written, before it is synced.",
-        made_by="NATS JetStream: synced every two minutes, acknowledged at once (Jepsen, NATS 2.12.1, 2025)",
+        seen_in="NATS JetStream: synced every two minutes, acknowledged immediately (Jepsen, NATS 2.12.1, 2025)",
         setting="power loss",
     ),
     Bug(
         name="torn-tail-accepted",
         safeguard="A torn frame at the end of the log is not truncated, and new ones are written after it.",
-        made_by="LevelDB: logs damaged by appends that a crash had torn (Pillai et al., All File Systems, OSDI 2014)",
+        seen_in="LevelDB: logs damaged by appends that a crash had torn (Pillai et al., All File Systems, OSDI 2014)",
         setting="power loss",
     ),
     Bug(
         name="checksum-ignored",
         safeguard="A starting node does not verify the checksums of its log and its snapshot.",
-        made_by="Redis: damaged append-only files were loaded and sent to replicas (Ganesan et al., FAST 2017)",
+        seen_in="Redis: damaged append-only files were loaded and sent to replicas (Ganesan et al., FAST 2017)",
         setting="sets, corrupt reads",
     ),
     Bug(
         name="increment-outside-log",
         safeguard="The leader computes an increment when the request arrives, and logs the sum.",
-        made_by="MariaDB Galera: increments lost in a healthy cluster (Jepsen, MariaDB Galera Cluster 12.1.2, 2026)",
+        seen_in="MariaDB Galera: increments lost in a healthy cluster (Jepsen, MariaDB Galera Cluster 12.1.2, 2026)",
         setting="counters",
     ),
     Bug(
         name="duplicate-on-retry",
         safeguard="Retried requests are not deduplicated, so they are applied again.",
-        made_by="Apache Kafka: producers' retries appended twice before idempotent producers (KIP-98, 2016)",
+        seen_in="Apache Kafka: producers' retries appended twice before idempotent producers (KIP-98, 2016)",
         setting="counters retried",
     ),
     Bug(
         name="dequeue-outside-log",
         safeguard=("The leader returns the head of a queue on request, before the entry that removes it is committed."),
-        made_by="RabbitMQ: a queue's one message, used as a mutex, held by several (Jepsen, RabbitMQ, 2014)",
+        seen_in="RabbitMQ: a queue's one message, used as a mutex, held by several (Jepsen, RabbitMQ, 2014)",
         setting="queues",
     ),
     Bug(
         name="lock-released-by-other",
         safeguard="Any client can release a lock, with any token.",
-        made_by="Redis: locks deleted by clients that no longer held them (Redis documentation, distributed locks)",
+        seen_in="Redis: locks deleted by clients that no longer held them (Redis documentation, distributed locks)",
         setting="locks",
     ),
     Bug(
         name="partial-transaction",
         safeguard="The last key that a transaction wrote changes only after the next entry.",
-        made_by="MongoDB: read skew, transactions seen in part (Jepsen, MongoDB 4.2.6, 2020)",
+        seen_in="MongoDB: read skew, transactions seen in part (Jepsen, MongoDB 4.2.6, 2020)",
         setting="transactions",
     ),
     Bug(
         name="snapshot-loses-last-entry",
         safeguard="A snapshot claims to hold one entry more than it does.",
-        made_by="Redis-Raft: logs and snapshots that did not fit together (RedisLabs raft issue 49, 2021)",
+        seen_in="Redis-Raft: logs and snapshots that did not fit together (RedisLabs raft issue 49, 2021)",
         setting="snapshots",
     ),
     Bug(
         name="snapshot-wrong-generation",
         safeguard="A node that loads a snapshot gives its last entry the node's current generation.",
-        made_by="CCF: the index of a snapshot was given the term of the node that began with it (CCF issue 2648, 2021)",
+        seen_in="CCF: the index of a snapshot was given the term of the node that began with it (CCF issue 2648, 2021)",
         setting="sessions, snapshots",
     ),
     Bug(
         name="changes-overlap",
         safeguard="A membership change starts while another one is uncommitted.",
-        made_by="Redis-Raft: several changes of the configuration under way at once (redisraft pull request 20, 2020)",
+        seen_in="Redis-Raft: several concurrent configuration changes (redisraft pull request 20, 2020)",
         setting="leader isolated, members replaced",
     ),
     Bug(
         name="lease-too-long",
         safeguard="A leader trusts its lease four times as long as its followers promised.",
-        made_by="YugabyteDB: stale reads by a leader whose lease was over (yugabyte-db issue 16, 2018)",
+        seen_in="YugabyteDB: stale reads by a leader whose lease was over (yugabyte-db issue 16, 2018)",
         setting="leases",
     ),
     Bug(
         name="lease-on-wall-clock",
         safeguard="Leases are measured on wall clocks, which jump.",
-        made_by="TiKV: leader leases were not measured on a monotonic clock (tikv issue 964, 2016)",
+        seen_in="TiKV: leader leases were not measured on a monotonic clock (tikv issue 964, 2016)",
         setting="leases, clocks",
     ),
     Bug(
         name="lease-not-honoured",
         safeguard="Followers help to elect another leader although they promised the old one a lease.",
-        made_by="Consul: a replaced leader could serve stale reads in its lease (consul issue 54, 2014)",
+        seen_in="Consul: a replaced leader could serve stale reads in its lease (consul issue 54, 2014)",
         setting="leases",
     ),
 )

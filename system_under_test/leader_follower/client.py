@@ -244,7 +244,7 @@ class StoreClient:
 
     # ── reading responses ─────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _take_leader_hint(self, response: dict[str, Any] | Op, asked_node: str) -> str | None:
+    def _take_leader_hint(self, response: dict[str, Any] | Op, contacted_node: str) -> str | None:
         """If the response redirects the request, remember the hinted leader, and return it."""
         if (
             isinstance(response, Op)
@@ -258,11 +258,11 @@ class StoreClient:
             generation = 0
         is_outdated = self._fences and generation < self._generation
         self._generation = max(self._generation, generation)
-        if leader in self._cluster.nodes and leader != asked_node and not is_outdated:
+        if leader in self._cluster.nodes and leader != contacted_node and not is_outdated:
             self._leader = leader
         else:
             self._leader = None
-            self._rotate_first_node(asked_node)
+            self._rotate_first_node(contacted_node)
         return self._leader
 
     def _complete(self, op: Op, response: dict[str, Any] | Op) -> Op:

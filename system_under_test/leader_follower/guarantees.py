@@ -22,7 +22,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from splitbrain.guarantees.table import Break, GuaranteeTable
+from splitbrain.guarantees.table import AllowedViolation, GuaranteeTable
 from splitbrain.guarantees.table import Configuration as Options
 from splitbrain.plan import Setting
 
@@ -47,66 +47,68 @@ COMBINED_FAULTS: Final = (
 )
 GUARANTEE_NAMES: Final = ("linearizability", "durability", "read-your-writes", "monotonic-reads")
 
-BROKEN_BY_LOST_WRITES: Final = " ".join(GUARANTEE_NAMES)
-BROKEN_BY_STALE_READS: Final = "linearizability read-your-writes monotonic-reads"
+VIOLATED_BY_LOST_WRITES: Final = " ".join(GUARANTEE_NAMES)
+VIOLATED_BY_STALE_READS: Final = "linearizability read-your-writes monotonic-reads"
 FAILOVER_FAULTS: Final = "partition kill power pause"
 """The faults that can silence a leader, so that another is elected and two nodes act as leader."""
 ELECTIONS: Final = ("raft", "paxos")
 
 BREAKS: Final = (
     # The first break that applies is reported, so those that need no fault come first.
-    Break(guarantees=BROKEN_BY_STALE_READS, reason="a follower serves reads locally, and may lag", read=["follower"]),
-    Break(
-        guarantees=BROKEN_BY_STALE_READS,
+    AllowedViolation(
+        guarantees=VIOLATED_BY_STALE_READS, reason="a follower serves reads locally, and may lag", read=["follower"]
+    ),
+    AllowedViolation(
+        guarantees=VIOLATED_BY_STALE_READS,
         reason="a lagging node serves reads as long as its lag is within the bound",
         read=["bounded"],
     ),
-    Break(
+    AllowedViolation(
         guarantees="linearizability",
         reason="a node catches up with what this session has seen, not with what others wrote",
         read=["session"],
     ),
-    Break(
-        guarantees=BROKEN_BY_LOST_WRITES,
+    AllowedViolation(
+        guarantees=VIOLATED_BY_LOST_WRITES,
         reason="a node acknowledges a write before fsync, so a power loss can drop it",
         faults="power",
         fsync=["interval", "never"],
     ),
-    Break(
-        guarantees=BROKEN_BY_LOST_WRITES,
+    AllowedViolation(
+        guarantees=VIOLATED_BY_LOST_WRITES,
         reason="the leader acknowledges writes before replicating them",
         faults=FAILOVER_FAULTS,
         replication=["async"],
         election=ELECTIONS,
     ),
-    Break(
-        guarantees=BROKEN_BY_LOST_WRITES,
+    AllowedViolation(
+        guarantees=VIOLATED_BY_LOST_WRITES,
         reason="followers accept entries from a deposed leader, and overwrite what its successor committed",
         faults=FAILOVER_FAULTS,
         fencing=[False],
         election=ELECTIONS,
     ),
-    Break(
-        guarantees=BROKEN_BY_LOST_WRITES,
+    AllowedViolation(
+        guarantees=VIOLATED_BY_LOST_WRITES,
         reason="a paused node later accepts entries that the leader sent before it restarted",
         faults="pause+power",
         fencing=[False],
     ),
-    Break(
-        guarantees=BROKEN_BY_STALE_READS,
+    AllowedViolation(
+        guarantees=VIOLATED_BY_STALE_READS,
         reason="a deposed leader serves stale reads until it learns of its successor",
         faults=FAILOVER_FAULTS,
         read=["leader-local"],
         election=ELECTIONS,
     ),
-    Break(
-        guarantees=BROKEN_BY_STALE_READS,
+    AllowedViolation(
+        guarantees=VIOLATED_BY_STALE_READS,
         reason="a new leader serves reads before it knows the commit index",
         faults="kill power",
         read=["leader-local"],
     ),
-    Break(
-        guarantees=BROKEN_BY_STALE_READS,
+    AllowedViolation(
+        guarantees=VIOLATED_BY_STALE_READS,
         reason="another leader can be elected when wall clocks jump, while the old one still trusts its lease",
         faults="clock-skew+partition clock-skew+kill clock-skew+power clock-skew+pause",
         read=["lease"],

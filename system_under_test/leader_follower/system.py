@@ -114,7 +114,7 @@ class LeaderFollower(System):
     follows_node = True
     reads_ranges = True
     options = OPTIONS
-    varies = MappingProxyType({"snapshot_entries": (20, 0)})
+    hunt_options = MappingProxyType({"snapshot_entries": (20, 0)})
     ports = PORTS
     data = DATA_DIRECTORY
     executables = ("python3",)
@@ -151,7 +151,7 @@ class LeaderFollower(System):
     async def status(self, node: Node) -> Status:
         response = await request_once((node.host, node.ports["client"]), {"f": "status"}, STATUS_TIMEOUT_S)
         if response is None or response.get("status") != "ok":
-            return Status(is_leader=False, missing="no response")
+            return Status(is_leader=False, not_ready_reason="no response")
         status = response["value"]
         return Status(is_leader=status["role"] == "leader", term=status["generation"])
 

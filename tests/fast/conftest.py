@@ -1,7 +1,7 @@
 """A fast test stays in this process: it fails if it starts a process or binds a socket.
 
 Such tests need tools, free ports and real time, so they belong in tests/slow. The one exception is `git`, which every
-stored run asks for its commit: here it is simply not installed.
+stored run calls to get its commit: here it is simply not installed.
 
 A fast test also cannot see the machine that it runs on (support/bare_host.py).
 """
@@ -27,7 +27,7 @@ HARMLESS_MARKS = {"parametrize", "usefixtures", "filterwarnings", "hypothesis", 
 class Guard:
     """Rejects processes and sockets while a fast test runs.
 
-    It also remembers what it refused, because the code under test may catch the exception.
+    It also records what it rejected, because the code under test may catch the exception.
     """
 
     def __init__(self) -> None:
@@ -86,7 +86,7 @@ def bare_host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 
 @pytest.fixture(autouse=True)
 def needs_nothing(request: pytest.FixtureRequest) -> None:
-    """Reject the marks that ask for real time, or for something that a machine may lack."""
+    """Reject the marks that require real time, or for something that a machine may lack."""
     for mark in request.node.iter_markers():
         if mark.name not in HARMLESS_MARKS:
             pytest.fail(f"This test has the mark {mark.name}; move it to tests/slow or tests/system.")

@@ -1,4 +1,4 @@
-"""Code that tests share: oracles, makers of histories, and fakes. It holds no tests."""
+"""Code that tests share: oracles, history generators, and fakes. It holds no tests."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Runs in an archive, made for tests."""
+"""Archived runs for tests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Pages of made runs, and a browser page that records its requests and errors."""
+"""HTML reports of synthetic runs, and a browser page that records its requests and errors."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import pytest
 
 from splitbrain.harness.publishing import saving
 from splitbrain.plan import Plan
-from tests.support.made_runs import (
+from tests.support.synthetic_runs import (
     SECOND,
     Anomaly,
     History,
@@ -37,7 +37,7 @@ SCRIPT_AT_S = 21.3
 
 
 def page_of(directory: Path, history: History, result: Result) -> Path:
-    """Store a run, write its reports, and return the path of its page."""
+    """Store a run, write its reports, and return the path of its HTML report."""
     run = write_run(directory, history, result)
     run.log("history", clock_ns=0)  # the wall-clock time at which the history began
     saving.write_reports(run, result)
@@ -128,7 +128,7 @@ class WatchedPage:
         return str(self.page.locator("#details").inner_text())
 
     def pixel_of(self, moment_us: float, start: float, stop: float) -> float:
-        """Return the x coordinate of a moment on a plot that shows the time from `start` to `stop`."""
+        """Return the x coordinate of a time on a plot that shows the time from `start` to `stop`."""
         plot_width = self.page.evaluate("document.getElementById('plots').clientWidth") - GUTTER - EDGE
         return float(GUTTER + (moment_us - start) / (stop - start) * plot_width)
 
@@ -188,7 +188,7 @@ Violation = tuple[Path, History, list[Anomaly]]
 
 
 def violation_in(directory: Path, operations: int, processes: int) -> Violation:
-    """The page of a busy run with two anomalies: (page, history, anomalies)."""
+    """The HTML report of a busy run with two anomalies: (page, history, anomalies)."""
     script_at_ns = int(SCRIPT_AT_S * SECOND)
     history, invocations = spliced(busy_history(operations, processes=processes), stale_history(), script_at_ns)
     anomalies = two_anomalies(history, invocations)

@@ -28,8 +28,8 @@ Make = Callable[[PlannedRun[Any], Path], WorkerResult[Any]]
 
 
 def make_here(planned_run: PlannedRun[Any], store: Path | None = None) -> WorkerResult[Any]:
-    """Make a run in this process, where a test can patch the code. With a store, a run that is always kept stays."""
-    if store is not None and planned_run.is_always_kept:
+    """Execute a run in this process, where a test can patch the code. With a store, a run that is always kept stays."""
+    if store is not None and planned_run.is_always_stored:
         run = create_run(store, planned_run.plan)
         return replace(planned_run.make(WorkerContext(run, Observer())), run=run)
     with scratch_directory() as scratch:
@@ -49,11 +49,11 @@ class AtOnce(Executor):
 
 
 def workers_here(make: Make = make_here, executor: Executor | None = None, count: int = 1) -> Workers:
-    return Workers(executor or AtOnce(), make, count=lambda: count, dismiss=lambda: None, shares_store=True)
+    return Workers(executor or AtOnce(), make, count=lambda: count, shut_down=lambda: None, shares_store=True)
 
 
 def execute_runs_here(monkeypatch: pytest.MonkeyPatch, make: Make = make_here) -> None:
-    """Let every command make its runs in this process."""
+    """Let every command execute its runs in this process."""
 
     @contextmanager
     def open_local(_jobs: int) -> Iterator[Workers]:
@@ -63,7 +63,7 @@ def execute_runs_here(monkeypatch: pytest.MonkeyPatch, make: Make = make_here) -
 
 
 class Listed(Campaign):
-    """Runs some runs, and remembers their results."""
+    """Executes some runs, and remembers their results."""
 
     def __init__(self, planned_runs: Iterable[PlannedRun[Any]]) -> None:
         self.results: list[tuple[PlannedRun[Any], WorkerResult[Any]]] = []
@@ -87,7 +87,7 @@ class Probe(PlannedRun[int]):
     act: str = ""
     plan: Plan = Plan()  # noqa: RUF009 - it is frozen
 
-    is_always_kept: ClassVar[bool] = True
+    is_always_stored: ClassVar[bool] = True
 
     def make(self, context: WorkerContext) -> WorkerResult[int]:
         with self.log.open("a") as log:
@@ -99,7 +99,7 @@ class Probe(PlannedRun[int]):
             os.kill(os.getppid(), signal.SIGKILL)
             time.sleep(600)
         if self.act == "hang":
-            context.watchdog._connection.send(HardLimit("analyze", 0.2))  # type: ignore[attr-defined]  # reaches inside
+            context.watchdog._connection.send(HardLimit("analyze", 0.2))  # type: ignore[attr-defined]  # uses a private attribute
         if self.act in ("hang", "sleep"):
             time.sleep(600)
         if self.act == "raise":

@@ -53,7 +53,7 @@ class Up:
 
 
 def eventually(holds: Callable[[], bool]) -> bool:
-    """Poll until the condition holds; False on timeout. A server that does not answer is asked again."""
+    """Poll until the condition holds; False on timeout. A server that does not respond is retried."""
     deadline_s = time.monotonic() + 90
     while time.monotonic() < deadline_s:
         with suppress(OSError, LookupError):

@@ -1,7 +1,7 @@
 """Checks every claim of a counterexample against the lines of history.jsonl and of the nodes' logs.
 
-This oracle knows the sentences of the counterexample and the log lines of the practice store, and shares no code with
-what writes the counterexample. An unknown sentence counts as a problem, so that no new one goes unchecked.
+This oracle knows the sentences of the counterexample and the log lines of the leader-follower store, and shares no code
+with what writes the counterexample. An unknown sentence counts as a problem, so that no new one goes unchecked.
 
 Everything is plain JSON here. An event without a "type" is an invocation, and an operation is named by the index of its
 invocation.
@@ -23,7 +23,7 @@ Json = dict[str, Any]
 
 MOMENTS_MAX = 7
 ROUNDING = 0.06
-"""A counterexample gives a duration with two digits, so it may be off by this share."""
+"""A counterexample gives a duration with two digits, so it may be off by this fraction."""
 UNITS_NS = {"µs": 1e3, "ms": 1e6, "s": 1e9}
 FAULT_VERBS = {  # singular, plural
     "kill": ("is killed", "are killed"),
@@ -36,7 +36,7 @@ ELECTED_LINE = r"leader of generation (?P<generation>\d+)"
 ELECTED_LINE_WITH_END = ELECTED_LINE + r", log ends at \((?P<end_generation>\d+), (?P<end_index>\d+)\)"
 DROPPED_LINE = r"dropped (?P<count>\d+) entries after (?P<after>\d+)"
 ELECTION_SENTENCE = (
-    r"(?:The others elect (?P<chosen>\w+)|(?P<winner>\w+) is elected)(?:, whose log lacks (?P<lacked>.+?))?\."
+    r"(?:The others elect (?P<chosen>\w+)|(?P<winner>\w+) is elected)(?:; its log lacks (?P<lacked>.+?))?\."
     r"(?: (?P<old_leader>\w+) still (?P<verb>acknowledges|serves) (?P<count>[\d,]+)"
     r" (?:write|request|transaction|read)s?\.)?"
 )
@@ -143,7 +143,7 @@ class CounterexampleOracle:
             if _parse_number(offset[1]) != round(offset_ms):
                 return False
             text = text.replace(offset[0], "")
-        # A power loss may strike at any time until the nemesis answers.
+        # A power loss may occur at any time until the nemesis operation completes.
         latest_ns = completion["time"] if fault["kind"] == "power" else invocation["time"]
         is_in_time = invocation["time"] <= moment["time_ns"] <= latest_ns
         return fault["proven"] and is_in_time and text in _list_fault_sentences(fault)
@@ -331,7 +331,7 @@ class CounterexampleOracle:
         return True
 
     def _is_held_by_another(self, acquire: Json, text: str) -> bool:
-        """Whether another client had the lock, and had not asked to release it when this one got it."""
+        """Whether another client had the lock, and had not invoked a release when this one got it."""
         grants = [operation for operation in self._operations if self.events[operation["index"]]["f"] == "acquire"]
         holder = next(grant for grant in grants if grant["index"] != acquire["index"])
         first_grant = self.completions[holder["index"]]
@@ -473,7 +473,7 @@ def _is_read(invocation: Json) -> bool:
 
 
 def _was_dropped(completion: Json, dropped_line: re.Match[str]) -> bool:
-    """Whether the log entry of an answer is among those that a line of DROPPED_LINE names."""
+    """Whether the log entry of a response is among those that a line of DROPPED_LINE names."""
     _, log_index = completion["version"]
     after = int(dropped_line["after"])
     return bool(after < log_index <= after + int(dropped_line["count"]))

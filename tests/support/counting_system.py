@@ -1,4 +1,4 @@
-"""The smallest system that the docker environment can run: a server that tells its name and how often it was started.
+"""The smallest system that the docker environment can run: a server that reports its name and how often it was started.
 
 One line of Python, no consensus, nothing to install: what fails on it is the environment's fault.
 """
@@ -65,7 +65,7 @@ async def wait_for_server(cluster: Cluster, node: str) -> None:
 
 
 async def read_greeting(cluster: Cluster, node: str, within_s: float = 20.0) -> str | None:
-    """The server's name and start count; None if it does not answer in time."""
+    """The server's name and start count; None if it does not respond in time."""
     try:
         async with asyncio.timeout(within_s):
             reader, writer = await asyncio.open_connection(*cluster.address(node))

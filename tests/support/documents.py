@@ -1,6 +1,6 @@
 """The project's documents as data: pages, code blocks, code spans, links and the commands that a reader may type.
 
-A line of a fenced block that begins with `$ splitbrain` is a command. A comment behind it may say, with commas between:
+A line of a fenced block that begins with `$ splitbrain` is a command. A trailing comment may list, separated by commas:
 
     exits N        the exit code that it should have; 0 by default
     docker         it needs a Docker engine

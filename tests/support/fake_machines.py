@@ -80,7 +80,7 @@ class FakeMachines(Cluster):
             self.clogged = set(links)
 
     async def round_trip_ms(self, source: str, destination: str, count: int) -> list[float | None]:
-        """Answer without randomness: a loss of 1/n drops every nth probe, and every third may skip the delay."""
+        """Respond deterministically: a loss of 1/n drops every nth probe, and every third may skip the delay."""
         shapes = self._shapes_both_ways(source, destination)
         loss = min(1.0, sum(shape.loss + shape.corrupt for shape in shapes))
         delay_ms = sum(shape.delay_ms for shape in shapes)
@@ -153,7 +153,7 @@ class FakeMachines(Cluster):
 
     # disks
 
-    def breakages(self) -> frozenset[str]:
+    def failure_types(self) -> frozenset[str]:
         return frozenset({"full", "hung"})
 
     async def power_off(self, node: str) -> int:

@@ -1,6 +1,6 @@
 """A checker whose verifier does what a test wants."""
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.base.memory import gc_paused
 from splitbrain.checkers.certificates import GaveUpError
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
@@ -44,7 +44,7 @@ def confirms():
 
 def endless(*_):
     while True:
-        checkpoint()
+        check_deadline()
 
 
 def gives_up():

@@ -10,10 +10,10 @@ from splitbrain.history.reader import read_history
 
 
 def assert_faults_are_proven(result: dict[str, Any]) -> None:
-    """Every fault was injected and healed with evidence, and the servers felt each kind.
+    """Every fault was injected and healed with evidence, and each fault type affected the servers.
 
-    It is luck whether the servers run into one particular fault: a cut may separate two followers that have nothing to
-    say to each other, and the time limit may end a fault as soon as it is in force.
+    One particular fault may have no effect: a partition may separate two followers that exchange no
+    messages, and the time limit may end a fault as soon as it is active.
 
     Args:
         result: What `run --json` printed.

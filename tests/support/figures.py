@@ -1,4 +1,4 @@
-"""Measures a run of the practice store, for the tests of what its pattern claims.
+"""Measures a run of the leader-follower store, for the tests of what its pattern claims.
 
     measure(history, result).acked_per_s_in_faults
 
@@ -17,7 +17,7 @@ import msgspec
 from splitbrain.history.faults import FaultWindow, fault_windows
 from splitbrain.history.op import Op
 from splitbrain.verdicts.result import Result
-from splitbrain.verdicts.verdict import answers_by_guarantee
+from splitbrain.verdicts.verdict import results_by_guarantee
 
 if TYPE_CHECKING:
     from splitbrain.history import History
@@ -81,7 +81,7 @@ def measure(history: History, result: Result) -> Figures:
         unavailable_s_max=measures.get("unavailable_s_max", 0.0),
         deposed_acks=len(stale),
         deposed_acks_clear=sum(_is_settled(start_ns, windows) for start_ns in stale),
-        broken={name for name, answer in answers_by_guarantee(result.verdicts).items() if answer == "invalid"},
+        broken={name for name, answer in results_by_guarantee(result.verdicts).items() if answer == "invalid"},
     )
 
 

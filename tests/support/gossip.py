@@ -1,7 +1,7 @@
 """A small asyncio program with the usual sources of nondeterminism. Simulated, it must depend only on the seed.
 
 Nodes gossip numbers over streams, in task groups that fail, with `wait` over sets of tasks, timeouts, the module-level
-`random`, `uuid` and `time`; meanwhile links are cut and nodes are killed, paused and lose power.
+`random`, `uuid` and `time`; meanwhile links are partitioned and nodes are killed, paused and lose power.
 
     python gossip.py SEED [WORLD]    prints the digest of all events, and what the nodes and the client saw
 """

@@ -1,6 +1,6 @@
 """Compares the reports of a run of the leader-follower store with its history and its servers' logs.
 
-`read_truth` derives who led when, which fault hit which node when, and which reads broke a session guarantee. It
+`read_truth` derives the leaders, the targets and times of faults, and the reads that violated a session guarantee. It
 parses the raw files, and uses no code of the checkers or the reports. Each `compare_…` asserts that one report agrees.
 """
 

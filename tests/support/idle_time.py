@@ -1,6 +1,6 @@
 """An event loop with real sockets, whose clock advances only while the loop has nothing to do.
 
-A timeout on this loop expires because nobody answers, never because the process got no processor or the disk was slow.
+A timeout on this loop expires because nothing responds, never because the process got no CPU or the disk was slow.
 That holds if clients and servers all run on the loop. A test that waits for a thread or another process needs a
 generous limit, or the mark `real_time`.
 """

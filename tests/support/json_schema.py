@@ -25,7 +25,7 @@ ANNOTATIONS = {"$schema", "$id", "$defs", "$comment", "title", "description", "d
 
 
 def problems(value: Any, schema: Any, root: dict[str, Any], at: str = "$") -> Iterator[str]:
-    """What is wrong with a value, one sentence each."""
+    """Yield one message for each schema violation."""
     if schema is True or schema == {}:
         return
     if schema is False:

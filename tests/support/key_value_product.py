@@ -67,7 +67,7 @@ class FakeProduct(KeyValue):
         self.table = table
         self.kind = kind
 
-    def connect(self, node: Any, options: Mapping[str, Any], deadline_s: float) -> Store:
+    def connect(self, node: Any, options: Mapping[str, Any], timeout_s: float) -> Store:
         self.table.inject_failure("connect")
         self.table.connections += 1
         return self.kind(self.table)
@@ -76,11 +76,11 @@ class FakeProduct(KeyValue):
 CLUSTER: Any = ClusterAt({node: (f"host-of-{node}", 1) for node in NODES})
 
 
-def invoke_all(table: Table, *ops: Op, kind: type[Store] = Store, deadline_s: float = 120.0) -> list[Op]:
+def invoke_all(table: Table, *ops: Op, kind: type[Store] = Store, timeout_s: float = 120.0) -> list[Op]:
     """Run the operations in order on one client, and return the completions."""
 
     async def run() -> list[Op]:
-        client = FakeProduct(table, kind).client(CLUSTER, "n1", {"deadline_s": deadline_s}, 0)
+        client = FakeProduct(table, kind).client(CLUSTER, "n1", {"deadline_s": timeout_s}, 0)
         try:
             return [await client.invoke(op) for op in ops]
         finally:

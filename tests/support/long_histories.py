@@ -1,4 +1,4 @@
-"""Histories of many registers that do not fit into `--memory 1`, and a way to compare what `check` says of them."""
+"""Histories of many registers that do not fit into `--memory 1`, and a way to compare their verdicts."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from splitbrain.history.op import NEMESIS, Op
 def build_registers(keys: int, broken: Collection[int] = ()) -> History:
     """Return two writes and a read per key, one key after another. The keys in `broken` get a stale read.
 
-    The node n1 is killed at the start. It still answers the read of the last key, which refutes that fault.
+    The node n1 is killed at the start. It still serves the read of the last key, which refutes that fault.
     """
     fault = {"fault": "kill-1", "kind": "kill", "nodes": ["n1"], "proven": True}
     events = [Op(process=NEMESIS, f="start-kill"), Op(process=NEMESIS, type="ok", f="start-kill", value=fault)]

@@ -15,7 +15,7 @@ from typing import Any
 from splitbrain.base.errors import RemoteError
 from splitbrain.harness.environments.linux.control import Control
 from splitbrain.harness.environments.linux.network import SHOW_ADDRESSES
-from splitbrain.harness.environments.linux.node_image import CHAIN, CONNECT, HEARD_DIRECTORY, TELL_LINKS
+from splitbrain.harness.environments.linux.node_image import CHAIN, CONFIGURE_LINKS, CONNECT, RECEIVED_PROBES_DIRECTORY
 from splitbrain.harness.environments.linux.rules import SAVE
 from splitbrain.harness.environments.ssh.node import SERVER
 from splitbrain.harness.environments.ssh_connection import CompletedCommand
@@ -32,7 +32,7 @@ class MemoryNodes:
         states: By node, the state of its server.
         started: Every node and command line that was started.
         dead: The nodes whose containers have ended, each with the reason.
-        silent: The nodes that do not answer over SSH.
+        silent: The nodes that do not respond over SSH.
         hiccups: The nodes that lose their connection during the next command.
         passed: By source address and node, how many packets have arrived.
     """
@@ -122,7 +122,7 @@ class MemoryRemote:
             self.nodes.hiccups.remove(self.name)
             raise RemoteError(self.name, shlex.join(arguments), None, "the SSH connection was lost during the command")
         self.connected = True
-        await asyncio.sleep(0.001)  # an answer takes longer than a rejection
+        await asyncio.sleep(0.001)  # a response takes longer than a rejection
         return self._interpret(list(arguments), stdin)
 
     async def check(self, arguments: Sequence[str], *, timeout_s: float = 10.0, stdin: bytes = b"") -> str:
@@ -142,7 +142,7 @@ class MemoryRemote:
             self.nodes.take_rules(self.name, stdin.decode())
         elif tuple(words) == SAVE:
             return _succeed(self.nodes.save_rules(self.name))
-        elif tuple(words) == TELL_LINKS:
+        elif tuple(words) == CONFIGURE_LINKS:
             self.nodes.queues[self.name] = json.loads(stdin)["links"]
         elif words[0] == "bash":
             self.nodes.send_probe(self.name, *words[3:])
@@ -159,11 +159,11 @@ class MemoryRemote:
         elif words[:2] == ["ls", "-A"]:
             pass
         elif words[:2] == ["test", "-e"]:
-            heard = words[2].removeprefix(f"{HEARD_DIRECTORY}/") in self.nodes.heard[self.name]
+            heard = words[2].removeprefix(f"{RECEIVED_PROBES_DIRECTORY}/") in self.nodes.heard[self.name]
             if not heard:
                 return CompletedCommand(status=1, output="", errors="")
         elif words[:2] == ["rm", "--force"]:
-            self.nodes.heard[self.name].remove(words[2].removeprefix(f"{HEARD_DIRECTORY}/"))
+            self.nodes.heard[self.name].remove(words[2].removeprefix(f"{RECEIVED_PROBES_DIRECTORY}/"))
         else:
             return CompletedCommand(status=127, output="", errors=f"{words[0]}: not found")
         return _succeed("")

@@ -1,4 +1,4 @@
-"""The run directories in `recordings/`, and the table that says what each must come to."""
+"""The run directories in `recordings/`, and the table that lists their expected outcomes."""
 
 import json
 import shutil

@@ -1,4 +1,4 @@
-"""Small registers for the engines of the linearizability checker, with the answers of brute force."""
+"""Small registers for the engines of the linearizability checker, with their brute-force results."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ Case = tuple[RegisterSteps, bool]
 
 def registers(history, model):
     columns = build_columns(history, model)
-    return (columns.register(columns.rows(number)) for number in range(columns.places))
+    return (columns.register(columns.rows(number)) for number in range(columns.register_count))
 
 
 def cases(rejections: Any) -> Iterator[Case]:
-    """Registers, and whether brute force finds an order."""
+    """Registers, and whether brute force finds a linearization."""
     header = Header(splitbrain=1, model="cas-register", fail_cas=rejections)
     for seed in SEEDS:
         random = Random(seed)

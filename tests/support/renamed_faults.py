@@ -1,4 +1,4 @@
-"""Runs and checks a built-in fault under a second name, to show that nothing depends on the name."""
+"""Runs and checks a built-in fault under an alias, to show that nothing depends on the name."""
 
 import codecs
 import difflib
@@ -29,7 +29,7 @@ DAMAGED_STORE = {"nemesis": ["corrupt"], "target": "all", "seed": 1, "rate": 40.
 
 
 def register_again(name: str, second_name: str, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Register a fault under a second name too, with the same random draws."""
+    """Register a fault under an alias too, with the same random draws."""
     file = directory / "renamed.py"
     file.write_text(
         f"from splitbrain.base import registry\nFAULTS = {{{second_name!r}: registry.load('faults', {name!r})}}"
@@ -40,7 +40,7 @@ def register_again(name: str, second_name: str, directory: Path, monkeypatch: py
 
 
 def compare_runs(name: str, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Assert that simulated runs with a fault and with its second name are equal, apart from the name."""
+    """Assert that simulated runs with a fault and with its alias are equal, apart from the name."""
     second_name = _disguise(name)
     register_again(name, second_name, directory, monkeypatch)
     outputs = []

@@ -25,7 +25,7 @@ NEVER = math.inf
 NODES = ("n1", "n2", "n3")
 HANGS = "hangs"
 TIMES_OUT = "timeout"
-"""Unlike with HANGS, the client gives up by itself, and names its node."""
+"""Unlike with HANGS, the client times out on its own, and names its node."""
 
 
 def now_s():
@@ -40,7 +40,7 @@ class Service(System):
         error: Gets an operation, its node and the time. Returns the error, HANGS, or something false to serve it.
         ready_s: By node, when it has started again.
         exits_until_s: By node, until when it makes a normal exit every second.
-        crashed: The nodes whose server crashes for good.
+        crashed: The nodes whose server crashes permanently.
         lags_s: By node, until when it has no data.
     """
 
@@ -212,7 +212,7 @@ def build_test(plan, service, workload=WORKLOAD):
 
 
 def build_plan(*, after_s=4.0, workload=WORKLOAD, **fields):
-    """Kill n3 from 4 s to 5 s, and go on for `after_s`."""
+    """Kill n3 from 4 s to 5 s, and continue for `after_s`."""
     return Plan(
         **{"nodes": 3, "concurrency": 3, "rate": 30.0, "quiet_s": 3.0, "seed": 1, "op_timeout_s": 2.0} | fields,
         time_limit_s=5 + after_s,

@@ -8,9 +8,9 @@
 A test gets the seeds 0 to 4,999, always the same. Under the mark `torture` it gets fresh ones, until its share of
 TORTURE_S seconds (3600 if unset) is over, or with SPLITBRAIN_HISTORIES until it has that many. Tests of fixed length
 run first; the others share the remaining time, so a slow machine compares less but finishes as early.
-SPLITBRAIN_TORTURE_SEED, printed above the table, draws the same ones again.
+SPLITBRAIN_TORTURE_SEED, printed above the table, reproduces them.
 
-Limitations: a test draws at least LEAST seeds, so that its assertions about their mix are reliable. This can make the
+Limitations: a test uses at least LEAST seeds, so that its assertions about their mix are reliable. This can make the
 session longer than TORTURE_S.
 """
 
@@ -52,9 +52,9 @@ class Many:
 
 
 class Seeds:
-    """Seeds in turn; `len` is how many were drawn so far.
+    """Seeds in turn; `len` is how many were used so far.
 
-    `seeds[1::2]` draws every second one, and counts those left out as well.
+    `seeds[1::2]` uses every second one, and counts those left out as well.
     """
 
     def __init__(self, first: int, count: int, least: int, until: float, each: int) -> None:
@@ -84,7 +84,7 @@ class Seeds:
             yield seed
 
     def note(self, invalid: int, compared: int | None = None) -> None:
-        """For the table: how many histories were invalid; and how many were compared, if not all that were drawn."""
+        """For the table: how many histories were invalid, and how many were compared if some were skipped."""
         self.invalid = invalid
         self.compared = compared
 
@@ -99,7 +99,7 @@ def some_and_many(some: int, each: int = 1, least: int = LEAST) -> pytest.MarkDe
 
 
 def sample(count: int) -> pytest.MarkDecorator:
-    """Run a test of the fast tier on a few fixed seeds that no other tier draws."""
+    """Run a test of the fast tier on a few fixed seeds that no other tier uses."""
     param = pytest.param(Few(count, first=FIRST_OF_SAMPLES), id="sample")
     return pytest.mark.parametrize("seeds", [param], indirect=True)
 
@@ -163,7 +163,7 @@ def short_name(name: str) -> str:
 
 
 def shares_time(item: pytest.Item) -> bool:
-    """Whether a test draws for a share of the time."""
+    """Whether a test generates histories for a share of the time."""
     callspec: Any = getattr(item, "callspec", None)
     return callspec is not None and isinstance(callspec.params.get("seeds"), Many)
 

@@ -1,4 +1,4 @@
-"""A system whose nodes run two programs. Each tells who it is, and exits when it is told to."""
+"""A system whose nodes run two programs. Each reports its identity, and exits when it is told to."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ class TwoPrograms(System):
 
 
 def ask(node: Node, program: str, request: str = "tell", timeout_s: float = 5.0) -> dict[str, Any]:
-    """What a program answers; {} if it hangs up. Raises OSError if it is down or silent."""
+    """A program's response; {} if it hangs up. Raises OSError if it is down or silent."""
     with socket.create_connection((node.host, node.ports[PORTS[program]]), timeout_s) as connection:
         connection.sendall(request.encode())
         return dict(json.loads(connection.recv(10_000) or b"{}"))

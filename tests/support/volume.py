@@ -1,7 +1,7 @@
-"""A real ext4 volume whose power can be cut: an image file on a loop device, stopped by ext4's own shutdown call.
+"""A real ext4 volume that can lose power: an image file on a loop device, stopped by ext4's own shutdown call.
 
-`EXT4_IOC_SHUTDOWN` with "no log flush" drops everything that is not on the platter, the journal's last transaction too,
-just as a loss of power does; mounting again replays the journal.
+`EXT4_IOC_SHUTDOWN` with "no log flush" drops everything that is not on stable storage, the journal's last transaction
+too, just as a power loss does; mounting again replays the journal.
 """
 
 import contextlib

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// A request is one operation. Each has a connection of its own.
+// A request is one operation. Each has its own connection.
 type request struct {
 	F     string          `json:"f"`
 	Key   json.RawMessage `json:"key,omitempty"`
@@ -77,7 +77,7 @@ type client struct {
 	token     uint64
 }
 
-// runClient answers splitbrain's operations until stdin closes.
+// runClient executes splitbrain's operations until stdin closes.
 func runClient() {
 	input := json.NewDecoder(os.Stdin)
 	output := json.NewEncoder(os.Stdout)

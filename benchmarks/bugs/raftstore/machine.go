@@ -109,7 +109,7 @@ func (m *machine) Apply(entry *raft.Log) any {
 	return m.state.execute(req)
 }
 
-// read answers a request that changes nothing from this node's state, however old that is.
+// read serves a request that changes nothing from this node's state, however old that is.
 func (m *machine) read(req request) reply {
 	m.mutex.Lock()
 	defer m.mutex.Unlock()

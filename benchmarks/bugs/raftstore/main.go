@@ -1,4 +1,4 @@
-// Raftstore is a small key-value store on hashicorp/raft, with mistakes that can be switched on: see ../README.md.
+// Raftstore is a small key-value store on hashicorp/raft, with seeded bugs that can be switched on: see ../README.md.
 //
 //	raftstore serve [--mistake NAME] [--reads session] [--data DIRECTORY] NODE PEERS
 //	raftstore client [--mistake NAME] [--reads session] [--operations read,write]
@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// The mistakes. ../mistakes.toml has the report that each is taken from.
+// The seeded bugs. ../mistakes.toml has the report that each is taken from.
 const (
 	unconfirmedRead    = "unconfirmed-read"
 	readBeforeBarrier  = "read-before-barrier"

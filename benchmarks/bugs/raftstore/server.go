@@ -113,7 +113,7 @@ func (s *server) answer(connection net.Conn) {
 	json.NewEncoder(connection).Encode(result)
 }
 
-// readInSession answers from this node's state, once that holds all that the client has seen.
+// readInSession responds from this node's state, once that holds all that the client has seen.
 func (s *server) readInSession(req request, deadline time.Time) reply {
 	for time.Now().Before(deadline) {
 		result := s.machine.read(req)
@@ -197,7 +197,7 @@ func (s *server) reaches(index uint64) bool {
 	return s.raft.AppliedIndex() >= index
 }
 
-// mayReadLocally says whether a read can skip the log. Without a mistake, none does.
+// mayReadLocally says whether a read can skip the log. Without a seeded bug, none does.
 func (s *server) mayReadLocally() bool {
 	if *mistake == readBeforeBarrier {
 		return s.raft.VerifyLeader().Error() == nil

@@ -30,7 +30,7 @@ type storage struct {
 
 	directory         string
 	appliedAtStart uint64
-	// unsaved has the entries that a node without peers has yet to write. It is nil without that mistake.
+	// unsaved has the entries that a node without peers has yet to write. It is nil without that bug.
 	unsaved chan []byte
 
 	mutex        sync.Mutex

@@ -12,7 +12,7 @@ import (
 )
 
 // A Raft address is "HOST:PORT/LIFE". HOST:PORT is the address for clients, and Raft listens at the next port.
-// LIFE changes when a node loses its data. A node that has forgotten its votes must not answer for its former self.
+// LIFE changes when a node loses its data. A node that has forgotten its votes must not reuse its former identity.
 type raftAddress string
 
 const (

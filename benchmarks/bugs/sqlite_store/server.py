@@ -2,11 +2,11 @@
 
     server.py NODE PEERS DIRECTORY JOURNAL_MODE
 
-Each operation asks a majority for its newest value, and then stores a value on a majority (Attiya, Bar-Noy and Dolev,
-"Sharing Memory Robustly in Message-Passing Systems", 1995). So there is no leader, and clocks do not matter. A node
-commits before it confirms. It never syncs anything itself: all that it knows of disks is SQLite.
+Each operation queries a majority for its newest value, and then stores a value on a majority (Attiya, Bar-Noy and
+Dolev, "Sharing Memory Robustly in Message-Passing Systems", 1995). So there is no leader, and clocks do not matter. A
+node commits before it acknowledges. It never syncs anything itself: all disk access goes through SQLite.
 
-Limitations: it exits at an error of the disk, and does not survive damaged files or an fsync that lies.
+Limitations: it exits on a disk error, and does not survive damaged files or an fsync that lies.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ class Peer:
         self._idle: list[Connection] = []
 
     async def ask(self, request: Message) -> Message | None:
-        """Return the answer; None if there is none in time."""
+        """Return the response, or None on a timeout."""
         with contextlib.suppress(OSError, ValueError):  # a timeout is an OSError, and half a line is not JSON
             async with asyncio.timeout(PEER_TIMEOUT_S):
                 return await self._exchange(request)
@@ -91,7 +91,7 @@ class Peer:
 
 
 class Server:
-    """Answers clients and peers on one port, a line of JSON for each line."""
+    """Serves clients and peers on one port, with JSON lines."""
 
     def __init__(self, replica: Replica, peers: list[Peer]) -> None:
         self._replica = replica
@@ -119,7 +119,7 @@ class Server:
         return {"type": "ok", "value": entry["value"]}
 
     async def _merge_on_majority(self, key: str, entry: Message) -> Message | None:
-        """Offer an entry to all nodes. Return the newest that a majority has then; None if no majority answers."""
+        """Offer an entry to all nodes. Return the newest that a majority has then; None if no majority responds."""
         request = {"f": "merge", "key": key, "entry": entry}
         questions = [asyncio.create_task(peer.ask(request)) for peer in self._peers]
         for question in questions:
@@ -135,7 +135,7 @@ class Server:
 
 
 async def main(name: str, addresses: str, directory: str, journal_mode: str) -> None:
-    """Serve for ever. `addresses` is "n1=HOST:PORT,n2=…"."""
+    """Serve forever. `addresses` is "n1=HOST:PORT,n2=…"."""
     peers = {}
     for pair in addresses.split(","):
         node, address = pair.split("=")

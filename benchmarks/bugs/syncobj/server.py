@@ -1,4 +1,4 @@
-"""Registers on PySyncObj, for the client of ../raftstore. Reads go through the log, so all is linearizable.
+"""Registers on PySyncObj, for the client of ../raftstore. Reads go through the log, so all operations are linearizable.
 
     server.py NODE PEERS DIRECTORY COMPACTION_ENTRIES REDIAL_SECONDS
 
@@ -50,7 +50,7 @@ class Server(socketserver.ThreadingTCPServer):
 
 
 class Handler(socketserver.StreamRequestHandler):
-    """Answers one line of JSON with another."""
+    """Handles one JSON request line."""
 
     server: Server
 
@@ -81,7 +81,7 @@ def answer(registers: Registers, request: dict[str, Any]) -> dict[str, Any]:
 
 
 def log_state(registers: Registers, state: str) -> None:
-    """The library logs nothing, and without terms nobody can tell its bugs apart."""
+    """The library logs nothing, and without terms its bugs cannot be distinguished."""
     status = registers.getStatus()
     _, last_index, last_term = registers._SyncObj__raftLog[-1]  # its status lacks the last entry
     committed = f"{status['commit_idx']} entries are committed"

@@ -66,7 +66,7 @@ func callOf(completion event) *call {
 	return c
 }
 
-// readOperations leaves out failed operations and reads without an answer, which constrain nothing.
+// readOperations leaves out failed operations and reads without a response, which constrain nothing.
 func readOperations(path string) []porcupine.Operation {
 	file, err := os.Open(path)
 	must(err)

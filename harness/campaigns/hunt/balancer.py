@@ -23,18 +23,18 @@ from splitbrain.randomness.streams import Random
 
 Alternative = TypeVar("Alternative", bound=Hashable)
 HALF: Final = 0.5
-"""What counts as used of the next turn. A half is Sainte-Laguë's rule for seats, which is fair to small shares."""
+"""The fraction of the next turn that counts as used. A half (Sainte-Laguë's method) is fair to small shares."""
 AROUND_HALF: Final = (0.15, 0.85)
-"""The range of that part if the seed decides it."""
+"""The range of that fraction if it is sampled."""
 HEAD_START: Final = 0.35
-"""Breadth first, the part is multiplied by this for an alternative that has not had a turn."""
+"""In breadth-first order, the fraction is multiplied by this for an alternative that has not had a turn."""
 REFUND: Final = 0.5
 """How much of a turn is not counted if it led to something new. So an alternative can at most double its share."""
-GIVEN_BACK_MAX: Final = 2
+REFUNDS_MAX: Final = 2
 
 
 class Balancer:
-    """Remembers how often each alternative was chosen, alone and beside each other one.
+    """Remembers how often each alternative was chosen, alone and in each pair.
 
     Attributes:
         retired: The alternatives that are chosen only if there is no other.
@@ -44,7 +44,7 @@ class Balancer:
         self.retired: set[Hashable] = set()
         self._uses: Counter[Hashable] = Counter()
         self._rewards: Counter[Hashable] = Counter()
-        self._given_back: Counter[Hashable] = Counter()
+        self._refunds: Counter[Hashable] = Counter()
         self._pairs: Counter[tuple[Hashable, Hashable]] = Counter()
 
     def choose(
@@ -59,7 +59,7 @@ class Balancer:
 
         Args:
             weights: The weight of each alternative, above zero. The first one wins a tie.
-            chosen: What has been chosen for the same run so far.
+            chosen: The choices made for the same run so far.
             random: Varies the order, but not the shares. Without it, the heaviest alternative comes first.
             is_breadth_first: Whether nearly all alternatives get a turn before the heavy ones are repeated.
         """
@@ -86,17 +86,17 @@ class Balancer:
         return alternative
 
     def count_turn(self, alternative: Hashable, turns: int = 1) -> None:
-        """Count turns that an alternative has got in another way, or that it is to lose."""
+        """Charge an alternative for turns that it got elsewhere, or as a penalty."""
         self._uses[alternative] += turns
 
-    def give_back(self, alternative: Hashable) -> None:
-        """Take back a turn of which nothing came. An alternative gets only a few more that way."""
-        if self._uses[alternative] and self._given_back[alternative] < GIVEN_BACK_MAX:
+    def refund_turn(self, alternative: Hashable) -> None:
+        """Refund a turn that had no effect, at most REFUNDS_MAX times for each alternative."""
+        if self._uses[alternative] and self._refunds[alternative] < REFUNDS_MAX:
             self._uses[alternative] -= 1
-            self._given_back[alternative] += 1
+            self._refunds[alternative] += 1
 
     def reward(self, alternatives: Iterable[Hashable]) -> None:
-        """Let these alternatives come again sooner."""
+        """Raise the priority of these alternatives."""
         self._rewards.update(alternatives)
 
 
@@ -104,7 +104,7 @@ class Picks:
     """The choices of one run.
 
     Attributes:
-        chosen: What it has chosen so far.
+        chosen: Its choices so far.
         random: The run's stream.
         is_plain: Whether it is the first run. That one takes the heaviest of all values, to show that the test works.
     """
@@ -121,16 +121,16 @@ class Picks:
         return self._balancer.choose(weights, self.chosen, random)
 
     def happens(self, name: str, share: float) -> bool:
-        """Decide whether this run has something that a `share` of all runs have. A coin would leave long gaps."""
+        """Return true for a fraction `share` of all runs, spread more evenly than by random sampling."""
         return self._balancer.choose({(name, True): share, (name, False): 1 - share}, [], self.random)[1]
 
     def take(self, alternative: Alternative) -> Alternative:
-        """Give a value its turn without a choice."""
+        """Record a forced choice."""
         self._balancer.count_turn(alternative)
         return self.choose({alternative: 1.0})
 
-    def choose_beside(self, weights: Mapping[Alternative, float], related: Iterable[Hashable]) -> Alternative:
-        """Choose a value that has seldom met the `related` ones, whatever else the run has chosen."""
+    def choose_pairwise(self, weights: Mapping[Alternative, float], related: Iterable[Hashable]) -> Alternative:
+        """Choose a value that has rarely been paired with the `related` ones, ignoring the run's other choices."""
         alternative = self._balancer.choose(weights, list(related))
         self.chosen.append(alternative)
         return alternative

@@ -4,7 +4,7 @@ It saves only the first run with each finding, and the first with each reason fo
 only counted, so neither memory nor disk use grows with the runs that find nothing.
 
 The time limit never interrupts a run on a real cluster. Such a run is late mostly because its cluster does not
-recover, which is what a hunt looks for. Each of its phases has a deadline of its own.
+recover, which is what a hunt looks for. Each of its phases has its own deadline.
 
 On a real cluster, each run uses the results of all finished runs. A simulated run uses only those of the first
 run, and of the runs that began at least `LAG` runs before it. So the same seed gives the same runs, at any concurrency.
@@ -36,7 +36,7 @@ from splitbrain.harness.campaigns.hunt.hunt_run import (
     Problem,
     Sample,
 )
-from splitbrain.harness.campaigns.hunt.instruments import TRACER
+from splitbrain.harness.campaigns.hunt.instrumentation import TRACER
 from splitbrain.harness.campaigns.hunt.liveness import choose_recovery_limit_s, may_rerun
 from splitbrain.harness.campaigns.hunt.record import build_hunt_record
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
@@ -71,17 +71,17 @@ JOBS_PER_CORE: Final = 3
 REAL_JOBS_MAX: Final = 8
 LAG: Final = 256
 """How many simulated runs may begin before the result of an earlier one is needed."""
-TWICE_EVERY: Final = 20
+REPLAY_EVERY: Final = 20
 """Every nth simulated run is repeated, to check that the simulation is deterministic."""
 GRACE_S: Final = 3.0
 """How long after the time limit a simulated run may still finish."""
 OVERHEAD_GUESS_S: Final = 6.0
-"""What a real run takes besides its main phase, until one has ended."""
+"""The estimated time of a real run outside its main phase, until one has been measured."""
 SHORTEST_SHARE: Final = 0.35
 """The last run may be shortened to this fraction of the usual length, which leaves time for a scenario."""
-FAILURES_AT_FIRST: Final = 3
+INITIAL_FAILURES_MAX: Final = 3
 """The hunt gives up if its first runs all fail: something is wrong with the commands, or with the machine."""
-FAILURES_IN_A_ROW: Final = 20
+CONSECUTIVE_FAILURES_MAX: Final = 20
 """Once a run has worked, it gives up only after this many failed runs in a row."""
 PAGE: Final = "hunt.html"
 
@@ -185,7 +185,7 @@ class Hunt(Campaign):
 
         # The totals for the report.
         self._outcomes: Counter[str] = Counter()
-        self._failures_in_a_row = 0
+        self._consecutive_failures = 0
         self._operations = 0
         self._faults = 0
         self._repeated = 0
@@ -208,8 +208,8 @@ class Hunt(Campaign):
         if executor is not None or self._is_simulated or shares_nodes or test.system.may_hold_old_data:
             return None
         cores = count_cores()
-        least = min(cores, CUSTOM_SERVER_JOBS) if uses_data_directory(self.swarm.plan) else 1
-        return JobRange(least=least, most=min(JOBS_PER_CORE * cores, REAL_JOBS_MAX))
+        minimum = min(cores, CUSTOM_SERVER_JOBS) if uses_data_directory(self.swarm.plan) else 1
+        return JobRange(minimum=minimum, maximum=min(JOBS_PER_CORE * cores, REAL_JOBS_MAX))
 
     def next_run(self) -> HuntRun | None:
         if self._began_ns is None:
@@ -217,13 +217,13 @@ class Hunt(Campaign):
         number = self.shard.number + self._begun * self.shard.count
         if number > self._last_number:
             return None
-        if not self._learn_what_is_needed():
+        if not self._learn_from_prerequisites():
             return None
         length_s = self._fit_length_s()
         if length_s is None:
             return None
         plan, sample = self._sample(number, length_s)
-        is_repeated = self._is_simulated and self._begun % TWICE_EVERY == 1
+        is_repeated = self._is_simulated and self._begun % REPLAY_EVERY == 1
         self._begun += 1
         self._began_s[number] = self._elapsed_s()
         if not self._is_simulated:
@@ -234,7 +234,7 @@ class Hunt(Campaign):
             base_image=self.swarm.test.base_image,
             number=number,
             sample=sample,
-            twice=is_repeated,
+            checks_determinism=is_repeated,
             known=frozenset(self.findings),
             problems=frozenset(self._problems),
             may_be_unsupported=self.swarm.chooses_workload,
@@ -242,7 +242,7 @@ class Hunt(Campaign):
             may_kill=self._may_kill,
         )
 
-    def _learn_what_is_needed(self) -> bool:
+    def _learn_from_prerequisites(self) -> bool:
         """Learn from the runs that the next one depends on. Returns whether they have all ended."""
         if self._is_simulated:
             needed = min(self._begun, max(1, self._begun - LAG))
@@ -287,8 +287,8 @@ class Hunt(Campaign):
                 return sampled
 
     def is_late(self, *, has_workers: bool = True) -> bool:
-        may_cut_off = self._is_simulated or not has_workers
-        return may_cut_off and self._elapsed_s() > self._limit_s + GRACE_S
+        may_interrupt = self._is_simulated or not has_workers
+        return may_interrupt and self._elapsed_s() > self._limit_s + GRACE_S
 
     def _elapsed_s(self) -> float:
         return 0.0 if self._began_ns is None else (clock.monotonic_ns() - self._began_ns) / 1e9
@@ -339,7 +339,7 @@ class Hunt(Campaign):
         facts = result.facts or HuntRunFacts()
         if problem := Problem.of(result.outcome, result.reason, facts):
             return problem.is_new(self._problems)
-        return any(broken.identity not in self.findings for broken in facts.broken)
+        return any(violation.identity not in self.findings for violation in facts.violations)
 
     def add(self, planned_run: HuntRun, result: WorkerResult[HuntRunFacts]) -> None:
         facts = result.facts or HuntRunFacts()
@@ -358,12 +358,12 @@ class Hunt(Campaign):
         self._outcomes[outcome] += 1
         self._operations += facts.operations
         self._faults += facts.faults
-        if planned_run.twice:
+        if planned_run.checks_determinism:
             self._repeated += 1
         if result.outcome in FAILED:
-            self._failures_in_a_row += 1
+            self._consecutive_failures += 1
         else:
-            self._failures_in_a_row = 0
+            self._consecutive_failures = 0
 
         self._unlearned.append((planned_run, result))
         self._fill_grid(planned_run, result, facts)
@@ -386,20 +386,20 @@ class Hunt(Campaign):
             )
             self._on_run(ended)
 
-    def _find_happened(self, sample: Sample, facts: HuntRunFacts) -> frozenset[str]:
+    def _find_effective_faults(self, sample: Sample, facts: HuntRunFacts) -> frozenset[str]:
         """Return the grid rows of the faults that took effect in a run."""
-        # Runs without faults have a row of their own, whose name does not occur in a history.
+        # Runs without faults have their own row, whose name does not occur in a history.
         if sample.faults == (NO_FAULTS,):
             return frozenset(sample.faults)
-        return facts.happened
+        return facts.took_effect
 
     def _narrow_sample(self, sample: Sample, facts: HuntRunFacts) -> Sample:
         """Leave out the faults that took no effect. A run may end before their turn."""
-        happened = self._find_happened(sample, facts)
+        took_effect = self._find_effective_faults(sample, facts)
         return replace(
             sample,
-            faults=tuple(name for name in sample.faults if name in happened),
-            conditions=tuple(name for name in sample.conditions if name in happened),
+            faults=tuple(name for name in sample.faults if name in took_effect),
+            conditions=tuple(name for name in sample.conditions if name in took_effect),
             crashes=facts.crashes,
         )
 
@@ -414,9 +414,9 @@ class Hunt(Campaign):
         self._time_use[time_use.REST] += max(0.0, run_s - sum(run_parts.values()))
 
     def _has_failed_too_often(self) -> bool:
-        has_never_worked = self._failures_in_a_row == self._outcomes.total()
-        limit = FAILURES_AT_FIRST if has_never_worked else FAILURES_IN_A_ROW
-        return self._failures_in_a_row >= limit
+        has_never_worked = self._consecutive_failures == self._outcomes.total()
+        limit = INITIAL_FAILURES_MAX if has_never_worked else CONSECUTIVE_FAILURES_MAX
+        return self._consecutive_failures >= limit
 
     def _ends_at_finding(self) -> bool:
         return bool(self.findings) and not self._options.keep_going
@@ -424,17 +424,17 @@ class Hunt(Campaign):
     def _fill_grid(self, planned_run: HuntRun, result: WorkerResult[HuntRunFacts], facts: HuntRunFacts) -> None:
         """Count a run in the report's grid: a row for each fault, and a column for each other sampled value."""
         triggers = [fault.after for fault in planned_run.plan.faults or () if fault.after is not None]
-        crash_points = {trigger.describe() for trigger in triggers if trigger.file or trigger.is_file_call}
+        crash_points = {trigger.describe() for trigger in triggers if trigger.file or trigger.is_file_syscall}
         self._sampled.update({*planned_run.sample.faults, *planned_run.sample.conditions, *crash_points})
         for sampled in planned_run.sample.columns:
-            self._values.setdefault(sampled, HuntValue(column=sampled)).count(result.is_decided, bool(facts.broken))
+            self._values.setdefault(sampled, HuntValue(column=sampled)).count(result.is_decided, bool(facts.violations))
         if not result.is_decided:
             return
-        for name in self._find_happened(planned_run.sample, facts):
+        for name in self._find_effective_faults(planned_run.sample, facts):
             for column in (None, *planned_run.sample.columns):
                 cell = self._cells.setdefault((name, column), HuntCell())
                 cell.runs += 1
-                if facts.broken:
+                if facts.violations:
                     cell.findings += 1
 
     def _add_problem(self, planned_run: HuntRun, result: WorkerResult[HuntRunFacts], problem: Problem) -> None:
@@ -459,20 +459,20 @@ class Hunt(Campaign):
         """Count the anomalies of a run, and return those of a new type."""
         new_findings = []
         counterexample = None if result.run is None else read_counterexample(result.run)
-        for broken in facts.broken:
-            earlier = self.findings.get(broken.identity)
+        for violation in facts.violations:
+            earlier = self.findings.get(violation.identity)
             if earlier is not None:
-                self.findings[broken.identity] = msgspec.structs.replace(earlier, runs=earlier.runs + 1)
+                self.findings[violation.identity] = msgspec.structs.replace(earlier, runs=earlier.runs + 1)
                 continue
             assert result.run is not None, "a run with a new anomaly type is saved"
             finding = HuntFinding(
-                anomaly=broken.anomaly,
-                signature=broken.cause,
-                guarantee=broken.guarantee,
-                headline=broken.headline,
-                counterexample_headline=broken.headline if counterexample is None else counterexample.headline,
-                sentence=broken.sentence,
-                guaranteed=broken.guaranteed,
+                anomaly=violation.anomaly,
+                signature=violation.cause,
+                guarantee=violation.guarantee,
+                headline=violation.headline,
+                counterexample_headline=violation.headline if counterexample is None else counterexample.headline,
+                sentence=violation.sentence,
+                guaranteed=violation.guaranteed,
                 run_number=planned_run.number,
                 found_s=round(seconds, 1),
                 means=self._narrow_sample(planned_run.sample, facts).describe(),
@@ -480,7 +480,7 @@ class Hunt(Campaign):
                 plan=str(result.run.file("plan.json")),
                 tried=counterexample.tried if counterexample is not None and facts.recovery_limit_s else (),
             )
-            self.findings[broken.identity] = finding
+            self.findings[violation.identity] = finding
             self.plans[planned_run.number] = planned_run.find_plan(result)
             if facts.recovery_limit_s and not planned_run.is_simulated:
                 self.slow_runs.add(planned_run.number)
@@ -491,7 +491,7 @@ class Hunt(Campaign):
         self._learn(math.inf)
         plan = self.swarm.plan
         findings = tuple(self.findings.values())
-        lessons = self.swarm.describe_lessons() if result.total.runs else []
+        lessons = self.swarm.describe_learned_facts() if result.total.runs else []
         columns = tuple(self.swarm.list_columns())
         values = tuple(self._values.get(column) or HuntValue(column=column) for column in self.swarm.list_values())
         server = str(plan.masked().options.get("server", ""))
@@ -503,7 +503,7 @@ class Hunt(Campaign):
             outcome=self._check(result.total),
             seed=plan.seed,
             seconds=round(self._elapsed_s(), 1),
-            ending=self._explain_ending(result, at_finding=ended_at_finding),
+            ending=self._explain_stop_reason(result, at_finding=ended_at_finding),
             is_complete=result.is_complete,
             ended_at_finding=ended_at_finding,
             runs=result.total.runs,
@@ -518,7 +518,7 @@ class Hunt(Campaign):
             rows=self._list_rows(columns),
             values=values,
             faults_noun=self.swarm.faults.noun,
-            blind_spots=tuple(self.swarm.describe_blind_spots()),
+            blind_spots=tuple(self.swarm.describe_undetectable_bugs()),
             not_tested=tuple(self.swarm.list_not_tested()),
             common_gaps=tuple((self._common_gaps or {}).values()),
             problems=tuple(sorted(self._problems.values(), key=lambda problem: problem.outcome != NOT_RECOVERED)),
@@ -534,7 +534,7 @@ class Hunt(Campaign):
         plan = self.swarm.plan
         return msgspec.structs.replace(plan, seed=plan.seed + self.shard.number - 1)
 
-    def _explain_ending(self, result: CampaignResult, *, at_finding: bool) -> str:
+    def _explain_stop_reason(self, result: CampaignResult, *, at_finding: bool) -> str:
         if at_finding:
             return "It stopped at its first finding. Use --keep-going to continue."
         if result.is_interrupted:
@@ -542,7 +542,7 @@ class Hunt(Campaign):
         if result.error is not None:
             return "An error stopped it."
         if self.is_over:
-            return f"It gave up after {self._failures_in_a_row} failed runs in a row."
+            return f"It gave up after {self._consecutive_failures} failed runs in a row."
         if not result.workers:
             return "No worker joined the cluster before the time limit."
         if self._began_s:

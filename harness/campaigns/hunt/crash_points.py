@@ -1,7 +1,7 @@
 """Weights the file operations at which a hunt crashes servers, by what earlier runs observed in each phase.
 
 A call that a server makes once for each snapshot is missed by an ordinary kill, so the rarest calls weigh most. But
-the window just before a frequent call, such as the sync of the log, is short too. So those have a share of their own.
+the window just before a frequent call, such as the sync of the log, is short too. So those get a separate share.
 Until a phase has been traced, its crash points name no file.
 
 A name that has just appeared is what a restarted server expects least: an empty log, or a directory without its files
@@ -18,7 +18,7 @@ from itertools import product
 from typing import Final, Literal, NamedTuple
 
 from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.plan.script import CREATE, SERVING, START, THERE, FileOperation, PlannedFault, Trigger
+from splitbrain.plan.script import CREATE, SAME_NODE, SERVING, START, FileOperation, PlannedFault, Trigger
 from splitbrain.verdicts.fault_facts import name_fault
 from splitbrain.verdicts.hunt import Column
 
@@ -41,17 +41,17 @@ CRASH_WEIGHTS: Final[Weights] = {
     (KILL, ALL, "after"): 1.0,
     (POWER, ALL, "after"): 0.7,
     (KILL, ALL, "before"): 0.6,
-    (KILL, THERE, "after"): 0.5,
-    (KILL, THERE, "before"): 0.3,
+    (KILL, SAME_NODE, "after"): 0.5,
+    (KILL, SAME_NODE, "before"): 0.3,
     (POWER, ALL, "before"): 0.3,
-    (POWER, THERE, "after"): 0.2,
+    (POWER, SAME_NODE, "after"): 0.2,
 }
 """The weight of each crash, target and timing. If only one node dies, the others usually repair what it lost."""
 SYNC_WEIGHTS: Final[Weights] = {
     (POWER, ALL, "before"): 1.0,
-    (POWER, THERE, "before"): 0.5,
+    (POWER, SAME_NODE, "before"): 0.5,
     (KILL, ALL, "before"): 0.4,
-    (KILL, THERE, "before"): 0.3,
+    (KILL, SAME_NODE, "before"): 0.3,
     (POWER, ALL, "after"): 0.3,
     (KILL, ALL, "after"): 0.2,
 }
@@ -60,7 +60,7 @@ ONE_NODE_SHARE: Final = 3.0
 """Phases other than serving mostly involve one node, so a crash of only that node gets this much more weight."""
 CALL_WEIGHTS: Final = {"rename": 1.0, CREATE: 1.0, "truncate": 0.9, "remove": 0.6, "sync": 0.4}
 NAMING_CALLS: Final = (CREATE, "rename")
-SELDOM_MAX: Final = 5
+RARE_MAX: Final = 5
 """If no run has made a call more often, each node may make it only once."""
 TEMPORARY: Final = re.compile(r"\b(tmp|temp)\b")
 TEMPORARY_SHARE: Final = 0.3
@@ -70,7 +70,7 @@ ORDINARY_SHARE: Final = 0.25
 
 
 class Point(NamedTuple):
-    """A file call in a phase, as in `Trigger`. `file` is "" for any."""
+    """A file system call in a phase, as in `Trigger`. `file` is "" for any."""
 
     event: str
     file: str
@@ -87,7 +87,7 @@ class Crash:
 
     @property
     def point(self) -> Point:
-        """Its file call."""
+        """Its file system call."""
         return Point(self.trigger.event, self.trigger.file, self.trigger.phase or SERVING)
 
     def describe(self) -> str:
@@ -96,7 +96,7 @@ class Crash:
         return f"{name_fault(self.kind)} of {nodes} {self.trigger.describe()}"
 
     def plan(self, at_s: float, duration_s: float) -> PlannedFault:
-        """Plan the fault, which waits for the file call from `at_s` on."""
+        """Plan the fault, which waits for the file system call from `at_s` on."""
         return PlannedFault(kind=self.kind, target=self.target, after=self.trigger, at_s=at_s, duration_s=duration_s)
 
 
@@ -109,12 +109,12 @@ def weigh_crashes(point: Point, kinds: Collection[str]) -> dict[Crash, float]:
         if find_fault(kind).loses_unsynced == loses_unsynced:
             trigger = Trigger(event=point.event, file=point.file, when=when, phase=phase)
             crash = Crash(kind=kind, target=target, trigger=trigger)
-            weights[crash] = share * ONE_NODE_SHARE if phase and target == THERE else share
+            weights[crash] = share * ONE_NODE_SHARE if phase and target == SAME_NODE else share
     return weights
 
 
 @dataclass
-class _Sightings:
+class _CallStats:
     """The most calls in one run, how many runs had any, and their server settings."""
 
     count: int = 0
@@ -131,28 +131,28 @@ class CrashPointCatalog:
 
     def __init__(self, events: Collection[str] = tuple(CALL_WEIGHTS)) -> None:
         self._events = events
-        self._points: dict[Point, _Sightings] = {}
+        self._points: dict[Point, _CallStats] = {}
         self._patterns: set[str] = set()  # names of files with "*" for a random word
         self._watched: set[Column] = set()
         self._runs = 0
 
     def learn(self, operations: Sequence[FileOperation], settings: Collection[Column]) -> None:
-        """Add the file calls that a run saw while its server had these settings."""
+        """Add the file system calls that a run saw while its server had these settings."""
         self._runs += 1
         self._watched.update(settings)
         for operation in operations:
             point = Point(operation.event, operation.file, operation.phase)
-            self._add(point, _Sightings(count=operation.count, runs=1, settings=set(settings)))
+            self._add(point, _CallStats(count=operation.count, runs=1, settings=set(settings)))
         if self._runs > 1 and self._find_random_words():
             known, self._points = self._points, {}
             for point, sightings in known.items():
                 self._add(point, sightings)
 
-    def _add(self, point: Point, seen: _Sightings) -> None:
+    def _add(self, point: Point, seen: _CallStats) -> None:
         pattern = next((pattern for pattern in _blank_each_word(point.file) if pattern in self._patterns), point.file)
         point = point._replace(file=pattern)
         if point in self._points or len(self._points) < KNOWN_MAX:
-            sightings = self._points.setdefault(point, _Sightings())
+            sightings = self._points.setdefault(point, _CallStats())
             sightings.count = max(sightings.count, seen.count)
             sightings.runs += seen.runs
             sightings.settings.update(seen.settings)
@@ -172,7 +172,7 @@ class CrashPointCatalog:
         self._patterns |= patterns
         return is_new
 
-    def wants_to_watch(self, settings: Collection[Column]) -> bool:
+    def should_trace(self, settings: Collection[Column]) -> bool:
         """Whether a run with these settings may show something new. Tracing slows a server down."""
         return not self._points or not self._watched.issuperset(settings)
 
@@ -191,7 +191,7 @@ class CrashPointCatalog:
         """
         weights = {}
         for point in self._list_rarest():
-            is_own = phase == START or not self._is_borrowed(point)
+            is_own = phase == START or not self._is_also_serving_call(point)
             if point.phase == phase and point.event in (*NAMING_CALLS, "truncate") and is_own:
                 weights[point] = self._weigh_place(point)
         return weights
@@ -200,11 +200,11 @@ class CrashPointCatalog:
         weight = CALL_WEIGHTS[point.event]
         if TEMPORARY.search(point.file) and point.event != "rename":
             weight *= TEMPORARY_SHARE
-        if self._is_borrowed(point):
+        if self._is_also_serving_call(point):
             weight *= ORDINARY_SHARE
         return weight
 
-    def _is_borrowed(self, point: Point) -> bool:
+    def _is_also_serving_call(self, point: Point) -> bool:
         """Whether it is a call of another phase that servers also make while they serve."""
         return point.phase != SERVING and point._replace(phase=SERVING) in self._points
 
@@ -213,9 +213,9 @@ class CrashPointCatalog:
         points = [point for point in self._points if point.event == event and point.phase in (phase, SERVING)]
         return tuple(sorted({point.file for point in points}))
 
-    def is_seldom(self, point: Point) -> bool:
+    def is_rare(self, point: Point) -> bool:
         """Whether a call is known, and was made only a few times in each run."""
-        return point in self._points and self._points[point].count <= SELDOM_MAX
+        return point in self._points and self._points[point].count <= RARE_MAX
 
     @property
     def has_frequent_sync(self) -> bool:
@@ -259,7 +259,7 @@ class CrashPointCatalog:
         return list(dict.fromkeys([*serving[:LISTED_MAX], *frequent[-LISTED_MAX:]]))
 
     def describe(self) -> str:
-        """List the file calls in a sentence; "" if no run has traced them."""
+        """List the file system calls in a sentence; "" if no run has traced them."""
         if not self._runs:
             return ""
         if not self._points:

@@ -32,7 +32,7 @@ from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.schedule.scenarios import find_scenario
 from splitbrain.interfaces.protocols import CRASH_POINTS
 from splitbrain.plan import Plan
-from splitbrain.plan.script import CATCH_UP, CREATE, PHASES, SERVING, START, THERE, PlannedFault
+from splitbrain.plan.script import CATCH_UP, CREATE, PHASES, SAME_NODE, SERVING, START, PlannedFault
 from splitbrain.randomness.streams import Random
 from splitbrain.verdicts.hunt import Column
 
@@ -49,9 +49,9 @@ SYNCS_ON_ONE_NODE: Final = 5
 STARTS_ON_ONE_NODE: Final = 4
 """And this many while it restarts."""
 OFFERS_MAX: Final = 3
-"""A name that did not appear in so many runs which waited for it no longer comes first."""
+"""A file name loses its priority after this many runs have waited for it without seeing it."""
 KNOWN_FINDING_TURNS: Final = 2
-"""The turns that a crash point or another choice loses when it may have led to a finding, so that others come."""
+"""The turns that a crash point or another choice loses when it may have led to a finding, so that others are tried."""
 PHASES_PER_RUN: Final = 2
 CRASHES_PER_PHASE: Final = 2
 PHASE_WEIGHTS: Final = {START: 1.0, CATCH_UP: 1.0}
@@ -60,12 +60,12 @@ MAINTENANCE_SHARE: Final = 0.3
 AFTER_MAINTENANCE: Final = "power-all"
 """Maintenance replaces files. If their new names are not durable, the writes that come next are lost with them."""
 MINOR_WEIGHT: Final = 0.5
-"""The weight of a stop, and of an operation that makes no file calls of its own."""
+"""The weight of a stop, and of an operation that makes no distinctive file system calls."""
 
 
 @dataclass
-class _Tries:
-    """How many runs have got each point as an untried one, and where a server has crashed just after the call."""
+class _CrashAttempts:
+    """How often each untried point was assigned to a run, and the points after which a server has crashed."""
 
     offers: Counter[Point] = field(default_factory=Counter)
     done: set[Point] = field(default_factory=set)
@@ -107,10 +107,10 @@ class CrashSampler:
         self._is_simulated = is_simulated
         self._spares_majority = spares_majority
         self._usual_nodes = usual_nodes
-        self._has_asked_for_one_node = False
+        self._has_requested_single_node = False
         # A single node is tracked separately, because in a cluster the others may have repaired what a crash did.
-        self._tries_in_clusters = _Tries()
-        self._tries_alone = _Tries()
+        self._cluster_attempts = _CrashAttempts()
+        self._single_node_attempts = _CrashAttempts()
 
     def _is_due(self, run_number: int) -> bool:
         """Whether a run gets crashes whatever its size, if anything is guaranteed under them."""
@@ -132,8 +132,8 @@ class CrashSampler:
         earlier = (run_number - FIRST_CRASH_RUN) // CRASH_EVERY
         if not earlier:
             return True, self._usual_nodes
-        if has_served and not self._has_asked_for_one_node:
-            self._has_asked_for_one_node = True
+        if has_served and not self._has_requested_single_node:
+            self._has_requested_single_node = True
             return True, 1
         return earlier % 2 == 1, None
 
@@ -228,7 +228,7 @@ class CrashSampler:
 
     def _weigh_crashes(self, point: Point, kinds: Collection[str]) -> dict[Crash, float]:
         weights = weigh_crashes(point, kinds)
-        return {crash: weights[crash] for crash in weights if crash.target == THERE or not self._spares_majority}
+        return {crash: weights[crash] for crash in weights if crash.target == SAME_NODE or not self._spares_majority}
 
     def _choose_in_phase(self, phase: str, count: int, kinds: Collection[str], nodes: int) -> list[Crash]:
         """Choose `count` crashes at the rare calls of a phase. Real servers also get those at new names."""
@@ -238,7 +238,7 @@ class CrashSampler:
             at_new_names = [
                 self._limit_to_new(self._crash_after(Point(event, "", phase), kinds)) for event in NAMING_CALLS
             ]
-            untried = self._get_tries(nodes).offer(self.catalog.weigh_names(phase), count)
+            untried = self._get_attempts(nodes).offer(self.catalog.weigh_names(phase), count)
             crashes = [self._crash_after(point, kinds) for point in untried]
         points = self.catalog.weigh_rare(phase)
         crashes += [self._choose_crash(points, kinds) for _ in range(count - len(crashes))]
@@ -246,8 +246,8 @@ class CrashSampler:
             crashes = [crash if crash.trigger.file else self._limit_to_new(crash) for crash in crashes]
         return [*at_new_names, *crashes]
 
-    def _get_tries(self, nodes: int) -> _Tries:
-        return self._tries_alone if nodes == 1 else self._tries_in_clusters
+    def _get_attempts(self, nodes: int) -> _CrashAttempts:
+        return self._single_node_attempts if nodes == 1 else self._cluster_attempts
 
     def _crash_after(self, point: Point, kinds: Collection[str]) -> Crash:
         """Return the most promising crash just after a call."""
@@ -290,29 +290,29 @@ class CrashSampler:
                 continue
             # Until a run has been traced, every name is new, and the first one is an ordinary one.
             is_unseen = crash.trigger.only_new and not self.catalog.is_empty
-            is_seldom = is_unseen or self.catalog.is_seldom(crash.point)
-            is_early.append(is_seldom and crash.point not in armed and not self._is_simulated)
+            is_rare = is_unseen or self.catalog.is_rare(crash.point)
+            is_early.append(is_rare and crash.point not in armed and not self._is_simulated)
             armed.add(crash.point)
         return is_early
 
-    def wants_to_watch(self, crashes: Sequence[Crash], settings: Collection[Column]) -> bool:
+    def should_trace(self, crashes: Sequence[Crash], settings: Collection[Column]) -> bool:
         """Whether the servers of a run with these crashes and settings are to be traced."""
-        return bool(crashes) or self.catalog.wants_to_watch(settings)
+        return bool(crashes) or self.catalog.should_trace(settings)
 
     def learn(self, plan: Plan, sample: Sample, facts: HuntRunFacts) -> None:
-        """Add the file calls that a run has seen."""
+        """Add the file system calls that a run has seen."""
         if facts.is_caused_by_tracer:
             self.is_tracer_harmful = True
             self.kinds = []
         elif plan.watch_files and facts.operations:
             self.catalog.learn(facts.file_operations, sample.settings)
         for fault in plan.faults or ():
-            if fault.after is None or fault.after.describe() not in facts.happened:
+            if fault.after is None or fault.after.describe() not in facts.took_effect:
                 continue
             point = Crash(kind=fault.kind, target=fault.target, trigger=fault.after).point
             if fault.after.when == "after":
-                self._get_tries(plan.nodes).done.add(point)
-            if facts.broken:
+                self._get_attempts(plan.nodes).done.add(point)
+            if facts.violations:
                 self._balancer.count_turn(point, KNOWN_FINDING_TURNS)
 
     def list_points(self) -> list[str]:

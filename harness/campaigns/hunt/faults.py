@@ -1,7 +1,7 @@
 """Samples the faults for each run of a hunt: a few scenarios, and the conditions under which they happen.
 
 Every fault type that the environment or the system has is sampled, as its `FaultFacts` specify. Most types are part of
-a scenario, or are a scenario of their own. But a slow link, clock skew or a failing disk does little on its own. Such a
+a scenario, or form a scenario themselves. But a slow link, clock skew or a failing disk does little on its own. Such a
 *condition* begins in the second half of a run, and stays active in the background during later scenarios:
 
     scenarios    ├─partition-leader─┤ ├─power-all─┤ ├─kill-leader─┤ ├─partition-leader─┤ ├─power-all─┤
@@ -52,9 +52,9 @@ CRASH_FIRST: Final = "all nodes crash first"
 OPENING_RUNS: Final = {CRASH_FIRST: 1.0, "any scenario comes first": 2.0}
 """A new cluster has no snapshot and has seen no second election, so it recovers from its first log alone. Any other
 fault may end that state, and a real hunt has too few runs to begin with such a crash by chance."""
-CONDITION_BEGINS: Final = (0.5, 0.65)
+CONDITION_START: Final = (0.5, 0.65)
 """When a condition begins, as a fraction of the main phase."""
-HOLDING_LASTS: Final = (0.1, 0.2)
+HOLD_DURATION: Final = (0.1, 0.2)
 """How long a condition lasts that keeps other faults from its node. All others last until the final heal."""
 RESTART_AT: Final = 0.92
 """When servers are restarted after such a condition."""
@@ -63,7 +63,7 @@ RESTART_AT: Final = 0.92
 def choose_kinds(test: Test, user_fields: Collection[str], *, uses_scenarios: bool) -> tuple[str, ...]:
     """Choose the fault types if the user specified none: all that this test can take without lasting harm."""
     kinds = []
-    for name, reason in _find_obstacles(test).items():
+    for name, reason in _find_blockers(test).items():
         kind = find_fault(name)
         lasts = kind.damage == "permanent" or kind.changes_members
         # Only a condition spares a majority. And servers that the user already runs must not be changed.
@@ -79,7 +79,7 @@ def choose_kinds(test: Test, user_fields: Collection[str], *, uses_scenarios: bo
 def find_missing_kinds(test: Test) -> dict[str, str]:
     """Map each fault type that a test's plan omits to the reason why it cannot be injected; "" if it can."""
     kinds = set(test.plan.nemesis).union(*(find_scenario(name).kinds for name in test.plan.scenarios))
-    obstacles = _find_obstacles(test)
+    obstacles = _find_blockers(test)
     return {name: why for name, why in obstacles.items() if name not in kinds and not find_fault(name).is_tailored}
 
 
@@ -91,17 +91,17 @@ def describe_missing_kinds(test: Test) -> list[str]:
     return [f"Not tested: {join_words(names)} faults ({reason})." for reason, names in by_reason.items()]
 
 
-def _find_obstacles(test: Test) -> dict[str, str]:
+def _find_blockers(test: Test) -> dict[str, str]:
     """Return for each fault type that suits a test's system and size why it cannot be injected; "" if it can."""
     environment = test.build_environment()
     of_system = system_faults(test.system)
-    lacking = environment.lacking(test.plan.options) if isinstance(environment, Tunable) else {}
+    lacking = environment.find_unavailable(test.plan.options) if isinstance(environment, Tunable) else {}
     obstacles = {}
     own_kinds = {name: find_fault(name) for name in test.plan.list_custom_faults()}
     for name, kind in (usable_faults() | own_kinds).items():
         if not kind.system_needs <= of_system or find_scenario(name).nodes_min > test.plan.nodes:
             continue
-        obstacles[name] = kind.why_lacking(lacking)
+        obstacles[name] = kind.why_unavailable(lacking)
         if not obstacles[name] and not kind.needs <= environment.faults | of_system:
             obstacles[name] = f"the {test.plan.on} environment does not have them"
         if not obstacles[name] and CLIENTS in kind.needs:
@@ -222,13 +222,13 @@ class FaultSampler:
         main_kinds = [] if self.uses_scenarios else [name for name in candidates if self._weigh(name) >= PRODUCTIVE]
         if main_kinds:  # the milder types do little without a partition or a crash
             names.append(picks.choose_fault(dict.fromkeys(main_kinds, PRODUCTIVE)))
-        prefers_cuts = self.uses_scenarios and not test.environment.is_simulated
+        prefers_partitions = self.uses_scenarios and not test.environment.is_simulated
         while len(names) < count:
             kinds = self.find_kinds(names)
             weights = {}
             for name in candidates:
                 if name not in names and self.is_guaranteed(test, kinds | self.find_kinds([name])):
-                    is_preferred = prefers_cuts and name in FIRST_SCENARIOS and not SCENARIOS[name].needs_disk
+                    is_preferred = prefers_partitions and name in FIRST_SCENARIOS and not SCENARIOS[name].needs_disk
                     weights[name] = self._weigh(name) * (WITHOUT_CRASH if is_preferred else 1.0)
             if not weights:
                 break
@@ -243,9 +243,9 @@ class FaultSampler:
         is_real_cluster = test.plan.nodes > 1 and not test.environment.is_simulated
         if not (openings and is_real_cluster) or picks.is_plain or self._is_listed or is_race(picks):
             return list(required)
-        if picks.choose_beside(OPENING_RUNS, related=()) != CRASH_FIRST:
+        if picks.choose_pairwise(OPENING_RUNS, related=()) != CRASH_FIRST:
             return list(required)
-        _, opening = picks.choose_beside({(CRASH_FIRST, name): 1.0 for name in openings}, related=())
+        _, opening = picks.choose_pairwise({(CRASH_FIRST, name): 1.0 for name in openings}, related=())
         return list(dict.fromkeys([opening, *required]))
 
     def _adds_members(self, name: str) -> bool:
@@ -303,7 +303,7 @@ class FaultSampler:
 
     @property
     def noun(self) -> str:
-        """What `names` are, in the plural; "" if runs have no faults."""
+        """The plural noun for `names`; "" if runs have no faults."""
         if self.names == [NO_FAULTS]:
             return ""
         return "fault scenarios" if self.uses_scenarios else "fault types"
@@ -328,8 +328,8 @@ def needs_tracer(kinds: Collection[str]) -> bool:
 def plan_condition(name: str, nodes: Sequence[str], seed: int, length_s: float, random: Random) -> PlannedFault:
     """Sample when a condition begins, and which of the nodes it targets. `seed` is that of the run's plan."""
     kind = find_fault(name)
-    at_s = round(random.uniform(*CONDITION_BEGINS) * length_s, 3)
-    duration_s = round(random.uniform(*HOLDING_LASTS) * length_s, 3) if kind.holds else None
+    at_s = round(random.uniform(*CONDITION_START) * length_s, 3)
+    duration_s = round(random.uniform(*HOLD_DURATION) * length_s, 3) if kind.holds else None
     if len(nodes) == 1:  # between its crashes, it is seldom known to be the leader
         target = nodes[0]
     elif kind.damage == "permanent":  # the node may stay down, so a majority is spared

@@ -1,4 +1,4 @@
-"""One run of a hunt. Its worker sends back what the hunt counts and learns from."""
+"""One run of a hunt. Its worker returns the results that the hunt counts and learns from."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ import msgspec
 from splitbrain.archive.record import DECIDED
 from splitbrain.base import clock
 from splitbrain.base.words import join_words
-from splitbrain.harness.campaigns.hunt.instruments import InstrumentCheck, check_instruments
+from splitbrain.harness.campaigns.hunt.instrumentation import InstrumentationCheck, check_instrumentation
 from splitbrain.harness.campaigns.hunt.liveness import (
     find_recovery_gap,
     follow_up_hang,
     with_recovery_limit,
 )
-from splitbrain.harness.campaigns.hunt.novelty import find_signs
+from splitbrain.harness.campaigns.hunt.novelty import find_features
 from splitbrain.harness.campaigns.hunt.states import find_states
 from splitbrain.harness.campaigns.hunt.time_use import Stopwatch
 from splitbrain.harness.campaigns.planned_runs import InvalidPlanError, PlannedRun, WorkerContext, WorkerResult
@@ -47,18 +47,18 @@ SINGLE_NODE: Final = "on a single node"
 
 @dataclass(frozen=True, kw_only=True)
 class Sample:
-    """What a run tries.
+    """The faults and settings sampled for a run.
 
     Attributes:
         faults: The names of its scenarios, or of its fault types.
         conditions: The types of its background faults.
-        crashes: Its crash points, in words.
+        crashes: Descriptions of its crash points.
         settings: The values of the server's settings.
         columns: Everything else that varies between runs, including these settings.
         usual: The columns that a plain run has too, so that `describe` leaves them out.
-        has_other_size: Whether the hunt has changed a number of nodes that works. The system need not support another.
+        has_other_size: Whether the hunt has changed the number of nodes, which the system may not support.
         cluster_has_served: Whether an earlier run was served. A wrong client is then wrong only for this workload.
-        picks: Its choices, as the `Balancer` knows them.
+        picks: Its choices, as recorded by the `Balancer`.
     """
 
     faults: tuple[str, ...] = ()
@@ -82,12 +82,13 @@ class Sample:
 
 
 @dataclass(frozen=True, kw_only=True)
-class BrokenGuarantee:
+class ViolatedGuarantee:
     """The anomalies of a run that have one name and one signature, with the sentence of the smallest.
 
     Attributes:
-        is_of_single_node: Whether the hunt had shrunk the cluster to one node. What such a node loses has another cause
-            than what replication loses, so it is another finding, unless a signature tells the cause.
+        is_of_single_node: Whether the hunt had shrunk the cluster to one node. Data loss on a single node has a
+            different cause than data loss in replication, so it is a separate finding, unless a signature identifies
+            the cause.
     """
 
     anomaly: str
@@ -105,7 +106,7 @@ class BrokenGuarantee:
 
     @property
     def cause(self) -> str:
-        """What distinguishes it from other findings with the same symptom."""
+        """The detail that distinguishes it from other findings with the same symptom."""
         return self.signature or (SINGLE_NODE if self.is_of_single_node else "")
 
 
@@ -135,23 +136,23 @@ class Problem:
 
 @dataclass(frozen=True, kw_only=True)
 class HuntRunFacts:
-    """What a run showed.
+    """The findings and measurements of a run.
 
     Attributes:
-        broken: The anomalies that break a guarantee, the most severe type first.
-        happened: The scenarios, fault types and crash points that took effect, named as the rows of the grid.
+        violations: The anomalies that violate a guarantee, the most severe type first.
+        took_effect: The scenarios, fault types and crash points that took effect, named as the rows of the grid.
         unfinished: Its last scenario, which its end may have interrupted; "" if that had come before, or there was
             none.
-        crashes: The crashes at crash points that took effect, in words.
+        crashes: Descriptions of the crashes that took effect.
         states: The states that it reached (`states.py`).
-        signs: What else it made the system do (`novelty.py`).
-        limits: What it did not test and need not test: a sentence for each `CoverageGap.rule`.
+        features: The input for measuring novelty (`novelty.py`).
+        limits: Its tolerated coverage gaps: a sentence for each `CoverageGap.rule`.
         has_served: Whether any operation succeeded.
         rejects_size: Whether no operation succeeded with a number of nodes that the hunt had chosen.
         operations, faults: How many operations clients sent, and how many faults took effect.
-        profile, file_operations: What it measured of the system.
+        profile, file_operations: Its measurements of the system.
         supported: The `f` values that the clients understand; None if they have not declared any.
-        was_false_alarm: Whether it ended early at a violation that the checkers did not confirm.
+        was_false_positive: Whether it ended early at a violation that the checkers did not confirm.
         problem: The rule by which it reached no verdict, if there is one.
         is_caused_by_tracer: Whether the servers failed only because they were traced.
         recovery_limit_s: The limit of the rerun that replaced it (`liveness.py`); 0 if none has.
@@ -159,12 +160,12 @@ class HuntRunFacts:
         time_use: The seconds of each phase (`time_use.py`); empty in the simulation.
     """
 
-    broken: tuple[BrokenGuarantee, ...] = ()
-    happened: frozenset[str] = frozenset()
+    violations: tuple[ViolatedGuarantee, ...] = ()
+    took_effect: frozenset[str] = frozenset()
     unfinished: str = ""
     crashes: tuple[str, ...] = ()
     states: frozenset[str] = frozenset()
-    signs: frozenset[str] = frozenset()
+    features: frozenset[str] = frozenset()
     limits: Mapping[str, str] = field(default_factory=dict)
     has_served: bool = False
     rejects_size: bool = False
@@ -173,7 +174,7 @@ class HuntRunFacts:
     profile: Profile = field(default_factory=Profile)
     file_operations: tuple[FileOperation, ...] = ()
     supported: frozenset[str] | None = None
-    was_false_alarm: bool = False
+    was_false_positive: bool = False
     problem: Problem | None = None
     is_caused_by_tracer: bool = False
     recovery_limit_s: float = 0.0
@@ -187,26 +188,27 @@ class HuntRun(PlannedRun[HuntRunFacts]):
 
     Attributes:
         number: From 1, over all shards.
-        sample: How its plan came about.
-        twice: Whether to repeat a simulated run, and compare.
-        known: The identities of the findings that the hunt has runs of. A run with no other writes no reports.
+        sample: The choices behind its plan.
+        checks_determinism: Whether to repeat a simulated run, and compare.
+        known: The identities of the findings for which the hunt has stored runs. A run without a new finding writes no
+            reports.
         problems: The same for the reasons why runs reached no verdict.
         may_be_unsupported: Whether the hunt chose the workload, so that a client which does not support it is not an
             error.
-        time_left_s: What was left of the hunt's time limit when the run was sampled.
+        time_left_s: The hunt's remaining time when the run was sampled.
         may_kill: Whether any run of the hunt may kill servers.
     """
 
     number: int = 1
     sample: Sample = field(default_factory=Sample)
-    twice: bool = False
+    checks_determinism: bool = False
     known: frozenset[str] = frozenset()
     problems: frozenset[Problem] = frozenset()
     may_be_unsupported: bool = False
     time_left_s: float = math.inf
     may_kill: bool = False
 
-    is_always_kept: ClassVar[bool] = False
+    is_always_stored: ClassVar[bool] = False
 
     def make(self, context: WorkerContext) -> WorkerResult[HuntRunFacts]:
         test = resolve(self.plan, base_image=self.base_image)
@@ -215,10 +217,10 @@ class HuntRun(PlannedRun[HuntRunFacts]):
         try:
             finished = context.execute(test, [] if self.is_simulated else [stopwatch], is_search=True)
         except InvalidPlanError as plan_error:
-            is_client_useless = (
+            is_client_unusable = (
                 isinstance(plan_error.__cause__, WrongClientError) and not self.sample.cluster_has_served
             )
-            if not self.may_be_unsupported or is_client_useless:
+            if not self.may_be_unsupported or is_client_unusable:
                 raise
             facts = HuntRunFacts(supported=test.system.find_operations())
             return WorkerResult(outcome="untested", reason=str(plan_error), facts=facts)
@@ -226,7 +228,7 @@ class HuntRun(PlannedRun[HuntRunFacts]):
         if self.sample.has_other_size and not finished.result.counts.ok and not finished.result.interrupted:
             reason = f"The system may not support --nodes {self.plan.nodes}. {finished.result.reason}"
             facts = HuntRunFacts(rejects_size=True)
-            return context.conclude(context.reject(finished, reason), facts, is_worth_keeping=True)
+            return context.conclude(context.reject(finished, reason), facts, should_store=True)
 
         may_confirm = self._needs_confirmation(finished)
         if may_confirm:
@@ -238,14 +240,14 @@ class HuntRun(PlannedRun[HuntRunFacts]):
         finished = confirmation.rerun or finished
 
         new_anomalies = {
-            name_finding(broken.anomaly, broken.signature)
-            for broken in self._find_broken(finished)
-            if broken.identity not in self.known
+            name_finding(violation.anomaly, violation.signature)
+            for violation in self._find_violations(finished)
+            if violation.identity not in self.known
         }
-        check = InstrumentCheck()
+        check = InstrumentationCheck()
         if new_anomalies and not confirmation.is_interrupted:
             stopwatch.on_phase("repeating findings")
-            check = check_instruments(finished, new_anomalies, context)
+            check = check_instrumentation(finished, new_anomalies, context)
         time_use = {} if self.is_simulated else stopwatch.stop()
         if check.sentence or confirmation.sentences:
             experiments = ExperimentResults(recovery=confirmation.sentences, instruments=check.sentence)
@@ -259,16 +261,16 @@ class HuntRun(PlannedRun[HuntRunFacts]):
         effective_faults = _name_effective_faults(self.plan, events)
         was_stopped = any(op.f in (ENDED_EARLY, INTERRUPTED) for op in events)
         difference = ""
-        if self.twice and outcome not in FAILED:
+        if self.checks_determinism and outcome not in FAILED:
             difference = _describe_difference(finished, context)
         recovery_gap = find_recovery_gap(finished)
         facts = HuntRunFacts(
-            broken=self._find_broken(finished),
-            happened=frozenset(effective_faults),
+            violations=self._find_violations(finished),
+            took_effect=frozenset(effective_faults),
             unfinished="" if self.is_simulated else _name_unfinished(self.plan, events),
             crashes=describe_effective_crashes(self.plan, events),
             states=find_states(finished),
-            signs=find_signs(finished),
+            features=find_features(finished),
             limits={gap.rule: gap.detail for gap in finished.result.gaps if gap.is_tolerated},
             has_served=finished.result.counts.ok > 0,
             operations=finished.result.counts.operations,
@@ -276,7 +278,7 @@ class HuntRun(PlannedRun[HuntRunFacts]):
             profile=learn_profile(events),
             file_operations=finished.file_operations,
             supported=test.system.find_operations(),
-            was_false_alarm=was_stopped and finished.result.outcome != "violation",
+            was_false_positive=was_stopped and finished.result.outcome != "violation",
             problem=_find_problem(finished.result, recovery_gap),
             is_caused_by_tracer=check.is_caused_by_tracer,
             recovery_limit_s=confirmation.limit_s,
@@ -284,21 +286,21 @@ class HuntRun(PlannedRun[HuntRunFacts]):
             time_use=time_use,
         )
 
-        has_new_anomaly = any(broken.identity not in self.known for broken in facts.broken)
+        has_new_anomaly = any(violation.identity not in self.known for violation in facts.violations)
         reason = rest.reason
         if recovery_gap is not None:
             sentences = (recovery_gap.detail, *confirmation.sentences, finished.result.truncated, recovery_gap.advice)
             reason = " ".join(filter(None, sentences))
         problem = Problem.of(outcome, reason, facts)
         has_new_problem = problem is not None and problem.is_new(self.problems) and not finished.result.interrupted
-        is_worth_keeping = has_new_anomaly or has_new_problem or outcome in FAILED
-        result = context.conclude(finished, facts, is_worth_keeping=is_worth_keeping)
-        if facts.broken:
+        should_store = has_new_anomaly or has_new_problem or outcome in FAILED
+        result = context.conclude(finished, facts, should_store=should_store)
+        if facts.violations:
             return result
         if facts.difference:  # no verdict of such a simulation can be trusted
             reason = f"Two equal runs differ: {facts.difference}"
-            return replace(result, outcome="harness", reason=reason, is_decided=False, is_surprising=False)
-        return replace(result, outcome=outcome, reason=reason, is_decided=problem is None, is_surprising=False)
+            return replace(result, outcome="harness", reason=reason, is_decided=False, is_unexpected=False)
+        return replace(result, outcome=outcome, reason=reason, is_decided=problem is None, is_unexpected=False)
 
     def find_plan(self, result: WorkerResult[HuntRunFacts]) -> Plan:
         if result.facts is None or not result.facts.recovery_limit_s:
@@ -306,24 +308,24 @@ class HuntRun(PlannedRun[HuntRunFacts]):
         return with_recovery_limit(self.plan, result.facts.recovery_limit_s)
 
     def _needs_confirmation(self, finished: FinishedRun) -> bool:
-        """A rerun may lose the findings of this run, so it may have none but log lines."""
+        """A rerun may lose the findings of this run, so confirm only if they are all log lines."""
         cause = SINGLE_NODE if self._is_of_single_node else ""
         is_known = any(name_finding(kind.name, cause) in self.known for kind in (NO_RECOVERY, NOT_BACK))
         if is_known or find_recovery_gap(finished) is None:
             return False
-        return all(broken.guarantee == LOG_PATTERN for broken in self._find_broken(finished))
+        return all(violation.guarantee == LOG_PATTERN for violation in self._find_violations(finished))
 
     @property
     def _is_of_single_node(self) -> bool:
         return self.sample.has_other_size and self.plan.nodes == 1 and not self.is_simulated
 
-    def _find_broken(self, finished: FinishedRun) -> tuple[BrokenGuarantee, ...]:
-        guarantees = _find_broken_guarantees(finished)
-        return tuple(replace(broken, is_of_single_node=self._is_of_single_node) for broken in guarantees)
+    def _find_violations(self, finished: FinishedRun) -> tuple[ViolatedGuarantee, ...]:
+        guarantees = _find_violated_guarantees(finished)
+        return tuple(replace(violation, is_of_single_node=self._is_of_single_node) for violation in guarantees)
 
 
 def _find_problem(result: Result, recovery_gap: CoverageGap | None) -> Problem | None:
-    """Return the rule by which a run has no verdict; None if it has one, or if only its reason explains why not."""
+    """Return the rule that left a run without a verdict; None if it has a verdict, or no rule applies."""
     outcome = result.for_campaigns.outcome
     if outcome == "violation" or result.failure is not None:
         return None
@@ -348,7 +350,7 @@ def _name_effective_faults(plan: Plan, events: Sequence[Op]) -> list[str]:
             fault = _find_planned(plan.faults, window, events)
             if fault.scenario:
                 name, _, _ = fault.scenario.partition("#")  # "partition-leader#2" is an instance of "partition-leader"
-            elif fault.after is not None and (fault.after.file or fault.after.is_file_call):
+            elif fault.after is not None and (fault.after.file or fault.after.is_file_syscall):
                 name = fault.after.describe()
         names.append(name)
     return names
@@ -364,13 +366,13 @@ def _name_unfinished(plan: Plan, events: Sequence[Op]) -> str:
 
 
 def describe_effective_crashes(plan: Plan, events: Sequence[Op]) -> tuple[str, ...]:
-    """Name the planned faults that waited for a file call and took effect, each wording once."""
+    """Name the planned faults that waited for a file system call and took effect, without duplicates."""
     if plan.faults is None:
         return ()
     crashes = []
     for window in fault_windows(events):
         fault = _find_planned(plan.faults, window, events)
-        if window.had_effect and fault.after is not None and (fault.after.file or fault.after.is_file_call):
+        if window.had_effect and fault.after is not None and (fault.after.file or fault.after.is_file_syscall):
             crashes.append(describe_fault(fault))
     return tuple(dict.fromkeys(crashes))
 
@@ -381,20 +383,20 @@ def _find_planned(faults: Sequence[PlannedFault], window: FaultWindow, events: S
     return faults[position]
 
 
-def _find_broken_guarantees(finished: FinishedRun) -> tuple[BrokenGuarantee, ...]:
+def _find_violated_guarantees(finished: FinishedRun) -> tuple[ViolatedGuarantee, ...]:
 
     if finished.result.outcome != "violation":
         return ()
     smallest: dict[str, Anomaly] = {}
     for anomaly in finished.anomalies():
         smallest.setdefault(anomaly.identity, anomaly)
-    broken = []
+    violations = []
     for finding in finished.result.findings:
         if finding.guaranteed is False:  # without a guarantee table, the anomaly counts
             continue
         for anomaly in smallest.values():
             if anomaly.name == finding.kind.name:
-                guarantee = BrokenGuarantee(
+                guarantee = ViolatedGuarantee(
                     anomaly=anomaly.name,
                     guarantee=anomaly.guarantee,
                     headline=finding.kind.headline,
@@ -402,11 +404,11 @@ def _find_broken_guarantees(finished: FinishedRun) -> tuple[BrokenGuarantee, ...
                     guaranteed=finding.guaranteed,
                     signature=anomaly.signature,
                 )
-                broken.append(guarantee)
+                violations.append(guarantee)
     if not finished.anomalies():  # a checker may find a violation without naming an anomaly
         headline = finished.result.headline
-        broken.append(BrokenGuarantee(anomaly="violation", guarantee="", headline=headline, sentence=headline))
-    return tuple(broken)
+        violations.append(ViolatedGuarantee(anomaly="violation", guarantee="", headline=headline, sentence=headline))
+    return tuple(violations)
 
 
 def _describe_difference(first: FinishedRun, context: WorkerContext) -> str:

@@ -43,18 +43,18 @@ REAL_RERUNS_MAX: Final = 3
 LIMITED_GUARANTEES: Final = (LIVENESS, CONVERGENCE, EVENTUAL)
 """These can be violated only because a rerun has a limit."""
 
-TEST_OBSTACLES: Final[Mapping[str, Callable[[Test], bool]]] = {
+TEST_BLOCKERS: Final[Mapping[str, Callable[[Test], bool]]] = {
     "the hunt cannot restart these servers": lambda test: test.environment.attaches and not _can_restart(test),
     "a system without automatic failover may need an operator": lambda test: not test.system.lifecycle.elects,
 }
-RUN_OBSTACLES: Final[Mapping[str, Callable[[Test, RecordedRun], bool]]] = {
+RUN_BLOCKERS: Final[Mapping[str, Callable[[Test, RecordedRun], bool]]] = {
     "it had no fault to recover from": lambda _test, run: not run.faults,
     "a damaged node may need an operator": lambda _test, run: bool(run.may_stay_down),
     "this system needs an operator if it loses its majority": lambda test, run: (
-        not test.system.lifecycle.may_lose_majority and _have_hit_half(run.faults, run.plan)
+        not test.system.lifecycle.may_lose_majority and _have_targeted_half(run.faults, run.plan)
     ),
     "a cluster without durable state may need an operator after half its nodes crashed": lambda test, run: (
-        not may_kill_all(test) and _have_hit_half((fault for fault in run.faults if fault.facts.crashes), run.plan)
+        not may_kill_all(test) and _have_targeted_half((fault for fault in run.faults if fault.facts.crashes), run.plan)
     ),
     "this configuration may lose data under these faults, and then need an operator": lambda test, run: (
         not _is_durable(test, run)
@@ -91,7 +91,7 @@ def find_recovery_gap(finished: FinishedRun) -> CoverageGap | None:
 def may_rerun(test: Test) -> bool:
     """Whether a failure to recover can be confirmed in some runs of this test."""
     is_declared = test.system.lifecycle.recovery.kind == "set"
-    return not is_declared and not any(applies(test) for applies in TEST_OBSTACLES.values())
+    return not is_declared and not any(applies(test) for applies in TEST_BLOCKERS.values())
 
 
 def follow_up_hang(
@@ -118,13 +118,13 @@ def follow_up_hang(
 
 
 def _confirm(first: FinishedRun, restarter: _Restarter, context: WorkerContext, *, has_time: bool) -> Confirmation:
-    if obstacle := _find_obstacle(first):
+    if obstacle := _find_blocker(first):
         return Confirmation((f"It was not rerun: {obstacle}.",))
     if not has_time:
         return Confirmation(("It was not rerun: the hunt's --time-limit had passed.",))
     try:
         plan = replace(first.plan, faults=(), watch_files=first.plan.traces_files)
-        control = context.execute_aside(resolve(plan, base_image=first.test.base_image))
+        control = context.execute_extra(resolve(plan, base_image=first.test.base_image))
         if control.result.interrupted:
             return Confirmation(is_interrupted=True)
         if not _has_served_to_the_end(control):
@@ -158,7 +158,7 @@ def _choose_restarts(test: Test, *, may_kill: bool) -> list[str]:
     """Choose the nodes to restart after a hang. In most environments, each run gets a new cluster."""
     if not test.environment.attaches or not _can_restart(test):
         return []
-    return [node for node in test.plan.called_nodes() if may_kill or node not in test.plan.hit_nodes()]
+    return [node for node in test.plan.client_facing_nodes() if may_kill or node not in test.plan.fault_targets()]
 
 
 @dataclass
@@ -201,7 +201,7 @@ def _rerun(first: FinishedRun, restarter: _Restarter, context: WorkerContext) ->
     reruns_max = 1 if first.test.environment.is_simulated else REAL_RERUNS_MAX
     for number in range(1, reruns_max + 1):
         test = resolve(plan, base_image=first.test.base_image)
-        rerun = context.execute_aside(test, replaces_run=lambda run: _reproduces(first, run) or _has_other_bug(run))
+        rerun = context.execute_extra(test, replaces_run=lambda run: _reproduces(first, run) or _has_other_bug(run))
         if rerun.result.interrupted:
             return Confirmation(is_interrupted=True)
         restarter.restart_if_hung(rerun)
@@ -229,7 +229,7 @@ def _reproduces(first: FinishedRun, rerun: FinishedRun) -> bool:
     probes = {result.probe for result in _list_timed_out(first)}
     return (
         any(result.probe in probes for result in _list_timed_out(rerun))
-        and not _find_obstacle(rerun)
+        and not _find_blocker(rerun)
         and rerun.result.for_campaigns.outcome == "violation"
         and any(anomaly.guarantee == LIVENESS for anomaly in rerun.anomalies())
     )
@@ -281,10 +281,10 @@ def _measure_wait_s(results: Iterable[ProbeResult]) -> float:
 # ── obstacles ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _find_obstacle(finished: FinishedRun) -> str:
+def _find_blocker(finished: FinishedRun) -> str:
     run = _read(finished)
-    reasons = [reason for reason, applies in TEST_OBSTACLES.items() if applies(finished.test)]
-    reasons += [reason for reason, applies in RUN_OBSTACLES.items() if applies(finished.test, run)]
+    reasons = [reason for reason, applies in TEST_BLOCKERS.items() if applies(finished.test)]
+    reasons += [reason for reason, applies in RUN_BLOCKERS.items() if applies(finished.test, run)]
     return reasons[0] if reasons else ""
 
 
@@ -292,7 +292,7 @@ def _can_restart(test: Test) -> bool:
     return "processes" in test.build_environment().faults
 
 
-def _have_hit_half(faults: Iterable[FaultWindow], plan: Plan) -> bool:
+def _have_targeted_half(faults: Iterable[FaultWindow], plan: Plan) -> bool:
     """The faults need not overlap, since a node may not have rejoined before the next one."""
     nodes = {node for fault in faults for node in fault.nodes or plan.node_names()}
     return 2 * len(nodes) >= plan.nodes

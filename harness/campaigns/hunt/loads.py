@@ -13,7 +13,7 @@ RATES: Final = {1.0: 4.0, 3.0: 3.0, 0.05: 0.8, 10.0: 0.3}
 """The weight of each multiple of the usual rate. Races need a high one; nearly equal logs need a very low one."""
 REAL_RATES: Final = {3.0: 5.0, 1.0: 2.0, 15.0: 1.5, 0.05: 1.0}
 """On real nodes a high rate costs no time, and it brings more snapshots and compactions."""
-CROWDS: Final = {1: 4.0, 4: 1.0}
+CLIENT_COUNTS: Final = {1: 4.0, 4: 1.0}
 """The weight of each multiple of the usual number of clients. The highest rate always gets the most."""
 OPERATIONS_MIN: Final = 150
 """The lowest rate is raised until a run has about this many operations, or it could not reach a verdict."""
@@ -27,7 +27,7 @@ class LoadSampler:
         plan = test.plan
         self._usual_rate = plan.rate
         self._rates: dict[Column, float] = {}
-        self._crowds: dict[Column, float] = {}
+        self._client_counts: dict[Column, float] = {}
         if plan.operations is not None:
             return
         if "rate" not in fixed_fields:
@@ -36,8 +36,8 @@ class LoadSampler:
                 rate = min(max(plan.rate * factor, lowest_rate), MAXIMA["rate"])
                 self._rates.setdefault(Column(name="rate", value=f"{rate:g}"), weight)
         if "concurrency" not in fixed_fields:
-            for factor, weight in CROWDS.items():
-                self._crowds[Column(name="concurrency", value=str(plan.concurrency * factor))] = weight
+            for factor, weight in CLIENT_COUNTS.items():
+                self._client_counts[Column(name="concurrency", value=str(plan.concurrency * factor))] = weight
 
     def choose(
         self, picks: Picks, *, needs_writes: bool, is_race: bool = False, is_plain: bool = False
@@ -51,7 +51,7 @@ class LoadSampler:
         """
         fields: dict[str, float] = {}
         columns = []
-        crowds = _select_heaviest(self._crowds) if is_plain else self._crowds
+        crowds = _select_heaviest(self._client_counts) if is_plain else self._client_counts
         if self._rates:
             lowest = self._usual_rate if needs_writes else 0.0
             rates = {rate: weight for rate, weight in self._rates.items() if _get_number(rate) >= lowest}
@@ -68,11 +68,11 @@ class LoadSampler:
             crowd = picks.choose(crowds)
             fields["concurrency"] = int(crowd.value)
             columns.append(crowd)
-        return fields, columns, list(self._crowds)[:1]
+        return fields, columns, list(self._client_counts)[:1]
 
     def list_columns(self) -> list[Column]:
         """List each rate and each number of clients, in rising order."""
-        return [*sorted(self._rates, key=_get_number), *sorted(self._crowds, key=_get_number)]
+        return [*sorted(self._rates, key=_get_number), *sorted(self._client_counts, key=_get_number)]
 
 
 def _select_heaviest(weights: dict[Column, float]) -> dict[Column, float]:

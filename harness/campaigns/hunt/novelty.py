@@ -1,7 +1,7 @@
 """Detects whether a run triggered behavior that no earlier run did.
 
-A run leaves *signs*: the circumstances of its faults, the lines that servers logged, and their file operations.
-Numbers and names are left out of a line, so that it stands for the place in the code that wrote it.
+The *features* of a run are the roles and phases that its faults targeted, the lines that servers logged, and their file
+operations. Numbers and names are left out of a line, so that it stands for the place in the code that wrote it.
 
 >>> mask_line("12:03:07 raft: 8e9e05c5 became follower at term 12")
 'raft became follower at term'
@@ -27,7 +27,7 @@ WORDS_MAX: Final = 10
 LINE_MAX: Final = 300
 LINES_MAX: Final = 5_000
 """How many lines of one log are read."""
-SIGNS_MAX: Final = 50_000
+FEATURES_MAX: Final = 50_000
 """Bounds the memory of a hunt whose servers log random words."""
 RECENT_RUNS: Final = 8
 
@@ -37,15 +37,15 @@ def mask_line(line: str) -> str:
     return " ".join(WORD.findall(line[:LINE_MAX])[:WORDS_MAX])
 
 
-def find_signs(finished: FinishedRun) -> frozenset[str]:
-    """Find the signs that a run has left."""
-    signs = {f"log: {mask_line(line)}" for line in _read_log_lines(finished)}
-    signs.update(f"file: {operation.event} {operation.file}" for operation in finished.file_operations)
+def find_features(finished: FinishedRun) -> frozenset[str]:
+    """Extract the features of a run."""
+    features = {f"log: {mask_line(line)}" for line in _read_log_lines(finished)}
+    features.update(f"file: {operation.event} {operation.file}" for operation in finished.file_operations)
     if finished.history is not None:
         # The fault type is left out: that it was sampled is not new behavior.
         hits = count_hits(fault_windows(finished.history.events))
-        signs.update(f"state: {role} {phase}" for _, role, phase in hits)
-    return frozenset(signs)
+        features.update(f"state: {role} {phase}" for _, role, phase in hits)
+    return frozenset(features)
 
 
 def _read_log_lines(finished: FinishedRun) -> Iterator[str]:
@@ -59,21 +59,21 @@ def _read_log_lines(finished: FinishedRun) -> Iterator[str]:
 
 
 class Novelty:
-    """The signs that the runs of a hunt have left so far."""
+    """The features seen so far in a hunt."""
 
     def __init__(self) -> None:
         self._seen: set[str] = set()
         self._recent_counts: deque[int] = deque(maxlen=RECENT_RUNS)
 
-    def add(self, signs: Collection[str]) -> bool:
-        """Add the signs of a run, and return whether more of them are new than in a usual recent run."""
-        if len(self._seen) >= SIGNS_MAX:
+    def add(self, features: Collection[str]) -> bool:
+        """Add the features of a run, and return whether more of them are new than in a usual recent run."""
+        if len(self._seen) >= FEATURES_MAX:
             return False
         is_first = not self._seen  # everything is new to it, whatever it has sampled
-        new_signs = set(signs) - self._seen
-        self._seen |= new_signs
+        new_features = set(features) - self._seen
+        self._seen |= new_features
         if is_first:
             return False
         usual_count = statistics.median(self._recent_counts or [0])
-        self._recent_counts.append(len(new_signs))
-        return len(new_signs) > usual_count
+        self._recent_counts.append(len(new_features))
+        return len(new_features) > usual_count

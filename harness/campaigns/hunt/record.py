@@ -19,7 +19,7 @@ def build_hunt_record(directory: Run, plan: Plan, report: HuntReport, *, nightly
 
     Args:
         directory: The hunt's directory in the store.
-        plan: What the user described.
+        plan: The user's test.
         nightly: The nightly run that it belongs to; "" for none.
     """
     findings = [

@@ -3,7 +3,7 @@
 A setting that decides what is guaranteed is a dimension of the system's `GuaranteeTable`. These are sampled together,
 since one weak setting is enough to make an anomaly expected: most runs have the strongest guarantees, some have the
 system's defaults, and the others weaken one setting. All other settings are sampled one by one: what the system
-`varies`, and each `{choose:…}` in a command.
+`hunt_options`, and each `{choose:…}` in a command.
 """
 
 from __future__ import annotations
@@ -32,8 +32,8 @@ DEFAULT: Final = "the default guarantees"
 WEAKER: Final = "weaker guarantees"
 STRENGTHS: Final = {STRONGEST: 5.0, DEFAULT: 1.5, WEAKER: 0.8}
 """The weight of each. Most users run the defaults, so their code deserves runs too."""
-PROMISING: Final = 2.0
-"""The weight of the value that a system `varies` first. Each other value has 1."""
+PREFERRED_WEIGHT: Final = 2.0
+"""The weight of the first value in a system's `hunt_options`. Each other value has 1."""
 OTHER_NAMES: Final = ("workload", "nodes", "rate", "concurrency")
 """The names of a run's other values, which no setting may take."""
 
@@ -132,14 +132,16 @@ class SettingSampler:
 
         table = test.system.guarantees
         self._settings = []
-        varies = {} if test.environment.attaches else test.system.varies  # running servers keep their settings
-        for option, values in varies.items():
+        hunt_options = (
+            {} if test.environment.attaches else test.system.hunt_options
+        )  # running servers keep their settings
+        for option, values in hunt_options.items():
             decides_guarantees = table is not None and option in table.dimensions
             if option in plan.options and option not in fixed_options and not decides_guarantees:
                 columns = _label_values(make_unique(option.replace("_", "-")), values, masked_values=values)
                 self._settings.append(_ServerSetting(source=option, values=columns))
         for choice, masked in zip(find_choices(plan), find_choices(plan.masked()), strict=True):
-            if choice.drawn is None:
+            if choice.sampled is None:
                 columns = _label_values(make_unique(masked.name), choice.values, masked.values)
                 self._settings.append(_ServerSetting(source=choice, values=columns))
 
@@ -153,8 +155,8 @@ class SettingSampler:
             candidates = [column for column in setting.values if column not in avoided] or list(setting.values)
             weights = dict.fromkeys(candidates, 1.0)
             if not isinstance(setting.source, ChoicePlaceholder):
-                weights[candidates[0]] = PROMISING
-            column = picks.choose_beside(weights, related=[*related, *columns])
+                weights[candidates[0]] = PREFERRED_WEIGHT
+            column = picks.choose_pairwise(weights, related=[*related, *columns])
             columns.append(column)
             if isinstance(setting.source, ChoicePlaceholder):
                 chosen[setting.source] = str(setting.values[column])
@@ -162,8 +164,8 @@ class SettingSampler:
                 options[setting.source] = setting.values[column]
         return with_values(msgspec.structs.replace(plan, options=options), chosen), columns
 
-    def list_unpromising(self) -> set[Column]:
-        """List the values that the system `varies`, except the first of each setting."""
+    def list_non_preferred(self) -> set[Column]:
+        """List the values that the system `hunt_options`, except the first of each setting."""
         declared = [setting for setting in self._settings if not isinstance(setting.source, ChoicePlaceholder)]
         return {column for setting in declared for column in list(setting.values)[1:]}
 

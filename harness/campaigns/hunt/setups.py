@@ -19,7 +19,7 @@ from splitbrain.harness.campaigns.hunt.settings import Configuration, GuaranteeS
 from splitbrain.harness.faults.schedule.scenarios import find_scenario
 from splitbrain.harness.runs.guarantees import may_kill_all
 from splitbrain.harness.runs.resolve import Test, resolve
-from splitbrain.interfaces.protocols import Counted
+from splitbrain.interfaces.protocols import HasFixedNodeCount
 from splitbrain.interfaces.system import RANGE_READ, SLOW_REQUEST
 from splitbrain.plan import Setting
 from splitbrain.plan.flags import format_flag
@@ -42,7 +42,7 @@ WORKLOADS: Final = {
     "ids": 0.2,
 }
 """The weight of each workload. A list or a counter shows every write that is applied twice, which a register hides."""
-OWN_WORKLOAD: Final = 2.5
+OTHER_WORKLOAD_WEIGHT: Final = 2.5
 """The weight of any other one, such as `watch`. It tests a part of a system that those above do not touch."""
 USUAL_SIZE: Final = 6.0
 SIZES: Final = {1: 1.3, 3: 2.0, 5: 0.9}
@@ -140,7 +140,7 @@ class SetupSampler:
     def _weigh_sizes(self, fixed_fields: Collection[str]) -> dict[Column, float]:
         plan = self._test.plan
         environment = self._test.build_environment()
-        has_given_machines = isinstance(environment, Counted) and environment.count(plan.options) > 0
+        has_given_machines = isinstance(environment, HasFixedNodeCount) and environment.count(plan.options) > 0
         if not self.tests or has_given_machines or not SIZING_FIELDS.isdisjoint(fixed_fields):
             return {}
         sizes = {Column(name="nodes", value=str(plan.nodes)): USUAL_SIZE}
@@ -169,7 +169,7 @@ class SetupSampler:
                     needed |= {RANGE_READ}  # most programs with transactions know only steps on single keys
                 is_supported = needed <= self.supported
             if is_supported:
-                weights[Column(name="workload", value=name)] = WORKLOADS.get(name, OWN_WORKLOAD)
+                weights[Column(name="workload", value=name)] = WORKLOADS.get(name, OTHER_WORKLOAD_WEIGHT)
         return weights
 
     def _list_options(self, name: str) -> dict[str, dict[Column, Setting]]:
@@ -179,14 +179,14 @@ class SetupSampler:
             return {}
         fixed = {*self._typed_options, *_list_undecidable_options(test)}
         options = {}
-        for option, values in test.workload.varies.items():
-            if option not in fixed and not self._find_lacking_operation(test, option):
+        for option, values in test.workload.hunt_options.items():
+            if option not in fixed and not self._find_unsupported_operation(test, option):
                 options[option] = {label_option(option, value, workload=name): value for value in values}
         return options
 
-    def _find_lacking_operation(self, test: Test, option: str) -> str:
+    def _find_unsupported_operation(self, test: Test, option: str) -> str:
         """Return the operation without which an option has no effect, if the clients are not known to have it."""
-        needed = test.workload.option_needs.get(option, "")
+        needed = test.workload.operation_by_option.get(option, "")
         return "" if needed in (self.supported or ()) else needed
 
     def choose(
@@ -248,10 +248,12 @@ class SetupSampler:
         """Return the open options under which a workload's clients race most, if it is their turn."""
         test = self.tests[workload]
         open_options = self._list_options(workload)
-        contended = [(option, value) for option, value in test.workload.contended.items() if option in open_options]
+        contended = [
+            (option, value) for option, value in test.workload.contention_options.items() if option in open_options
+        ]
         if not contended or test.environment.is_simulated:
             return []
-        return contended if picks.choose_beside(OPTION_STYLES, related=()) == CONTENDED else []
+        return contended if picks.choose_pairwise(OPTION_STYLES, related=()) == CONTENDED else []
 
     def _choose_unusual_options(self, workload: str, picks: Picks) -> list[tuple[str, Setting]]:
         """Choose the options of a workload that leave their usual value, and their values."""
@@ -269,7 +271,7 @@ class SetupSampler:
         """Return each option that adds to what servers must store, with its first unusual value."""
         added = []
         for option, values in self._list_options(workload).items():
-            is_stored = self.tests[workload].workload.option_needs.get(option) != SLOW_REQUEST
+            is_stored = self.tests[workload].workload.operation_by_option.get(option) != SLOW_REQUEST
             if is_stored and self._adds_operation(workload, option):
                 _, first, *_ = values
                 added.append((option, values[picks.take(first)]))
@@ -278,8 +280,8 @@ class SetupSampler:
     def _adds_operation(self, workload_name: str, option: str) -> bool:
         """Deletes or large values are added to the usual operations, so they take nothing away from a run."""
         workload = self.tests[workload_name].workload
-        usual, *_ = workload.varies[option]
-        return option in workload.option_needs and not usual
+        usual, *_ = workload.hunt_options[option]
+        return option in workload.operation_by_option and not usual
 
     def _prefer(self, wanted: Setup, plainer: Setup) -> Setup:
         return plainer if self._find_test(wanted) is None else wanted
@@ -325,7 +327,7 @@ class SetupSampler:
                 columns += values
         return columns
 
-    def describe_blind_spots(self) -> list[str]:
+    def describe_undetectable_bugs(self) -> list[str]:
         """List the workloads and options that no run can have, because the clients do not support their operations."""
         sampled = [column.value for column in self._weigh_workloads()]
         sentences = []
@@ -335,8 +337,8 @@ class SetupSampler:
         lacking = {}
         for name in sampled:
             test = self.tests[name]
-            for option in test.workload.varies:
-                if operation := self._find_lacking_operation(test, option):
+            for option in test.workload.hunt_options:
+                if operation := self._find_unsupported_operation(test, option):
                     lacking[format_flag(option)] = f"`{operation}`"
         if lacking:
             operations = join_words(list(dict.fromkeys(lacking.values())))
@@ -359,5 +361,5 @@ def is_race(picks: Picks) -> bool:
 def _list_undecidable_options(test: Test) -> list[str]:
     """List the options of the workload with which the test's checkers would often reach no verdict."""
     if any(checker.info.needs_unique_writes for checker in test.checkers):
-        return sorted(test.workload.repeating_options)
+        return sorted(test.workload.repeated_value_options)
     return []

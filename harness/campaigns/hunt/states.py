@@ -77,20 +77,20 @@ class ReachedStates:
 
     def __init__(self) -> None:
         self._reached: set[str] = set()
-        self._lags_in_vain = 0
+        self._lags_without_snapshot = 0
 
     def learn(self, states: frozenset[str]) -> None:
         """Add the states of a run."""
         self._reached |= states
         if LAGGED in states and SENT_SNAPSHOT not in states:
-            self._lags_in_vain += 1
+            self._lags_without_snapshot += 1
 
     def choose_lag_writes(self, system: System, plan: Plan) -> int:
         """Return by how many writes a follower is to lag in a run with this plan."""
         expected = system.find_snapshot_lag(unprefix_options(plan.options, system.name))
         if expected is None or expected > LAG_WRITES_MAX:
             expected = LAG_WRITES
-        return min(LAG_WRITES_MAX, expected * LAG_FACTORS[self._lags_in_vain % len(LAG_FACTORS)])
+        return min(LAG_WRITES_MAX, expected * LAG_FACTORS[self._lags_without_snapshot % len(LAG_FACTORS)])
 
     def describe_unreached(self, phases: Sequence[str], *, has_followers: bool) -> str:
         """List the states that no run has reached, in a sentence; "" if there is none.

@@ -1,4 +1,4 @@
-"""What each run of a hunt tries.
+"""Samples the plan of each run of a hunt.
 
 A run has only a few of the possible faults, since too many suppress each other: a cluster that is always down writes
 no snapshot (Groce et al., Swarm Testing, ISSTA 2012). It also has one value for everything else that can vary. So a few
@@ -94,7 +94,7 @@ class Swarm:
     The same calls in the same order give the same plans.
 
     Attributes:
-        test: What the user described, with all fault types that runs may have.
+        test: The user's test, with all fault types that runs may have.
         plan: Its plan, with the choices in its commands still open.
         profile: The pace of the system, as far as it is known.
         faults: The scenarios, conditions or fault types that runs sample from.
@@ -162,7 +162,7 @@ class Swarm:
         self._has_served = False
         self._undecided: Counter[Hashable] = Counter()
         self._decided: set[Hashable] = set()
-        self._refused_sizes: set[int] = set()
+        self._rejected_sizes: set[int] = set()
         self._harmless: set[Hashable] = set()
         self._common_picks: dict[str, set[Hashable]] = {}  # by the identity of a finding
 
@@ -242,7 +242,7 @@ class Swarm:
         # The servers and the clients.
         avoided = self._crashes.catalog.find_settings_without(crashes)
         if is_plain and self._crashes.catalog.is_empty:
-            avoided = self._settings.list_unpromising()
+            avoided = self._settings.list_non_preferred()
         plan, settings = self._settings.choose(reopen(test.plan, self._typed_options), avoided, picks)
         needs_writes = bool(crashes) or self.faults.has_lag(fault_names)
         load, load_values, usual_load_values = self._loads.choose(
@@ -270,9 +270,9 @@ class Swarm:
                 changes["target"] = "one"
         if self._crashes.kinds:
             has_other_tracer = needs_tracer({*kinds, *conditions})
-            changes["watch_files"] = not has_other_tracer and self._crashes.wants_to_watch(crashes, settings)
+            changes["watch_files"] = not has_other_tracer and self._crashes.should_trace(crashes, settings)
         if test.environment.is_simulated:
-            changes["world"] = self._choose_world(plan.world, picks)
+            changes["world"] = self._choose_scheduler(plan.world, picks)
         else:
             if "op_timeout_s" not in self._user_fields:
                 changes["op_timeout_s"] = lengths.choose_op_timeout_s(self.profile, plan.op_timeout_s)
@@ -297,8 +297,8 @@ class Swarm:
         lag_writes = self._states.choose_lag_writes(test.system, plan)
         faults = []
         for fault in sample_scenarios(names, self.profile, length_s, random, lag_writes=lag_writes):
-            waits_in_vain = plan.nodes == 1 and fault.until in ("elected", "served")  # it has no successor
-            faults.append(msgspec.structs.replace(fault, until="") if waits_in_vain else fault)
+            fruitless_waits = plan.nodes == 1 and fault.until in ("elected", "served")  # it has no successor
+            faults.append(msgspec.structs.replace(fault, until="") if fruitless_waits else fault)
         return faults
 
     def _may_restart_all(self, test: Test, kinds: Collection[str]) -> bool:
@@ -310,7 +310,7 @@ class Swarm:
         """Whether a real run may end at its first violation."""
         return self._may_stop_early and can_stop_early(test) and not test.plan.check
 
-    def _choose_world(self, world: dict[str, Setting], picks: Picks) -> dict[str, Setting]:
+    def _choose_scheduler(self, world: dict[str, Setting], picks: Picks) -> dict[str, Setting]:
         """Choose the order in which the simulation runs callbacks, unless the user has."""
         if "scheduler" in world:
             return world
@@ -332,32 +332,32 @@ class Swarm:
             self._setups.supported = facts.supported
         self._crashes.learn(plan, sample, facts)
         self._states.learn(facts.states)
-        if facts.was_false_alarm:
+        if facts.was_false_positive:
             self._may_stop_early = False
         if facts.rejects_size:
-            self._refused_sizes.add(plan.nodes)
+            self._rejected_sizes.add(plan.nodes)
             self._setups.drop_size(plan.nodes)
             return
         self._avoid_known_findings(sample.picks, facts, is_decided=is_decided)
-        if self._novelty.add(facts.signs | facts.states) and is_decided and not facts.broken:
+        if self._novelty.add(facts.features | facts.states) and is_decided and not facts.violations:
             self._balancer.reward(sample.picks)
         if is_decided:
-            finished = facts.happened - {facts.unfinished}
+            finished = facts.took_effect - {facts.unfinished}
             for name in {*sample.faults, *sample.conditions} - finished:  # the run may have ended before its turn
-                self._balancer.give_back(name)
+                self._balancer.refund_turn(name)
         self._retire_undecided(sample.picks, is_decided=is_decided)
 
     def _avoid_known_findings(self, picks: Collection[Hashable], facts: HuntRunFacts, *, is_decided: bool) -> None:
         """If a finding recurs, deprioritize what all its runs have sampled, and no valid run has."""
-        if is_decided and not facts.broken:
+        if is_decided and not facts.violations:
             self._harmless.update(picks)
         suspects: set[Hashable] = set()
-        for broken in facts.broken:
-            if broken.identity in self._common_picks:
-                self._common_picks[broken.identity].intersection_update(picks)
-                suspects |= self._common_picks[broken.identity]
+        for violation in facts.violations:
+            if violation.identity in self._common_picks:
+                self._common_picks[violation.identity].intersection_update(picks)
+                suspects |= self._common_picks[violation.identity]
             else:
-                self._common_picks[broken.identity] = set(picks)
+                self._common_picks[violation.identity] = set(picks)
         for pick in suspects - self._harmless:
             self._balancer.count_turn(pick, KNOWN_FINDING_TURNS)
 
@@ -371,7 +371,7 @@ class Swarm:
             tried_enough = {pick for pick, runs in self._undecided.items() if runs >= UNDECIDED_MAX}
             self._balancer.retired = tried_enough - self._decided
 
-    def describe_blind_spots(self) -> list[str]:
+    def describe_undetectable_bugs(self) -> list[str]:
         """List the classes of bugs that no run can detect, and how to change that."""
         sentences = list_not_tested(self.test.build_environment(), self.plan.options, self.plan.list_custom_faults())
         if self.plan.nodes == 1:
@@ -400,10 +400,10 @@ class Swarm:
             )
         elif unguaranteed := self._list_unguaranteed():
             sentences.append(f"Rarely tried, because nothing is guaranteed under them: {', '.join(unguaranteed)}.")
-        return [*sentences, *self._setups.describe_blind_spots()]
+        return [*sentences, *self._setups.describe_undetectable_bugs()]
 
     def list_not_tested(self) -> list[str]:
-        """Summarize `describe_blind_spots` in a few words each, for one row of the terminal summary."""
+        """Summarize `describe_undetectable_bugs` in a few words each, for one row of the terminal summary."""
         names = []
         if self.faults.ignores_guarantees:
             names.append("lost writes and stale reads (not guaranteed under faults)")
@@ -425,10 +425,10 @@ class Swarm:
         first, *others = [self.faults.list_unguaranteed(test) for test in self._setups.tests.values()]
         return [name for name in first if all(name in other for other in others)]
 
-    def describe_lessons(self) -> list[str]:
-        """Describe what the runs have shown about the system."""
+    def describe_learned_facts(self) -> list[str]:
+        """Describe what the hunt has learned about the system."""
         sentences = [self.profile.describe(), self._crashes.catalog.describe()]
-        for nodes in sorted(self._refused_sizes):
+        for nodes in sorted(self._rejected_sizes):
             sentences.append(f"With --nodes {nodes} no operation succeeded, so later runs avoided that size.")
         if self.chooses_workload and self.plan.options.get("client"):
             if self._setups.supported is not None:

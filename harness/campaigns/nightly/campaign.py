@@ -23,7 +23,7 @@ from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.tally import (
     FAILED_CODE,
     INCONCLUSIVE_CODE,
-    SURPRISE_CODE,
+    UNEXPECTED_CODE,
     RunTally,
     pick_most_urgent,
 )
@@ -33,7 +33,7 @@ from splitbrain.harness.runs.resolve import resolve
 from splitbrain.plan import Plan
 from splitbrain.verdicts.result import Result
 
-SUMMARY_CODES: Final = (SURPRISE_CODE, INCONCLUSIVE_CODE, FAILED_CODE)
+SUMMARY_CODES: Final = (UNEXPECTED_CODE, INCONCLUSIVE_CODE, FAILED_CODE)
 """The exit codes that a nightly summary recomputes from the known findings and earlier results."""
 
 
@@ -42,7 +42,7 @@ class ConfigurationRun(PlannedRun[None]):
     """One planned run of a configuration, with its expected result.
 
     Attributes:
-        expect: What it should show.
+        expect: The expected outcome.
         finds: With "shows": anomaly types, of which it should show one.
         configuration: The index of its configuration in the nightly run, from 0.
     """
@@ -53,7 +53,7 @@ class ConfigurationRun(PlannedRun[None]):
 
     def make(self, context: WorkerContext) -> WorkerResult[None]:
         finished = context.execute(resolve(self.plan, base_image=self.base_image))
-        return self.compare(finished.result, context.conclude(finished, is_worth_keeping=True))
+        return self.compare(finished.result, context.conclude(finished, should_store=True))
 
     def compare(self, result: Result, worker_result: WorkerResult[None]) -> WorkerResult[None]:
         """Record in the result whether the run is decided, and whether its outcome is unexpected."""
@@ -63,15 +63,15 @@ class ConfigurationRun(PlannedRun[None]):
         if self.expect == "holds" or worker_result.outcome != "violation":
             return worker_result
         findings = result.findings
-        not_excused = [finding.kind.name for finding in findings if finding.guaranteed is not False]
-        unexpected = [name for name in not_excused if name not in self.finds]
+        not_exempted = [finding.kind.name for finding in findings if finding.guaranteed is not False]
+        unexpected = [name for name in not_exempted if name not in self.finds]
         if unexpected:  # the run's headline may name another anomaly
             worker_result = replace(
                 worker_result, reason=f"Unexpected: {', '.join(unexpected)}. {worker_result.reason}".rstrip()
             )
         # A configuration that is broken on purpose often shows more than the anomaly that it is known for.
         is_allowed = self.expect == "shows" or (bool(findings) and not unexpected)
-        return replace(worker_result, is_surprising=not is_allowed)
+        return replace(worker_result, is_unexpected=not is_allowed)
 
     def complete_record(self, record: Record) -> Record:
         # A summary also covers the other runs of its day. What their commands expected must not change its verdict.
@@ -131,10 +131,10 @@ class ConfigurationProgress:
         enough = self.configuration.enough
         if not enough:
             return True
-        if self.tally.surprises or self.tally.failed:
+        if self.tally.unexpected or self.tally.failed:
             return False
-        under_way = self.begun - self.tally.runs
-        return self.tally.decided + under_way < enough
+        in_progress = self.begun - self.tally.runs
+        return self.tally.decided + in_progress < enough
 
 
 class Nightly(Campaign):

@@ -30,7 +30,7 @@ from typing import Annotated, Any, Final, get_args
 import msgspec
 
 from splitbrain.archive.record import Expect
-from splitbrain.base.errors import PlanError, UsageError, find_meant
+from splitbrain.base.errors import PlanError, UsageError, find_closest_name
 from splitbrain.base.memory import read_bounded
 from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.harness.analysis.anomaly_types import list_anomaly_types
@@ -41,7 +41,7 @@ from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.plan import Plan, read_plan
 from splitbrain.plan.plan import merge_fields
 
-SEEDS_A_NIGHTLY: Final = 1000
+SEEDS_PER_NIGHTLY: Final = 1000
 """The seeds of two nightly runs are this far apart."""
 
 
@@ -49,7 +49,7 @@ def first_seed(day: date) -> int:
     """Return the first seed of a nightly run: $SPLITBRAIN_SEED, or else a number derived from the date."""
     text = os.environ.get("SPLITBRAIN_SEED", "")
     if not text:
-        return day.toordinal() * SEEDS_A_NIGHTLY
+        return day.toordinal() * SEEDS_PER_NIGHTLY
     try:
         return int(text)
     except ValueError as error:
@@ -67,7 +67,7 @@ class NightlyFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The content of the file; see the module docstring."""
 
     configurations: tuple[dict[str, Any], ...] = ()
-    runs: Annotated[int, msgspec.Meta(ge=1, le=SEEDS_A_NIGHTLY)] = 1
+    runs: Annotated[int, msgspec.Meta(ge=1, le=SEEDS_PER_NIGHTLY)] = 1
     faults: tuple[tuple[str, ...], ...] = ()
     plan: dict[str, Any] | str = {}
     hunts: tuple[NightlyHunt, ...] = ()
@@ -103,7 +103,7 @@ class WrittenConfiguration:
         test = resolve(self.fields)
         for name in self.finds:
             if name not in _list_anomalies(test):
-                meant = find_meant(name, set(_list_anomalies(test)))
+                meant = find_closest_name(name, set(_list_anomalies(test)))
                 advice = f" Did you mean {meant!r}?" if meant else " docs/reference/checkers.md lists the anomalies."
                 raise PlanError(f"`finds` of this nightly run names {name!r}, which no checker reports.{advice}")
         plan = reopen(test.plan, self.fields["options"])

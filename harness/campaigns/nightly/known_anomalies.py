@@ -31,7 +31,7 @@ class KnownAnomaly(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     Attributes:
         name: Identifies it on the command line.
         title: What happens, as a heading.
-        product, version: What shows it.
+        product, version: The product that has the anomaly.
         source: The URL of a publication or a manual page that describes it.
         why: Why it happens, and what the control changes.
         expected: What a run should show, as a sentence.

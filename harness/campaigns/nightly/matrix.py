@@ -22,7 +22,7 @@ from splitbrain.interfaces.protocols import Tunable
 from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan, Setting
 from splitbrain.verdicts.result import Result
-from splitbrain.verdicts.verdict import FAILED, answers_by_guarantee
+from splitbrain.verdicts.verdict import FAILED, results_by_guarantee
 
 SIMULATED_RUNS: Final = 4
 """Default number of runs per row in the simulation. Real runs are slow, so each row gets one."""
@@ -34,7 +34,7 @@ BASE: Final[dict[str, Any]] = {
     "quiet_s": 2.0,
     "check_timeout_s": 60.0,
 }
-"""Short runs with many faults: if a fault breaks a guarantee, one of the first few does."""
+"""Short runs with many faults: if a fault violates a guarantee, one of the first few does."""
 TIMING: Final = ("interval_s", "duration_s", "time_limit_s", "quiet_s")
 CHOSEN_BY_ROW: Final = ("workload", "nemesis")
 """The fields of a plan for which a product's defaults are ignored."""
@@ -45,7 +45,7 @@ POWER_TARGETS: Final = ("all", "leader", "random", "minority")
 
 @dataclass(frozen=True, kw_only=True)
 class MatrixRun(ConfigurationRun):
-    """One run of a row. It is decided if it confirms the guarantees that are `guaranteed`, whatever else breaks."""
+    """One run of a row. It is decided if it confirms everything in `guaranteed`, whatever else is violated."""
 
     guaranteed: tuple[str, ...]
 
@@ -53,7 +53,7 @@ class MatrixRun(ConfigurationRun):
         worker_result = replace(super().compare(result, worker_result), is_decided=self._is_decided(result))
         # No row allows responses that do not match their requests.
         if any(verdict.counts.get("malformed_answers") for verdict in result.verdicts):
-            return replace(worker_result, is_surprising=True)
+            return replace(worker_result, is_unexpected=True)
         if worker_result.is_decided and worker_result.outcome not in DECIDED:
             return replace(
                 worker_result, reason=f"It counts, because the guarantees of its row held. {worker_result.reason}"
@@ -65,10 +65,10 @@ class MatrixRun(ConfigurationRun):
             return False
         if result.outcome == "violation" and not self.guaranteed:
             return True
-        # A configuration that sends every read to the leader is tested, too, although its sessions never hop.
+        # A configuration that sends every read to the leader is tested, too, although its sessions never switch nodes.
         gaps = [gap for claim in result.claims if claim.name != "sessions" for gap in claim.gaps]
         is_tested = bool(result.claims) and all(gap.is_tolerated for gap in gaps)
-        answers = answers_by_guarantee(result.verdicts)
+        answers = results_by_guarantee(result.verdicts)
         return is_tested and all(answers.get(guarantee) == "valid" for guarantee in self.guaranteed)
 
 
@@ -90,7 +90,7 @@ def list_rows(system_name: str, on: str) -> list[Cell]:
 
 def _find_fault_kinds(system: System, environment: Environment) -> set[str]:
     """Return the fault types that can be injected into this system in this environment."""
-    lacking = environment.lacking({}) if isinstance(environment, Tunable) else {}
+    lacking = environment.find_unavailable({}) if isinstance(environment, Tunable) else {}
     offered = environment.faults | system_faults(system)
     return {name for name, kind in usable_faults().items() if kind.needs <= offered and name not in lacking}
 

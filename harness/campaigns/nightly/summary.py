@@ -18,7 +18,7 @@ from splitbrain.archive.store import Run, default_store
 from splitbrain.archive.triage import Triage, triage
 from splitbrain.base import shutdown
 from splitbrain.base.errors import UsageError
-from splitbrain.harness.campaigns.tally import SURPRISE_CODE, pick_most_urgent
+from splitbrain.harness.campaigns.tally import UNEXPECTED_CODE, pick_most_urgent
 from splitbrain.harness.publishing import overview, records
 from splitbrain.interfaces.arguments import add_store
 from splitbrain.reports.ci import nightly as formats
@@ -56,8 +56,8 @@ def finish_nightly(
     """
     summary = _summarize_nightly(nightly, made, problems, options)
     exit_code = summary.exit_code()
-    if exit_code == SURPRISE_CODE:
-        shutdown.exit_code = SURPRISE_CODE  # a disk that is too full for the reports must not hide a finding
+    if exit_code == UNEXPECTED_CODE:
+        shutdown.exit_code = UNEXPECTED_CODE  # a disk that is too full for the reports must not hide a finding
     sys.stdout.write(format_nightly_summary(summary))
     _write_summary(summary, options)
     return pick_most_urgent(exit_code, *(problem.exit_code for problem in problems))

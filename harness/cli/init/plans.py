@@ -37,7 +37,7 @@ GUARANTEES: Final = {
     **dict.fromkeys(("register", "append", "set", "counter"), ("linearizability", "durability")),
     "queue": ("at-least-once", "durability"),
 }
-"""What a Compose plan checks, by workload. Only with durability are all copies of the data killed at once."""
+"""A Compose plan's guarantees, by workload. Only with durability are all copies of the data killed at once."""
 
 SERVER: Final = 'server = "./my-server --listen {host}:{port} --peers {peers} --data {data}"'
 PRACTICE: Final = f"""\
@@ -163,7 +163,7 @@ def draft_for_compose(file: Path, starter: Starter | None) -> Draft:
 
 @dataclass(frozen=True)
 class _Target:
-    """What a plan tests. `fields`, `options` and `client` are its lines; `advice` and `workload` are the client's."""
+    """A plan's target. `fields`, `options` and `client` are its lines; `advice` and `workload` are the client's."""
 
     description: str
     options: Sequence[str]

@@ -20,7 +20,7 @@ from docker import DockerClient
 
 from splitbrain.archive.store import MISSING_LOG
 from splitbrain.base.errors import InfrastructureError
-from splitbrain.base.ledger import Change, Ledger
+from splitbrain.base.undo_log import Change, UndoLog
 from splitbrain.harness.environments.compose import undo
 from splitbrain.harness.environments.compose.exits import LAG_S, ExitWatch
 from splitbrain.harness.environments.docker.access import has_route
@@ -38,16 +38,16 @@ from splitbrain.harness.environments.docker.tunnel import Forwarding, Tunnel, op
 from splitbrain.harness.environments.linux.control import Control, ThreadedRemote
 from splitbrain.harness.environments.linux.host import ContainerOnHost
 from splitbrain.harness.environments.linux.network import IptablesNet
-from splitbrain.harness.environments.linux.node_image import HEARD_DIRECTORY, PROBE_PORT
+from splitbrain.harness.environments.linux.node_image import PROBE_PORT, RECEIVED_PROBES_DIRECTORY
 from splitbrain.harness.environments.linux.rules import LinkFaults
 from splitbrain.harness.environments.ssh_connection import CompletedCommand
 from splitbrain.history.servers import KILLED, Limit, Overrun, ServerExit
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.interfaces.product_protocol import Members, members_at
-from splitbrain.interfaces.protocols import Cluster, Cut, LinkShape, Net, Processes, ProcessState
+from splitbrain.interfaces.protocols import Cluster, Link, LinkShape, Net, Processes, ProcessState
 from splitbrain.interfaces.system import System
 
-WAIT_UNTIL_READY: Final = f"until [ -e {HEARD_DIRECTORY}/../listening ]; do sleep 0.05; done"
+WAIT_UNTIL_READY: Final = f"until [ -e {RECEIVED_PROBES_DIRECTORY}/../listening ]; do sleep 0.05; done"
 HELPER_START_S: Final = 30
 HELPER_EXIT_S: Final = 10
 EVERY_EXIT: Final = range(256)
@@ -71,7 +71,7 @@ class UserContainer:
     """
 
     def __init__(
-        self, client: DockerClient, ledger: Ledger, image: str, node: str, container: str, port: int, network: str
+        self, client: DockerClient, undo_log: UndoLog, image: str, node: str, container: str, port: int, network: str
     ) -> None:
         self.node = node
         self.container = container
@@ -79,7 +79,7 @@ class UserContainer:
         self.network = network
         self.address = ""
         self._client = client
-        self._ledger = ledger
+        self._undo_log = undo_log
         self._rules: Change | None = None
         self._image = image
         self._helper = ""
@@ -119,7 +119,7 @@ class UserContainer:
         """Pause the container if it is running."""
         details = self.inspect()
         if _is_up(details) and not details["State"]["Paused"]:
-            self._ledger.add(undo.build_pause_entry(details))
+            self._undo_log.add(undo.build_pause_entry(details))
             self._call_engine("pause")
 
     def resume(self) -> None:
@@ -133,7 +133,7 @@ class UserContainer:
             return
         if details["HostConfig"].get("AutoRemove"):
             raise InfrastructureError(f"{self.node}: its container was started with --rm, so a stop cannot be undone.")
-        self._ledger.add(undo.build_stop_entry(details, timeout_s or 0))
+        self._undo_log.add(undo.build_stop_entry(details, timeout_s or 0))
         if timeout_s is None:
             self._call_engine("kill")
         else:
@@ -145,7 +145,7 @@ class UserContainer:
         """Record that it must be restarted. It has exited on its own, probably because of our faults or load."""
         details = self.inspect()
         if not details["State"]["Running"]:
-            self._ledger.add(undo.build_stop_entry(details))
+            self._undo_log.add(undo.build_stop_entry(details))
 
     def start(self) -> None:
         """Start the container, unless something else stopped it."""
@@ -153,7 +153,7 @@ class UserContainer:
 
     def _undo(self, kind: str, status: str, action: str) -> None:
         """Like `Change.undo`, but over this run's connection to the engine."""
-        for change in self._ledger.list_changes([kind]):
+        for change in self._undo_log.list_changes([kind]):
             if change.entry.details["container"] == self.container:
                 if undo.has_reached(self._client, change.entry, status):
                     self._call_engine(action)
@@ -194,7 +194,7 @@ class UserContainer:
                 f"{self.node}: its container has no network namespace of its own, so it cannot be partitioned."
             )
         if self._rules is None:
-            self._rules = self._ledger.add(undo.build_rules_entry(details, self._ledger.run_id, self._image))
+            self._rules = self._undo_log.add(undo.build_rules_entry(details, self._undo_log.run_id, self._image))
         try:
             self._launch_helper()
         except docker.errors.APIError:
@@ -214,7 +214,7 @@ class UserContainer:
             network_mode=f"container:{self.container}", cap_add=["NET_ADMIN"], auto_remove=True, init=True
         )
         command = [*undo.HELPER_COMMAND, str(PROBE_PORT)]
-        labels = run_labels(self._ledger.run_id)
+        labels = run_labels(self._undo_log.run_id)
         created = api.create_container(
             self._image, entrypoint=command, stdin_open=True, labels=labels, host_config=config
         )
@@ -241,7 +241,7 @@ class UserContainer:
         return run_with_exec(self._client, self.node, self._helper, arguments, stdin, timeout_s)
 
     def detach(self) -> None:
-        """Remove our firewall rules, and end the helper. If the helper is dead, that is left to the ledger."""
+        """Remove our firewall rules, and end the helper. If the helper is dead, that is left to the undo log."""
         if self._rules is not None and self._stdin is not None:
             with contextlib.suppress(InfrastructureError, *ENGINE_ERRORS):
                 if self.execute(undo.HELPER_COMMAND, b"", HELPER_EXIT_S).status == 0 and _is_up(self.inspect()):
@@ -334,7 +334,7 @@ class HelperNet(IptablesNet):
             if not await self._refresh():  # a refresh applies the faults itself
                 await super()._apply_faults(faults)
 
-    async def _apply_queue_faults(self, shapes: dict[Cut, LinkShape], clogged: frozenset[Cut]) -> None:
+    async def _apply_queue_faults(self, shapes: dict[Link, LinkShape], clogged: frozenset[Link]) -> None:
         async with self._exclusively():
             await super()._apply_queue_faults(shapes, clogged)
 
@@ -417,14 +417,14 @@ class ComposeCluster(Cluster):
         client: DockerClient,
         containers: Mapping[str, UserContainer],
         ports: Mapping[str, int],
-        ledger: Ledger,
+        undo_log: UndoLog,
         lifecycle: Lifecycle,
-        uncalled: Set[str],
+        backend_nodes: Set[str],
     ) -> None:
         self.nodes = tuple(containers)
-        self.uncalled = uncalled
-        self.ledger = ledger
-        self.key_prefix = f"{ledger.run_id}-"
+        self.backend_nodes = backend_nodes
+        self.undo_log = undo_log
+        self.key_prefix = f"{undo_log.run_id}-"
         addresses = {node: ("", containers[node].port) for node in containers}  # `HelperNet.refresh` fills in the hosts
         self.members: Members = members_at(addresses, ports)
         self.aliases = {node: container.find_aliases() for node, container in containers.items()}
@@ -432,7 +432,7 @@ class ComposeCluster(Cluster):
         self.threads = Threads()
         self.helpers = HelperNet(containers, self.threads, self.members)
         nodes_by_id = {container.container: node for node, container in containers.items()}
-        normal_exits = EVERY_EXIT if uncalled else lifecycle.normal_exits
+        normal_exits = EVERY_EXIT if backend_nodes else lifecycle.normal_exits
         self.watch = ExitWatch(client, nodes_by_id, normal_exits, self._handle_crash, self._rejoin)
         self._restarts: list[asyncio.Task[Any]] = []
         processes = UserProcesses(containers, self.threads, self.helpers, self.watch, lifecycle.stop)
@@ -451,7 +451,7 @@ class ComposeCluster(Cluster):
         for node, host in choose_hosts(self.nodes).items():
             member = self.members[node]
             numbers = {port: reserve_port(reservations, host, port) for port in set(member.ports.values()) if port}
-            needed = system.list_needed_ports(is_called=node in self.called)
+            needed = system.list_needed_ports(is_called=node in self.client_facing_nodes)
             forwarded = {port: numbers[port] for name, port in member.ports.items() if port and name in needed}
             member.host = host
             member.ports = {name: numbers.get(port, 0) for name, port in member.ports.items()}
@@ -481,9 +481,9 @@ class ComposeCluster(Cluster):
         await asyncio.gather(*self._restarts, return_exceptions=True)  # a failure shows as a stopped server
 
     async def undo_faults(self) -> None:
-        assert self.ledger is not None
+        assert self.undo_log is not None
         await self.threads.wait_for_calls()
-        await self.threads.run(self.ledger.undo, [undo.PAUSED, undo.STOPPED])
+        await self.threads.run(self.undo_log.undo, [undo.PAUSED, undo.STOPPED])
         await self.helpers.heal_all()
 
     def _handle_crash(self, server_exit: ServerExit) -> None:

@@ -26,7 +26,7 @@ from docker import DockerClient
 
 from splitbrain.base import redaction
 from splitbrain.base.errors import InfrastructureError, PlanError, UsageError
-from splitbrain.base.ledger import FAULT_KINDS, Ledger, list_leftovers
+from splitbrain.base.undo_log import FAULT_KINDS, UndoLog, list_leftovers
 from splitbrain.harness.environments.compose.containers import ComposeCluster, HelperNet, UserContainer, UserProcesses
 from splitbrain.harness.environments.compose.services import (
     LABEL,
@@ -67,7 +67,7 @@ LOCK_POLL_S: Final = 0.1
 
 
 class ComposeEnvironment(Environment):
-    """Also implements `Tunable`, `Counted` and `HasServices` of `splitbrain.interfaces.protocols`."""
+    """Also implements `Tunable`, `HasFixedNodeCount` and `HasServices` of `splitbrain.interfaces.protocols`."""
 
     name = "compose"
     faults = frozenset({"net", "processes", CLIENTS}) | list_capabilities(HelperNet, UserProcesses)
@@ -80,7 +80,7 @@ class ComposeEnvironment(Environment):
         """Enter a namespace with a loopback interface for tunnels, if this one has none."""
         enter_namespace_with_loopback()
 
-    def refused(self, options: Mapping[str, Any]) -> str | None:
+    def explain_unusable(self, options: Mapping[str, Any]) -> str | None:
         """Reject services that are not running, that belong to several projects, or that another run is testing."""
         with connect() as client:
             entries = find_containers(client, options)
@@ -132,7 +132,7 @@ class ComposeEnvironment(Environment):
                 return ()
             return tuple(selection.describe(entry) for entry in find_containers(client, options))
 
-    def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
+    def find_unavailable(self, options: Mapping[str, Any]) -> Mapping[str, str]:
         selection = ServiceSelection.parse(options)
         if selection.called or len(set(selection.ports.values())) > 1:
             return {"ports": "the services have no port in common; use a partition"}
@@ -149,7 +149,7 @@ class ComposeEnvironment(Environment):
         """
         with connect() as client, ExitStack() as reservations:
             reservations.enter_context(healing_if_killed(run_id))
-            ledger = self.ledger or reservations.enter_context(Ledger(run_id))
+            undo_log = self.undo_log or reservations.enter_context(UndoLog(run_id))
             image = await asyncio.to_thread(
                 build_node_image, client, self.base_image, lambda: False, self.report_progress
             )
@@ -165,9 +165,9 @@ class ComposeEnvironment(Environment):
             containers = {}
             for node, entry in entries.items():
                 port = selection.find_port(entry, usual_port)
-                containers[node] = UserContainer(client, ledger, image, node, entry["Id"], port, network)
-            uncalled = {node for node, entry in entries.items() if not selection.describe(entry).is_called}
-            cluster = ComposeCluster(client, containers, system.ports, ledger, system.lifecycle, uncalled)
+                containers[node] = UserContainer(client, undo_log, image, node, entry["Id"], port, network)
+            backend_nodes = {node for node, entry in entries.items() if not selection.describe(entry).is_called}
+            cluster = ComposeCluster(client, containers, system.ports, undo_log, system.lifecycle, backend_nodes)
             cluster.unlinked = {node for node in nodes if network not in entries[node]["NetworkSettings"]["Networks"]}
             try:
                 await cluster.helpers.refresh()
@@ -179,7 +179,7 @@ class ComposeEnvironment(Environment):
                 await cluster.threads.wait_for_calls()
                 await asyncio.gather(*(asyncio.to_thread(container.detach) for container in containers.values()))
                 cluster.threads.close()
-                await asyncio.to_thread(ledger.undo, FAULT_KINDS)
+                await asyncio.to_thread(undo_log.undo, FAULT_KINDS)
             for container in containers.values():
                 if container.failure:
                     raise InfrastructureError(container.failure)

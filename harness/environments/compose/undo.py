@@ -1,4 +1,4 @@
-"""The ledger entries for changes to the user's containers, and the functions that undo them (see `base/ledger.py`).
+"""The undo log entries for changes to the user's containers, and the functions that undo them (see `base/undo_log.py`).
 
 A container that has been restarted or removed since the change is left alone: we no longer own its state.
 
@@ -19,7 +19,7 @@ from docker import DockerClient
 
 from splitbrain.base import clock, commands, output
 from splitbrain.base.errors import InfrastructureError
-from splitbrain.base.ledger import FAULT_KINDS, LedgerEntry, undo_leftovers
+from splitbrain.base.undo_log import FAULT_KINDS, UndoEntry, undo_leftovers
 from splitbrain.harness.environments.docker.containers import OWNER_LABEL, RUN_LABEL, run_labels
 from splitbrain.harness.environments.docker.engine import connect, find_engine
 from splitbrain.harness.environments.docker.owner import is_alive
@@ -36,28 +36,28 @@ Inspection = Mapping[str, Any]
 """The output of `docker inspect`."""
 
 
-def build_pause_entry(container: Inspection) -> LedgerEntry:
+def build_pause_entry(container: Inspection) -> UndoEntry:
     """Return the entry for pausing a container."""
     return _build_state_entry(PAUSED, container, "unpause", REQUEST_S)
 
 
-def build_stop_entry(container: Inspection, timeout_s: float = 0.0) -> LedgerEntry:
+def build_stop_entry(container: Inspection, timeout_s: float = 0.0) -> UndoEntry:
     """Return the entry for ending a container. `timeout_s` is the time between SIGTERM and SIGKILL."""
     return _build_state_entry(STOPPED, container, "start", timeout_s + REQUEST_S)
 
 
-def build_rules_entry(container: Inspection, run_id: str, image: str) -> LedgerEntry:
+def build_rules_entry(container: Inspection, run_id: str, image: str) -> UndoEntry:
     """Return the entry for the firewall chains that a helper from `image` creates in a container."""
     name = container["Name"].lstrip("/")
     details = {**_identify(container), "run": run_id, "image": image}
-    return LedgerEntry("firewall rules", f"in {name}", shlex.join(["docker", "restart", name]), details)
+    return UndoEntry("firewall rules", f"in {name}", shlex.join(["docker", "restart", name]), details)
 
 
-def _build_state_entry(kind: str, container: Inspection, verb: str, duration_s: float) -> LedgerEntry:
+def _build_state_entry(kind: str, container: Inspection, verb: str, duration_s: float) -> UndoEntry:
     name = container["Name"].lstrip("/")
     done_by = clock.utc_now().timestamp() + duration_s
     details = {**_identify(container), "started_at": container["State"]["StartedAt"], "done_by": str(done_by)}
-    return LedgerEntry(kind, name, shlex.join(["docker", verb, name]), details)
+    return UndoEntry(kind, name, shlex.join(["docker", verb, name]), details)
 
 
 def _identify(container: Inspection) -> dict[str, str]:
@@ -86,7 +86,7 @@ def find_address(location: Mapping[str, str]) -> str:
     return address
 
 
-def resume_container(entry: LedgerEntry) -> bool:
+def resume_container(entry: UndoEntry) -> bool:
     """Undo `build_pause_entry`."""
     with _connect(entry.details) as client:
         if not has_reached(client, entry, "paused"):
@@ -95,7 +95,7 @@ def resume_container(entry: LedgerEntry) -> bool:
     return True
 
 
-def start_container(entry: LedgerEntry) -> bool:
+def start_container(entry: UndoEntry) -> bool:
     """Undo `build_stop_entry`."""
     with _connect(entry.details) as client:
         if not has_reached(client, entry, "exited"):
@@ -104,7 +104,7 @@ def start_container(entry: LedgerEntry) -> bool:
     return True
 
 
-def remove_rules(entry: LedgerEntry) -> bool:
+def remove_rules(entry: UndoEntry) -> bool:
     """Undo `build_rules_entry`. A helper does that itself when the harness ends, unless it is killed as well."""
     network = f"container:{entry.details['container']}"
     run_id = entry.details["run"]
@@ -144,13 +144,13 @@ def _connect(details: Mapping[str, str]) -> Iterator[DockerClient]:
         yield client
 
 
-def _inspect_state(client: DockerClient, entry: LedgerEntry) -> Mapping[str, Any] | None:
+def _inspect_state(client: DockerClient, entry: UndoEntry) -> Mapping[str, Any] | None:
     with suppress(docker.errors.NotFound):
         return dict(client.api.inspect_container(entry.details["container"])["State"])
     return None
 
 
-def has_reached(client: DockerClient, entry: LedgerEntry, status: str) -> bool:
+def has_reached(client: DockerClient, entry: UndoEntry, status: str) -> bool:
     """Whether our request gave the container this status. The engine completes one even after its sender was killed."""
     while True:
         state = _inspect_state(client, entry)

@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from splitbrain.harness.environments.clock_methods import CLOCK_METHOD, X86_64, find_unsupported_clocks
 from splitbrain.harness.environments.docker.engine import find_machine, why_no_host_access
-from splitbrain.harness.environments.docker.trials import fails_on_engine
+from splitbrain.harness.environments.docker.trials import command_fails_on_engine
 from splitbrain.harness.environments.linux import node_image
 from splitbrain.harness.environments.linux.packet_queue import NEED_QUEUE, NO_QUEUE, QUEUE_TRIAL, why_no_queue
 from splitbrain.harness.environments.linux.volume import why_no_loop_device
@@ -60,7 +60,7 @@ NEED_LOOP_DISKS: Final = (POWER_OFF, "disk full", "disk read-only", "disk slow",
 
 
 def find_unsupported_faults(options: Mapping[str, Any], system: System | None = None) -> dict[str, str]:
-    """Return what `Tunable.lacking` does; with a `system`, also for faults that cannot affect that system."""
+    """Return what `Tunable.find_unavailable` does; with a `system`, also for faults that cannot affect that system."""
     reasons = {"freezes": "the engine stops processes, not a whole machine; use pause"}
     if reason := why_no_loop_disks(options):
         reasons |= dict.fromkeys(NEED_LOOP_DISKS, reason)
@@ -107,7 +107,7 @@ def _why_no_queue_on_engine() -> str | None:
 @cache
 def _try_queue_in_container() -> str | None:
     trial = [*node_image.PYTHON, "-c", QUEUE_TRIAL, str(Path(node_image.ENTRYPOINT).parent)]
-    return f"the engine's kernel {NO_QUEUE}" if fails_on_engine(trial) else None
+    return f"the engine's kernel {NO_QUEUE}" if command_fails_on_engine(trial) else None
 
 
 def _can_throttle_disks() -> bool:

@@ -26,7 +26,7 @@ class DockerClocks:
 
     async def include_monotonic_clocks(self) -> None:
         """Make later clock faults affect the monotonic clocks, too."""
-        await self._control.everywhere(self._control.nodes, lambda node: self._set(node, "monotonic", 1))
+        await self._control.on_nodes(self._control.nodes, lambda node: self._set(node, "monotonic", 1))
 
     async def offset_ns(self, node: str) -> int:
         return await self._read_offset(node, "wall")
@@ -61,7 +61,7 @@ class DockerFaketimeClocks:
 
     async def preload(self, images: Iterable[str]) -> None:
         """Make the programs load libfaketime from now on, unless it would keep them from starting in one image."""
-        await self._control.everywhere(self._control.nodes, lambda node: self.set_offset_ns(node, 0))
+        await self._control.on_nodes(self._control.nodes, lambda node: self.set_offset_ns(node, 0))
         environment = faketime_clocks.build_environment(
             preload=f"{TOOLS_DIRECTORY}/preload.so",
             libfaketime=f"{TOOLS_DIRECTORY}/{faketime_clocks.LIBRARY}",

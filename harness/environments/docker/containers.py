@@ -93,7 +93,7 @@ class ProductContainerSpec:
     program: str
 
 
-def make_network(client: DockerClient, run_id: str) -> str:
+def create_network(client: DockerClient, run_id: str) -> str:
     """Create the run's network and return its name; raises InfrastructureError if the engine rejects it."""
     name = f"splitbrain-{run_id}"
     try:
@@ -106,7 +106,7 @@ def make_network(client: DockerClient, run_id: str) -> str:
     return name
 
 
-def make_node(
+def create_node(
     client: DockerClient, run_id: str, node: str, image: str, network: str, public_key: str, directory: str = ""
 ) -> NodeContainer:
     """Create and start our container for one node, and wait for its address and host key.
@@ -171,7 +171,7 @@ def make_node(
     )
 
 
-def make_product_container(
+def create_product_container(
     client: DockerClient,
     run_id: str,
     spec: ProductContainerSpec,

@@ -19,12 +19,12 @@ from splitbrain.harness.environments.docker.remotes import run_with_nsenter
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.linux.control import Control
 from splitbrain.harness.environments.linux.node_image import DISK_TOOL, SYNC_FAULTS
-from splitbrain.harness.environments.linux.traced_disks import TRACED_BREAKAGES, Result, TracedDisks
+from splitbrain.harness.environments.linux.traced_disks import TRACED_FAULTS, Result, TracedDisks
 from splitbrain.harness.environments.linux.volume import Volume
 from splitbrain.harness.environments.traced_files import CallTracer
 from splitbrain.interfaces.protocols import DiskRepair
 
-LOOP_BREAKAGES: Final = ("full", "read-only", "slow", "hung")
+LOOP_DISK_FAULTS: Final = ("full", "read-only", "slow", "hung")
 SLOW_BYTES_PER_S: Final = 20_480
 """At this rate, a block of 4 KiB takes a fifth of a second."""
 PROBES: Final = 5
@@ -61,20 +61,20 @@ class DockerDisks(TracedDisks):
         self._nodes = nodes
         self._threads = threads
 
-    def breakages(self) -> frozenset[str]:
+    def failure_types(self) -> frozenset[str]:
         if self._volumes:
-            return TRACED_BREAKAGES.union(LOOP_BREAKAGES)
-        return TRACED_BREAKAGES
+            return TRACED_FAULTS.union(LOOP_DISK_FAULTS)
+        return TRACED_FAULTS
 
     async def break_disk(self, node: str, kind: str) -> str:
-        if kind not in LOOP_BREAKAGES or not self._volumes:
+        if kind not in LOOP_DISK_FAULTS or not self._volumes:
             return await super().break_disk(node, kind)
         await self.repair_disk(node)
-        self._broken[node] = kind
+        self._active_faults[node] = kind
         if kind == "slow":
             return await self._slow_down(node)
         volume = self._get_volume(node)
-        await self._threads.run(volume.end_watcher)
+        await self._threads.run(volume.stop_watcher)
         before = await self._probe(node)
         actions = {"full": volume.fill, "hung": volume.freeze, "read-only": volume.make_read_only}
         await self._threads.run(actions[kind])
@@ -84,9 +84,9 @@ class DockerDisks(TracedDisks):
         return f"{describe_probe(probe)}; before, {describe_probe(before)}"
 
     async def repair_disk(self, node: str) -> DiskRepair:
-        if self._broken.get(node) in TRACED_BREAKAGES:
+        if self._active_faults.get(node) in TRACED_FAULTS:
             return await super().repair_disk(node)
-        kind = self._broken.pop(node, None)
+        kind = self._active_faults.pop(node, None)
         was_killed = kind is not None and await self._repair_volume(node, kind)
         probe = await self._probe(node)
         if probe["answer"] != "written":

@@ -35,13 +35,13 @@ from splitbrain.base.errors import InfrastructureError
 
 TIMEOUT_S: Final = 60
 """Deadline for one response of the engine."""
-ASK_S: Final = 10
+QUERY_TIMEOUT_S: Final = 10
 """Deadline for the description of the engine's machine."""
 CONNECTIONS_MAX: Final = 64
 SESSIONS_MAX: Final = 4
 """Maximum number of concurrent calls over SSH."""
 ENGINE_ERRORS: Final = (docker.errors.DockerException, requests.RequestException, paramiko.SSHException)
-"""What a call of the engine may raise."""
+"""The errors that an engine call may raise."""
 ALREADY_IN_STATE: Final = (HTTPStatus.NOT_MODIFIED, HTTPStatus.CONFLICT)
 """The engine's status codes if a container is in the requested state already, or has exited."""
 GONE_OR_BUSY: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT)
@@ -93,7 +93,7 @@ def why_no_host_access() -> str | None:
 def _query_machine(host: str) -> EngineMachine | None:
     if host not in _MACHINES:
         try:
-            with connect(ASK_S) as client:
+            with connect(QUERY_TIMEOUT_S) as client:
                 _MACHINES[host] = _describe_machine(host, client.api.info())
         except InfrastructureError:
             _MACHINES[host] = None

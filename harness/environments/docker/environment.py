@@ -81,7 +81,7 @@ class DockerEnvironment(Environment):
         """Enter a namespace with a loopback interface for tunnels, if this one has none."""
         enter_namespace_with_loopback()
 
-    def refused(self, options: Mapping[str, Any]) -> str | None:
+    def explain_unusable(self, options: Mapping[str, Any]) -> str | None:
         return find_option_problem(unprefix_options(options, self.name))
 
     def check_options(self, system: System, options: Mapping[str, Any]) -> None:
@@ -99,7 +99,7 @@ class DockerEnvironment(Environment):
             lines.append(f"{label}: {describe_image(product, chosen)}")
         return lines
 
-    def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
+    def find_unavailable(self, options: Mapping[str, Any]) -> Mapping[str, str]:
         reasons = dict(find_unsupported_faults(unprefix_options(options, self.name), self.system))
         if CRASH_POINTS in self.needs:
             reasons[TRACER] = ONE_TRACER
@@ -122,9 +122,9 @@ class DockerEnvironment(Environment):
             stack.callback(threads.close)
             async with _with_cleanup(threads.wait_for_calls):
                 client = await threads.run(stack.enter_context, connect())
-                images = ProductImages(client, self.base_image, threads.is_leaving, self.report_progress)
+                images = ProductImages(client, self.base_image, threads.is_shutting_down, self.report_progress)
                 node_image = await threads.run(
-                    build_node_image, client, self.base_image, threads.is_leaving, self.report_progress
+                    build_node_image, client, self.base_image, threads.is_shutting_down, self.report_progress
                 )
                 image = await threads.run(images.obtain, system, str(docker_options.get("image", "")))
                 upgrade_image = await threads.run(_find_upgrade_image, images, system, docker_options, image)

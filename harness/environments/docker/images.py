@@ -31,7 +31,7 @@ from splitbrain.harness.environments.linux import node_image
 from splitbrain.interfaces.progress import ProgressCallback, ignore_progress
 
 DEFAULT_BASE: Final = "debian:bookworm-slim"
-MADE_BASE: Final = "splitbrain-base:bookworm"
+LOCAL_BASE: Final = "splitbrain-base:bookworm"
 """The base image that .ci/base-image builds when no registry is reachable."""
 NODE_IMAGE: Final = "splitbrain-node"
 IMAGE_LABEL: Final = "splitbrain.image"
@@ -94,7 +94,7 @@ def list_base_candidates(chosen: str | None) -> list[str]:
     """The base images to look for, in order of preference, given the user's choice."""
     if chosen:
         return [chosen]
-    return [DEFAULT_BASE, MADE_BASE]
+    return [DEFAULT_BASE, LOCAL_BASE]
 
 
 def find_base(
@@ -106,7 +106,7 @@ def find_base(
     """Return the base image to build on, pulling it if necessary.
 
     Args:
-        chosen: The user's choice; None for DEFAULT_BASE or MADE_BASE, whichever is present.
+        chosen: The user's choice; None for DEFAULT_BASE or LOCAL_BASE, whichever is present.
 
     Raises:
         InfrastructureError: The image is not present and cannot be pulled.
@@ -116,7 +116,7 @@ def find_base(
             return image
     wanted = chosen or DEFAULT_BASE
     if problem := pull(client, wanted, is_abandoned, report_progress):
-        remedy = "Correct it, or" if chosen else f"Build {MADE_BASE} with .ci/base-image, or"
+        remedy = "Correct it, or" if chosen else f"Build {LOCAL_BASE} with .ci/base-image, or"
         raise InfrastructureError(
             f"The base image {wanted} is not on this machine and cannot be pulled: {problem}."
             f" {remedy} specify another with --base-image."

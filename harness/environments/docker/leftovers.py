@@ -5,7 +5,7 @@
 
 Only resources with our labels whose owner is gone (`owner.py`) are removed, so this is safe during another run. A
 missing engine is an error. Packet queues, captures and filter rules disappear with their containers; loop disks are
-removed through the ledger (`base.ledger`).
+removed through the undo log (`base.undo_log`).
 """
 
 from __future__ import annotations

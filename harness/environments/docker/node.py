@@ -25,7 +25,7 @@ from splitbrain.harness.environments.docker.bounded_log import BoundedLog
 from splitbrain.harness.environments.docker.containers import (
     NodeContainer,
     ProductContainerSpec,
-    make_product_container,
+    create_product_container,
     read_file,
 )
 from splitbrain.harness.environments.docker.engine import ALREADY_IN_STATE, ENGINE_ERRORS, format_error
@@ -43,7 +43,7 @@ from splitbrain.interfaces.system import System
 from splitbrain.plan.script import NUMBERS
 
 FILES: Final = "/splitbrain"
-"""Where a product's container has the files of `Start.files`."""
+"""The directory in a product's container with the files of `Start.files`."""
 SERVER_SCRIPT: Final = Path(server.__file__)
 TRIAL_S: Final = 60
 PAUSE_TRIES: Final = 20
@@ -60,14 +60,14 @@ done
 
 @dataclass(frozen=True)
 class RunContext:
-    """What all nodes of a run have in common.
+    """The state that all nodes of a run share.
 
     Attributes:
         client, threads: The engine, and the threads that call it.
         run_id: Part of the name of every resource.
         control: Runs commands on the nodes.
         product, image, options: The product under test.
-        data: Where the programs have their node's volume.
+        data: The mount point of the node's volume in the programs' containers.
         is_traced: Whether to trace the file operations of the programs.
     """
 
@@ -84,7 +84,7 @@ class RunContext:
 
 @dataclass
 class ProgramContainer:
-    """The container of one program, and what outlives it.
+    """The container of one program, and the state that persists across restarts.
 
     Attributes:
         log: The output of the containers that were removed.
@@ -208,7 +208,7 @@ class DockerNode(SupervisedNode):
     def write_logs(self, directory: Path) -> None:
         """Write all that each program has logged on this node to `directory/<program>.log`. Blocks."""
         for program, container in self.containers.items():
-            self._keep_log(container)
+            self._save_log(container)
             container.log.write_to(directory / f"{program}.log")
 
     def close(self) -> None:
@@ -231,7 +231,7 @@ class DockerNode(SupervisedNode):
             self.owner = await self._on_thread(self._find_user, starts[0].user)
             await self._control.check(self.name, ["chown", self.owner, self.directory], repeatable=True)
 
-    async def _run_to_end(self, program: str, start: Start, command: Sequence[str], timeout_s: float) -> str:
+    async def _run_to_completion(self, program: str, start: Start, command: Sequence[str], timeout_s: float) -> str:
         """Use the program's container if that runs, which is faster than a new one."""
         if await self._read_state(program) == "running":
             return await self._execute(program, start, command, timeout_s)
@@ -249,7 +249,7 @@ class DockerNode(SupervisedNode):
         if action == "kill":
             await self._call_engine(program, action, lambda api, container: api.kill(container))
         elif action == "stop":
-            await self._ask_to_exit(program)
+            await self._send_stop_signal(program)
         elif action == "pause":
             await self._freeze(program)
         elif action == "resume" and await self._read_state(program) == "paused":
@@ -284,11 +284,11 @@ class DockerNode(SupervisedNode):
     def _replace_container(self, program: str, start: Start) -> None:
         container = self.containers[program]
         if container.id is not None:
-            self._keep_log(container)
+            self._save_log(container)
             old = container.id
             container.id = None
             self._client.api.remove_container(old, force=True, v=True)
-        container.id = self._create_container(program, start, start.command, is_lasting=True)
+        container.id = self._create_container(program, start, start.command, is_long_running=True)
         try:
             self._start_container(container.id)
         except ENGINE_ERRORS as error:
@@ -296,17 +296,17 @@ class DockerNode(SupervisedNode):
             raise SetupError(f"{self.name}: {title} cannot be started: {format_error(error)}.") from error
 
     def _create_container(
-        self, program: str, start: Start, command: Sequence[str], *, is_lasting: bool = False, image: str = ""
+        self, program: str, start: Start, command: Sequence[str], *, is_long_running: bool = False, image: str = ""
     ) -> str:
         """Create a container with a program's settings, and return its id.
 
         Args:
-            is_lasting: Whether it runs the program itself, and not a one-off command.
+            is_long_running: Whether it runs the program itself, and not a one-off command.
             image: Replaces the node's image.
         """
         if self.boot_id:
             command = boot.wait_for_boot(self.boot_id, command)
-        if is_lasting and self._context.is_traced:
+        if is_long_running and self._context.is_traced:
             command = [TRACED, *command]
         spec = ProductContainerSpec(
             node=self._helper,
@@ -315,10 +315,10 @@ class DockerNode(SupervisedNode):
             command=command,
             start=start,
             limits=self.containers[program].limits,
-            program=program if is_lasting else "",
+            program=program if is_long_running else "",
         )
         try:
-            return make_product_container(self._client, self._context.run_id, spec, self._files, FILES)
+            return create_product_container(self._client, self._context.run_id, spec, self._files, FILES)
         except ENGINE_ERRORS as error:
             raise InfrastructureError(
                 f"{self.name}: cannot create the server's container: {format_error(error)}."
@@ -331,7 +331,7 @@ class DockerNode(SupervisedNode):
             boot.set_boot_id(ContainerOnHost(node=self.name, container=container, pid=pid), self.boot_id)
 
     def _run_once(self, program: str, start: Start, command: Sequence[str], timeout_s: float, image: str = "") -> str:
-        """Run one command to completion in a container of its own."""
+        """Run one command to completion in a separate container."""
         api = self._client.api
         container = self._create_container(program, start, command, image=image)
         try:
@@ -349,7 +349,7 @@ class DockerNode(SupervisedNode):
     def _read_log(self, container: str, lines: int) -> str:
         return str(self._client.api.logs(container, tail=lines).decode(errors="replace"))
 
-    def _keep_log(self, container: ProgramContainer) -> None:
+    def _save_log(self, container: ProgramContainer) -> None:
         """Append the output of the current container, and then the harness's notes, to the program's log."""
         if container.id is not None:
             for piece in self._client.api.logs(container.id, stream=True, follow=False):
@@ -393,14 +393,14 @@ class DockerNode(SupervisedNode):
                 f"{self.name}: the engine could not inspect it: {format_error(error)}."
             ) from error
 
-    async def _ask_to_exit(self, program: str) -> None:
+    async def _send_stop_signal(self, program: str) -> None:
         """Send a program its stop signal. The engine's own stop would signal only its shell."""
         if await self._read_state(program) == "stopped":
             return
         await self._signal(program, "resume")
         container = str(self.containers[program].id)
-        ask = [*PYTHON, "-", "ask", container, self.programs[program].start.stop_signal]
-        await self._control.check(self.name, ask, stdin=SERVER_SCRIPT.read_bytes())
+        command = [*PYTHON, "-", "ask", container, self.programs[program].start.stop_signal]
+        await self._control.check(self.name, command, stdin=SERVER_SCRIPT.read_bytes())
 
     async def _freeze(self, program: str) -> None:
         """Pause a container. Retries, because the kernel cannot freeze it while a process waits for the disk."""
@@ -448,13 +448,13 @@ class DockerNode(SupervisedNode):
     def _make_cannot_run_error(self, command: Sequence[str], error: Exception) -> InfrastructureError:
         return InfrastructureError(f"{self.name}: `{' '.join(command)}` could not be run: {format_error(error)}.")
 
-    async def _call_engine(self, program: str, what: str, ask: Callable[[Any, str], Any]) -> None:
+    async def _call_engine(self, program: str, what: str, request: Callable[[Any, str], Any]) -> None:
         """Apply an engine call to a program's container. It is not an error if the container has exited."""
         container = self.containers[program].id
         if container is None:
             return
         try:
-            await self._on_thread(ask, self._client.api, container)
+            await self._on_thread(request, self._client.api, container)
         except docker.errors.APIError as error:
             if error.status_code not in ALREADY_IN_STATE:
                 raise InfrastructureError(

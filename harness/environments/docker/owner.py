@@ -25,7 +25,7 @@ import docker.errors
 from docker import DockerClient
 
 from splitbrain.base.errors import InfrastructureError
-from splitbrain.base.ledger import choose_state_directory
+from splitbrain.base.undo_log import choose_state_directory
 from splitbrain.harness.environments.docker.engine import connect
 
 PROC = Path("/proc")

@@ -24,7 +24,7 @@ from typing import Final
 
 from docker import DockerClient
 
-from splitbrain.base.errors import InfrastructureError, find_meant
+from splitbrain.base.errors import InfrastructureError, find_closest_name
 from splitbrain.harness.environments.archive import pack_files
 from splitbrain.harness.environments.docker.images import (
     BuildProgress,
@@ -117,8 +117,8 @@ class ProductImages:
     def _obtain_named(self, name: str) -> Image:
         if problem := self._pull_unless_present(name):
             sentence = f"The image {name} is not on this machine and cannot be pulled: {problem}."
-            if meant := find_meant(name, (OFFICIAL, RECIPE)):
-                sentence += f" Did you mean {meant!r}?"
+            if suggestion := find_closest_name(name, (OFFICIAL, RECIPE)):
+                sentence += f" Did you mean {suggestion!r}?"
             raise InfrastructureError(sentence)
         return self._inspect(name)
 

@@ -11,7 +11,7 @@ from typing import IO, Any, Final
 from docker import DockerClient
 
 from splitbrain.base.errors import InfrastructureError
-from splitbrain.base.ledger import Ledger
+from splitbrain.base.undo_log import UndoLog
 from splitbrain.harness.environments import ssh_connection as ssh
 from splitbrain.harness.environments.clock_methods import uses_faketime
 from splitbrain.harness.environments.docker.access import NodeAccess
@@ -21,8 +21,8 @@ from splitbrain.harness.environments.docker.cluster import DockerCluster
 from splitbrain.harness.environments.docker.containers import (
     NodeContainer,
     choose_data_directory,
-    make_network,
-    make_node,
+    create_network,
+    create_node,
     read_archive,
     remove_run,
     why_ended,
@@ -93,7 +93,7 @@ class Provision:
             options: The product's options.
             own_options: The environment's options.
             image, node_image: The images of the product's containers and of ours.
-            upgrade_image: What a rolling upgrade installs; `image` if there is none.
+            upgrade_image: The image that a rolling upgrade installs; `image` if there is none.
         """
         # Create our own containers, and connect to them.
         disks: dict[str, Volume] = {}
@@ -127,7 +127,7 @@ class Provision:
         clocks = await self._prepare_clocks(control, own_options, set(image_names))
         if own_options.get("capture"):
             start_capture = ["sh", "-c", START_CAPTURE, "capture", *CAPTURE]
-            await control.everywhere(nodes, lambda node: control.check(node, start_capture))
+            await control.on_nodes(nodes, lambda node: control.check(node, start_capture))
         net = self._make_net(control, product)
 
         members = await self._supervision.enter_async_context(start_nodes(list(self._nodes.values())))
@@ -200,21 +200,21 @@ class Provision:
 
     async def _make_disks(self, nodes: Sequence[str]) -> dict[str, Volume]:
         """A disk for each node, mounted on this machine."""
-        ledger = self._disk_cleanup.enter_context(Ledger(self._run_id))
-        disks = plan_volumes(ledger, nodes)
+        undo_log = self._disk_cleanup.enter_context(UndoLog(self._run_id))
+        disks = plan_volumes(undo_log, nodes)
         for disk in disks.values():
-            self._disk_cleanup.callback(disk.end_watcher)
+            self._disk_cleanup.callback(disk.stop_watcher)
         await asyncio.gather(*(self._threads.run(disk.make) for disk in disks.values()))
         return disks
 
     async def _create_nodes(self, nodes: Sequence[str], image: str, disks: Mapping[str, Volume]) -> list[NodeContainer]:
         self._key = ssh.generate_key()
         public_key = ssh.format_public_key(self._key, f"splitbrain-{self._run_id}")
-        network = await self._threads.run(make_network, self._client, self._run_id)
+        network = await self._threads.run(create_network, self._client, self._run_id)
 
         def make(node: str) -> NodeContainer:
             directory = str(disks[node].directory) if node in disks else ""
-            return make_node(self._client, self._run_id, node, image, network, public_key, directory)
+            return create_node(self._client, self._run_id, node, image, network, public_key, directory)
 
         containers = list(await asyncio.gather(*(self._threads.run(make, node) for node in nodes)))
         self._containers = {container.node: container.container for container in containers}
@@ -238,9 +238,9 @@ class Provision:
         run = partial(run_with_exec, self._client, node.node, node.container)
         return ThreadedRemote(node.node, run, self._threads.pool)
 
-    async def _call_tracer(self, node: str, verb: str, question: bytes) -> str:
+    async def _call_tracer(self, node: str, verb: str, request: bytes) -> str:
         assert self._control is not None
-        return await self._control.check(node, [*FILE_CALLS, verb, TRACER_STATE], stdin=question, repeatable=True)
+        return await self._control.check(node, [*FILE_CALLS, verb, TRACER_STATE], stdin=request, repeatable=True)
 
     async def _why_ended(self, node: str) -> str | None:
         try:

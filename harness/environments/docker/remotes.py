@@ -102,8 +102,8 @@ def _communicate(connection: socket.socket, stdin: bytes) -> dict[int, bytearray
     if stdin:  # concurrently: the command may fill its output buffer before it has read all input
         threading.Thread(target=_send, args=(connection, stdin), daemon=True).start()
     for stream, data in frames_iter(connection, tty=False):  # type: ignore[no-untyped-call]  # the SDK has no types
-        room = max(0, OUTPUT_BYTES_MAX - len(output[stream]))
-        output[stream] += data[:room]
+        free_bytes = max(0, OUTPUT_BYTES_MAX - len(output[stream]))
+        output[stream] += data[:free_bytes]
     return output
 
 

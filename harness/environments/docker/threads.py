@@ -19,7 +19,7 @@ class Threads:
     def __init__(self) -> None:
         self.pool = ThreadPoolExecutor(find_concurrency_limit(), thread_name_prefix="docker")
         self._running: set[asyncio.Future[Any]] = set()
-        self._leaving = False
+        self._shutting_down = False
 
     async def run(self, call: Callable[..., T], *arguments: Any) -> T:
         """Run a call on a thread and wait for its result."""
@@ -28,13 +28,13 @@ class Threads:
         future.add_done_callback(self._running.discard)
         return await asyncio.shield(future)
 
-    def is_leaving(self) -> bool:
+    def is_shutting_down(self) -> bool:
         """Whether the results of running calls are no longer needed; long calls check this."""
-        return self._leaving
+        return self._shutting_down
 
     async def wait_for_calls(self) -> None:
         """Wait until all calls have finished, ignoring their errors."""
-        self._leaving = True
+        self._shutting_down = True
         while self._running:
             await asyncio.gather(*self._running, return_exceptions=True)
 

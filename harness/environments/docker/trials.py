@@ -25,8 +25,8 @@ def find_node_image(client: DockerClient) -> str | None:
     return str(newest["Id"])
 
 
-def fails_on_engine(command: Sequence[str]) -> bool:
-    """Whether a command fails in a network namespace of its own, which it may change. False if it cannot be tried."""
+def command_fails_on_engine(command: Sequence[str]) -> bool:
+    """Whether a command fails in a private network namespace, which it may change. False if it cannot be tried."""
     try:
         with connect() as client:
             image = find_node_image(client)

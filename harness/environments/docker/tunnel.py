@@ -163,7 +163,7 @@ class Tunnel:
             self._fail(format_error(error))
 
     def _read(self) -> None:
-        """Take what the engine has sent, and separate the relay's frames from its error messages."""
+        """Read the engine's output, and separate the relay's frames from its error messages."""
         try:
             data = self._connection.recv(CHUNK_BYTES)
         except (OSError, *ENGINE_ERRORS) as error:

@@ -114,7 +114,7 @@ class Control:
         """Like `run`, but return stdout, and raise RemoteError if the exit status is not 0."""
         return await self._call_with_retries(node, lambda remote: remote.check(arguments, stdin=stdin), repeatable)
 
-    async def everywhere(self, nodes: Iterable[str], command: Callable[[str], Awaitable[object]]) -> None:
+    async def on_nodes(self, nodes: Iterable[str], command: Callable[[str], Awaitable[object]]) -> None:
         """Call `command` for all nodes concurrently. The first error is raised after all calls have finished."""
         results = await asyncio.gather(*(command(node) for node in nodes), return_exceptions=True)
         for result in results:

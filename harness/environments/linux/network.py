@@ -27,7 +27,12 @@ import msgspec
 
 from splitbrain.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.linux.control import Control
-from splitbrain.harness.environments.linux.node_image import CONNECT, HEARD_DIRECTORY, PROBE_PORT, TELL_LINKS
+from splitbrain.harness.environments.linux.node_image import (
+    CONFIGURE_LINKS,
+    CONNECT,
+    PROBE_PORT,
+    RECEIVED_PROBES_DIRECTORY,
+)
 from splitbrain.harness.environments.linux.rules import (
     SAVE,
     CountsPackets,
@@ -40,7 +45,7 @@ from splitbrain.harness.environments.linux.rules import (
     format_ipv6_rules,
     format_rules,
 )
-from splitbrain.interfaces.protocols import Cut, LinkShape, Traffic
+from splitbrain.interfaces.protocols import Link, LinkShape, Traffic
 
 LISTEN_S: Final = (0.0, 0.03, 0.1, 0.4)
 """Pauses before each check for a probe. The first check usually finds it."""
@@ -73,10 +78,10 @@ class IptablesNet(CountsPackets):
         self.renumbered: dict[tuple[str, int], int] = {}
         self._addresses: dict[str, tuple[str, ...]] = {}
         self._faults = LinkFaults()
-        self._shapes: dict[Cut, LinkShape] = {}
-        self._clogged: frozenset[Cut] = frozenset()
+        self._shapes: dict[Link, LinkShape] = {}
+        self._clogged: frozenset[Link] = frozenset()
 
-    async def cut(self, cuts: Iterable[Cut]) -> None:
+    async def cut(self, cuts: Iterable[Link]) -> None:
         """Replace the partitions on every node.
 
         Raises:
@@ -87,10 +92,10 @@ class IptablesNet(CountsPackets):
     async def heal(self) -> None:
         await self.cut(())
 
-    async def resets(self, cuts: Iterable[Cut]) -> None:
+    async def resets(self, cuts: Iterable[Link]) -> None:
         await self._apply_faults(replace(self._faults, reset=frozenset(cuts)))
 
-    async def cut_port(self, cuts: Iterable[Cut], port: int, *, reset: bool = False) -> None:
+    async def cut_port(self, cuts: Iterable[Link], port: int, *, reset: bool = False) -> None:
         ports = set()
         for source, destination in cuts:
             ports.add(((source, destination), self._find_port(destination, port), reset))
@@ -99,24 +104,24 @@ class IptablesNet(CountsPackets):
     def shapes(self) -> frozenset[str]:
         return SHAPES
 
-    async def shape(self, links: Mapping[Cut, LinkShape]) -> None:
+    async def shape(self, links: Mapping[Link, LinkShape]) -> None:
         shapes = {cut: shape for cut, shape in links.items() if shape != UNSHAPED}
         await self._apply_queue_faults(shapes, self._clogged)
 
-    async def clog(self, links: Iterable[Cut]) -> None:
+    async def clog(self, links: Iterable[Link]) -> None:
         await self._apply_queue_faults(self._shapes, frozenset(links))
 
     async def reaches(self, source: str, destination: str) -> bool:
         """Whether anything from the source arrives: a datagram at any address, or a connection to the product."""
         addresses = (await self._find_addresses())[destination]
         probe = secrets.token_hex(8)
-        heard_file = f"{HEARD_DIRECTORY}/{probe}"
+        probe_file = f"{RECEIVED_PROBES_DIRECTORY}/{probe}"
         await self._control.check(source, ["bash", "-c", SEND_PROBE, probe, *addresses], repeatable=True)
         for pause_s in LISTEN_S:
             await asyncio.sleep(pause_s)
-            result = await self._control.run(destination, ["test", "-e", heard_file], repeatable=True)
+            result = await self._control.run(destination, ["test", "-e", probe_file], repeatable=True)
             if result.status == 0:
-                await self._control.run(destination, ["rm", "--force", heard_file], repeatable=True)
+                await self._control.run(destination, ["rm", "--force", probe_file], repeatable=True)
                 return True
 
         # No datagram arrived. Check that no connection gets through either.
@@ -189,8 +194,8 @@ class IptablesNet(CountsPackets):
         outputs = await self._check_on_all(self._control.nodes, SAVE)
         return sum(map(count_fault_packets, outputs))
 
-    def counting_without(self, nodes: Set[str]) -> PacketsWithout:
-        return PacketsWithout(self, nodes)
+    def counting_without(self, nodes: Set[str]) -> FilteredPacketCounter:
+        return FilteredPacketCounter(self, nodes)
 
     async def read_rules_without(self, nodes: Set[str]) -> list[str]:
         """Return what SAVE prints on each of the other nodes, without the rules for packets from these."""
@@ -199,7 +204,7 @@ class IptablesNet(CountsPackets):
         outputs = await self._check_on_all([node for node in self._control.nodes if node not in nodes], SAVE)
         return [drop_rules_for(saved, left_out) for saved in outputs]
 
-    async def read_cuts(self, destinations: Iterable[str]) -> frozenset[Cut]:
+    async def read_cuts(self, destinations: Iterable[str]) -> frozenset[Link]:
         nodes = sorted(destinations)
         outputs = await self._check_on_all(nodes, SAVE)
         cuts = set()
@@ -210,7 +215,7 @@ class IptablesNet(CountsPackets):
                     cuts.add((source, node))
         return frozenset(cuts)
 
-    async def count_traffic(self) -> Mapping[Cut, Traffic]:
+    async def count_traffic(self) -> Mapping[Link, Traffic]:
         if not self._faults.is_counted:
             await self._apply_faults(replace(self._faults, is_counted=True))
         addresses = await self._find_addresses()
@@ -230,14 +235,14 @@ class IptablesNet(CountsPackets):
                         bytes=sum(part.bytes for part in parts),
                     )
 
-        await self._control.everywhere(self._control.nodes, read)
+        await self._control.on_nodes(self._control.nodes, read)
         return links
 
     async def count_connection_packets(self) -> int:
         outputs = await self._check_on_all(self._control.nodes, SAVE)
         return sum(map(count_established_packets, outputs))
 
-    async def _apply_queue_faults(self, shapes: dict[Cut, LinkShape], clogged: frozenset[Cut]) -> None:
+    async def _apply_queue_faults(self, shapes: dict[Link, LinkShape], clogged: frozenset[Link]) -> None:
         """Configure the queue daemons first, and only then route packets to them."""
         queued = frozenset(shapes) | clogged
         faults = replace(self._faults, queued=queued)
@@ -253,9 +258,9 @@ class IptablesNet(CountsPackets):
 
         async def configure(node: str) -> None:
             request = json.dumps({"seed": len(settings[node]), "links": settings[node]}, sort_keys=True)
-            await self._control.check(node, TELL_LINKS, stdin=request.encode(), repeatable=True)
+            await self._control.check(node, CONFIGURE_LINKS, stdin=request.encode(), repeatable=True)
 
-        await self._control.everywhere(receivers, configure)
+        await self._control.on_nodes(receivers, configure)
         self._shapes = shapes
         self._clogged = clogged
         await self._apply_faults(faults)
@@ -263,7 +268,7 @@ class IptablesNet(CountsPackets):
     async def _apply_faults(self, faults: LinkFaults) -> None:
         self._require_known_nodes(faults)
         self._faults = faults
-        await self._control.everywhere(self._control.nodes, self._write_rules)
+        await self._control.on_nodes(self._control.nodes, self._write_rules)
 
     async def _write_rules(self, node: str) -> None:
         """Write the active faults to one node's packet filter."""
@@ -289,8 +294,8 @@ class IptablesNet(CountsPackets):
 
 
 @dataclass(frozen=True)
-class PacketsWithout(CountsPackets):
-    """Counts as the net does, but no packets from or to the nodes that are `left_out`."""
+class FilteredPacketCounter(CountsPackets):
+    """Counts packets like `IptablesNet`, except those from or to the nodes in `left_out`."""
 
     net: IptablesNet
     left_out: Set[str]

@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from splitbrain.harness.environments.linux.node_image import CHAIN, QUEUE
-from splitbrain.interfaces.protocols import Cut, Traffic
+from splitbrain.interfaces.protocols import Link, Traffic
 
 SAVE: Final = ("iptables-save", "--counters")
 """Prints all rules, each with its counters in front: "[packets:bytes] -A CHAIN ..."."""
@@ -38,13 +38,13 @@ class LinkFaults:
         is_counted: Whether the packets that pass are counted, by a last rule for each peer.
     """
 
-    cut: frozenset[Cut] = frozenset()
-    reset: frozenset[Cut] = frozenset()
-    ports: frozenset[tuple[Cut, int, bool]] = frozenset()
-    queued: frozenset[Cut] = frozenset()
+    cut: frozenset[Link] = frozenset()
+    reset: frozenset[Link] = frozenset()
+    ports: frozenset[tuple[Link, int, bool]] = frozenset()
+    queued: frozenset[Link] = frozenset()
     is_counted: bool = False
 
-    def links(self) -> frozenset[Cut]:
+    def links(self) -> frozenset[Link]:
         """Every link that has a fault."""
         return self.cut | self.reset | self.queued | {cut for cut, _, _ in self.ports}
 
@@ -88,7 +88,7 @@ def find_blocked(saved: str) -> set[str]:
 
 
 def find_traffic(saved: str) -> dict[str, Traffic]:
-    """What has passed our rules, by source address, in the output of SAVE.
+    """The traffic that has passed our rules, by source address, in the output of SAVE.
 
     >>> find_traffic("[12:720] -A SPLITBRAIN -s 172.18.0.2/32 -j RETURN")
     {'172.18.0.2': Traffic(packets=12, bytes=720)}
@@ -153,7 +153,7 @@ def _generate_blocking_rules(faults: LinkFaults, node: str, addresses: Mapping[s
             yield f"-s {address} -p tcp --dport {port} -j {target}"
 
 
-def _list_sources(links: Iterable[Cut], node: str, addresses: Mapping[str, Sequence[str]]) -> list[str]:
+def _list_sources(links: Iterable[Link], node: str, addresses: Mapping[str, Sequence[str]]) -> list[str]:
     """The source addresses of those links that end at `node`."""
     sources: list[str] = []
     for source, destination in sorted(links):

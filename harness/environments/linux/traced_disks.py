@@ -15,14 +15,14 @@ from contextlib import suppress
 from typing import Any, Final, TypeVar
 
 from splitbrain.base.errors import InfrastructureError
-from splitbrain.harness.environments.linux.node_image.sync_faults import BREAKAGES, HOLD_S, PAUSE_S
+from splitbrain.harness.environments.linux.node_image.sync_faults import HOLD_S, INJECTIONS, POLL_S
 from splitbrain.harness.environments.linux.volume import Volume
 from splitbrain.harness.environments.supervised import SupervisedNode
 from splitbrain.harness.environments.traced_files import CallTracer
 from splitbrain.interfaces.protocols import DiskRepair, PowerLoss
 
 Result = TypeVar("Result")
-TRACED_BREAKAGES: Final = frozenset(BREAKAGES)
+TRACED_FAULTS: Final = frozenset(INJECTIONS)
 ONE_TRACER: Final = "a process can have only one tracer; omit crash points and watch_files"
 
 
@@ -44,14 +44,14 @@ class TracedDisks(ABC):
         self._servers = nodes
         self._volumes = volumes
         self._call_tracer = call_tracer
-        self._broken: dict[str, str] = {}
+        self._active_faults: dict[str, str] = {}
 
     def watch_names(self) -> None:
         for volume in self._volumes.values():
             volume.watch_names()
 
     async def hold_at_sync(self, node: str) -> None:
-        if node in self._broken:  # else a test write would sync what is about to be lost
+        if node in self._active_faults:  # else a test write would sync what is about to be lost
             await self.repair_disk(node)
         if await self._servers[node].state() in ("paused", "stopped"):
             return
@@ -62,31 +62,31 @@ class TracedDisks(ABC):
                 await self._trace(node, "hold")
 
     async def power_off(self, node: str) -> int:
-        volume = await self._switch_off(node)
+        volume = await self._kill_for_power_loss(node)
         return await self._run_blocking(volume.lose_power)
 
     async def power_off_tearing(self, node: str, seed: int) -> PowerLoss:
-        volume = await self._switch_off(node)
+        volume = await self._kill_for_power_loss(node)
         return await self._run_blocking(lambda: volume.lose_power_tearing(seed))
 
-    def breakages(self) -> frozenset[str]:
-        return TRACED_BREAKAGES
+    def failure_types(self) -> frozenset[str]:
+        return TRACED_FAULTS
 
     async def break_disk(self, node: str, kind: str) -> str:
-        if kind not in self.breakages():
+        if kind not in self.failure_types():
             raise InfrastructureError(f"{node}: its disk cannot be made {kind} here.")
-        if node in self._broken:
+        if node in self._active_faults:
             await self.repair_disk(node)
-        self._broken[node] = kind
+        self._active_faults[node] = kind
         return await self._trace(node, kind)
 
     async def repair_disk(self, node: str) -> DiskRepair:
-        self._broken.pop(node, None)
+        self._active_faults.pop(node, None)
         return DiskRepair(f"{await self._run_sync_faults(node, 'off')} system calls were affected")
 
     async def count_encounters(self, nodes: Sequence[str]) -> int | None:
         """The number of changed calls on these nodes; None if no fault that changes calls is active."""
-        traced = [node for node in nodes if self._broken.get(node) in TRACED_BREAKAGES]
+        traced = [node for node in nodes if self._active_faults.get(node) in TRACED_FAULTS]
         if not traced:
             return None
         return sum(map(int, await asyncio.gather(*(self._run_sync_faults(node, "count") for node in traced))))
@@ -105,12 +105,12 @@ class TracedDisks(ABC):
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + HOLD_S
         while not json.loads(await call_tracer(node, "hold", b"")) and loop.time() < deadline_s:  # noqa: ASYNC110 - polls a file
-            await asyncio.sleep(PAUSE_S)
+            await asyncio.sleep(POLL_S)
 
-    async def _switch_off(self, node: str) -> Volume:
+    async def _kill_for_power_loss(self, node: str) -> Volume:
         """Kill the server, and return its disk."""
         volume = self._get_volume(node)
-        if node in self._broken:
+        if node in self._active_faults:
             await self.repair_disk(node)
         await self._servers[node].power_off()
         return volume

@@ -11,7 +11,7 @@ sync of the directory. Each listing that is left is a state that the directory r
 descriptor keeps the content of a removed file. The kernel's tracepoints report the syncs, so it does not matter which
 process syncs, or how.
 
-Limits (each loses less than POSIX allows):
+Limitations (each loses less than POSIX allows):
 - The changes of one directory are kept in their order, and none older than AGE_S_MAX is undone.
 - A state that lasted less than POLL_S may be missed.
 - A move between directories and the removal of a directory are not undone, nor is anything before them in that
@@ -47,7 +47,7 @@ from typing import NamedTuple
 AGE_S_MAX = 5.0
 """ext4 commits its journal this often. XFS and Btrfs wait 30 s."""
 POLL_S = 0.02
-CPU_SHARE_MAX = 0.05
+CPU_FRACTION_MAX = 0.05
 LISTINGS_MAX = 16
 OLDEST_PROBABILITY = 0.6
 """Probability that a directory loses all of its unsynced changes."""
@@ -181,20 +181,20 @@ class Directories:
         """By directory, oldest first."""
         self._listed_ns: dict[int, int] = {}
         """By directory, the time of its last change, if its newest listing certainly shows that change."""
-        self._homes: dict[int, set[int]] = {}
+        self._parents: dict[int, set[int]] = {}
         """By inode, the directories in which it was seen."""
         self._has_forgotten = False
 
     def note_sync(self, sync: Sync) -> None:
         """Forget the states that a sync has made impossible."""
-        self._homes.setdefault(sync.inode, set()).add(sync.parent)
+        self._parents.setdefault(sync.inode, set()).add(sync.parent)
         for directory in list(self._listings) if sync == EVERYTHING else [sync.inode]:
             if directory in self._listings:
                 self._listings[directory] = []
                 self._listed_ns.pop(directory, None)
                 self._has_forgotten = True
 
-    def look(self) -> None:
+    def scan(self) -> None:
         """List the directories that have changed, and those that are new."""
         done: set[int] = set()
         while waiting := self._listings.keys() - done:
@@ -206,14 +206,14 @@ class Directories:
         if self._has_forgotten:
             self._release()
 
-    def look_last(self) -> bool:
+    def scan_final(self) -> bool:
         """List all directories, now that nothing writes any more. Returns whether one has an earlier state."""
         self._listed_ns.clear()
-        self.look()
+        self.scan()
         return any(len(listings) > 1 for listings in self._listings.values())
 
     def undo(self, generator: random.Random) -> list[str]:
-        """Put each directory into one of its states, and describe what has changed. Call `look_last` first."""
+        """Put each directory into one of its states, and describe what has changed. Call `scan_final` first."""
         descriptions = []
         for directory, listings in self._listings.items():
             if len(listings) < 2 or os.fstat(self._held[directory]).st_nlink == 0:
@@ -223,7 +223,7 @@ class Directories:
             state = states[0] if generator.random() < OLDEST_PROBABILITY else generator.choice(states)
             if state != now and self._restore(directory, now, state):
                 place = os.path.relpath(_path_of(self._held[directory]).readlink(), self._top.resolve())
-                descriptions.append(describe_undoing(place, now, state))
+                descriptions.append(describe_reverted(place, now, state))
         return descriptions
 
     def _list(self, directory: int) -> None:
@@ -238,7 +238,7 @@ class Directories:
         for name, inode in names.items():
             if inode not in self._held and not self._hold(directory, name, inode):
                 return
-            self._homes.setdefault(inode, set()).add(directory)
+            self._parents.setdefault(inode, set()).add(directory)
         if _read_names(descriptor) != names:  # the directory may never have been in that state
             return
         now_s = time.monotonic()
@@ -250,7 +250,7 @@ class Directories:
             self._listed_ns[directory] = changed_ns
 
     def _hold(self, directory: int, name: str, inode: int) -> bool:
-        """Open an inode; False if the name means another by now."""
+        """Open an inode; False if the name now refers to another one."""
         descriptor = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=self._held[directory])
         status = os.fstat(descriptor)
         if status.st_ino != inode:
@@ -279,7 +279,7 @@ class Directories:
         for inode in self._held.keys() - listed:
             if os.fstat(self._held[inode]).st_nlink == 0:
                 os.close(self._held.pop(inode))
-                for facts in (self._listings, self._listed_ns, self._homes):
+                for facts in (self._listings, self._listed_ns, self._parents):
                     facts.pop(inode, None)
 
     def _can_restore(self, directory: int, now: Names, listing: Listing) -> bool:
@@ -296,8 +296,8 @@ class Directories:
         return True
 
     def _was_never_durable(self, inode: int, directory: int, listing: Listing) -> bool:
-        """Whether a file came to a directory after this state of it, from one that had not made its name durable."""
-        sources = self._homes.get(inode, set()) - {directory}
+        """Whether a file was moved here after this listing, from a directory in which it was never durable."""
+        sources = self._parents.get(inode, set()) - {directory}
         is_directory = inode in self._listings
         if is_directory or len(sources) != 1 or inode in listing.names.values():
             return False
@@ -309,8 +309,8 @@ class Directories:
         return inode not in oldest.names.values() and oldest.first_seen_s <= listing.seen_s
 
     def _has_moved(self, inode: int) -> bool:
-        """Whether this, or anything in it, was seen in two directories."""
-        if len(self._homes.get(inode, ())) > 1:
+        """Whether this inode, or any below it, was seen in two directories."""
+        if len(self._parents.get(inode, ())) > 1:
             return True
         listings = self._listings.get(inode)
         return any(map(self._has_moved, listings[-1].names.values())) if listings else False
@@ -368,10 +368,10 @@ def _sync(path: Path) -> None:
         os.close(descriptor)
 
 
-def describe_undoing(place: str, now: Names, state: Names) -> str:
+def describe_reverted(place: str, now: Names, state: Names) -> str:
     """Describe how a directory differs after it was reverted.
 
-    >>> describe_undoing("wal", {"log": 2, "b": 3, "c": 4}, {"log": 1, "log.tmp": 2})
+    >>> describe_reverted("wal", {"log": 2, "b": 3, "c": 4}, {"log": 1, "log.tmp": 2})
     'the directory wal was not synced: b and 1 more gone, log.tmp back, log as before'
     """
     changes = {
@@ -406,14 +406,14 @@ class Watcher:
         pause_s = 0.0
         while not select.select([sys.stdin], [], [], pause_s)[0]:
             began_s = time.process_time()
-            self._read_syncs()  # before the look, so that every listing that stays was made after the last sync began
-            self.directories.look()
-            pause_s = max(POLL_S, (time.process_time() - began_s) / CPU_SHARE_MAX)
+            self._read_syncs()  # before the scan, so that every listing that stays was made after the last sync began
+            self.directories.scan()
+            pause_s = max(POLL_S, (time.process_time() - began_s) / CPU_FRACTION_MAX)
         self._read_syncs()
-        if not self.directories.look_last():
+        if not self.directories.scan_final():
             return False  # and sync nothing: ext4 would commit the sizes of appends, which could then not be torn
         self._try_sync()
-        return self.directories.look_last()
+        return self.directories.scan_final()
 
     def _try_sync(self) -> None:
         """Check that syncs are reported. Another program's filter on a tracepoint would hide them."""

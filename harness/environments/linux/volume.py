@@ -1,11 +1,11 @@
 """A private disk for a node that can fail like a real one: an ext4 file system in a file, on a loop device.
 
-    /var/tmp/splitbrain-<run>-<token>/n1.image       the file system; the directory is in the ledger
+    /var/tmp/splitbrain-<run>-<token>/n1.image       the file system; the directory is in the undo log
     /var/tmp/splitbrain-<run>-<token>/n1/disk        where it is mounted; the server's data is in its directory `data`
 
 The directory `n1` is a shared mount. The node's container has it with the propagation "slave", so it sees the file
 system come and go. The product's container is new at every start, and mounts the directory `data` as it is at that
-time. The ledger unmounts what a killed harness leaves behind.
+time. The undo log unmounts what a killed harness leaves behind.
 
 Power loss uses ext4's shutdown ioctl without flushing the journal: nothing more reaches the disk, and unsynced data is
 lost. The next mount replays the journal, as after a real power loss. That preserves more than POSIX requires. So before
@@ -37,8 +37,8 @@ from splitbrain.base import commands
 from splitbrain.base.clock import sleep_s
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.base.host_resources import list_mounts_below
-from splitbrain.base.ledger import Ledger
 from splitbrain.base.output import escape_unencodable
+from splitbrain.base.undo_log import UndoLog
 from splitbrain.harness.environments.linux import unsynced_names
 from splitbrain.harness.environments.linux.host import ContainerOnHost, has_cgroup_v2, run_on_host
 from splitbrain.harness.environments.linux.node_image.disk_tool import find_written_size
@@ -67,7 +67,7 @@ COMPARED_FILES_MAX: Final = 100
 """Only the newest files are torn, and their losses counted. The others keep what ext4 has kept."""
 MOUNT_OPTIONS: Final = "loop,errors=remount-ro,noauto_da_alloc,nobarrier"
 """Without noauto_da_alloc, ext4 makes up for a missing fsync before a rename. Barriers would sync the image file."""
-UNDOING_PROBABILITY: Final = 0.8
+REVERT_PROBABILITY: Final = 0.8
 """Probability that we choose the lost directory changes. Otherwise ext4 does, and also loses moves."""
 UNDO_S: Final = 60.0
 PHRASES_MAX: Final = 3
@@ -91,9 +91,9 @@ def why_no_loop_device() -> str:
     return ""
 
 
-def plan_volumes(ledger: Ledger, nodes: Sequence[str]) -> dict[str, Volume]:
-    """A volume for each node, not yet created, in a new directory that the ledger removes."""
-    directory = ledger.make_directory(Path(os.environ.get("SPLITBRAIN_VOLUMES") or "/var/tmp"))  # noqa: S108 (ours alone)
+def plan_volumes(undo_log: UndoLog, nodes: Sequence[str]) -> dict[str, Volume]:
+    """A volume for each node, not yet created, in a new directory that the undo log removes."""
+    directory = undo_log.make_directory(Path(os.environ.get("SPLITBRAIN_VOLUMES") or "/var/tmp"))  # noqa: S108 (ours alone)
     return {node: Volume(node, directory) for node in nodes}
 
 
@@ -143,7 +143,7 @@ class Volume:
 
     def unmount(self) -> None:
         """Unmount the file system, retrying briefly while it is busy."""
-        self.end_watcher()
+        self.stop_watcher()
         for pause_s in BUSY_PAUSES_S:
             sleep_s(pause_s)
             try:
@@ -154,7 +154,7 @@ class Volume:
                     raise
 
     def watch_names(self) -> None:
-        """From now on, let a power loss undo directory changes. Does not block. Call `end_watcher` at the end."""
+        """From now on, let a power loss undo directory changes. Does not block. Call `stop_watcher` at the end."""
         self._watches_names = True
         self.resume_watcher()
 
@@ -171,7 +171,7 @@ class Volume:
                 start_new_session=True,
             )
 
-    def end_watcher(self) -> None:
+    def stop_watcher(self) -> None:
         """Stop the watcher, which keeps the disk busy and the space of removed files in use."""
         watcher, self._watcher = self._watcher, None
         if watcher is not None:
@@ -187,7 +187,7 @@ class Volume:
     def lose_power_tearing(self, seed: int) -> PowerLoss:
         """Keep a random part of the unsynced writes and directory changes; the server must be dead."""
         streams = Streams(seed)
-        undoes_names = streams.stream("disks/names").random() < UNDOING_PROBABILITY
+        undoes_names = streams.stream("disks/names").random() < REVERT_PROBABILITY
         undone, blind_spot = self._undo_names(seed) if undoes_names else ([], "")
         random = streams.stream(f"disks/writes/{self.node}")
         before = self._read_files()
@@ -274,7 +274,7 @@ class Volume:
         return device
 
     def _shut_down(self) -> None:
-        self.end_watcher()
+        self.stop_watcher()
         self._ioctl(EXT4_IOC_SHUTDOWN, struct.pack("=I", EXT4_GOING_FLAGS_NOLOGFLUSH))
         self.unmount()
         self.mount()
@@ -302,7 +302,7 @@ class Volume:
         return result["undone"], ""
 
     def _tear(self, name: str, written: bytes, random: Random) -> str:
-        """Rewrite part of what a file has lost. Returns a description, or "" if that is none or all."""
+        """Restore part of a file's lost data. Returns a description; "" if none or all of it was restored."""
         path = self.directory / DATA / name
         pieces = choose_kept_pieces(_read_start(path, len(written)), written, random)
         if not pieces:

@@ -1,6 +1,6 @@
 """Clock faults for the processes of this machine, by the same two methods as on Docker (`clock_methods.py`).
 
-Each process of a server gets clock functions of its own. This machine's clock is never changed.
+Each process of a server gets its own clock functions. This machine's clock is never changed.
 """
 
 from __future__ import annotations
@@ -89,26 +89,26 @@ class LocalClocks:
             for node in self._nodes:
                 if process_clocks.is_wrong(self._settings[node]):
                     with suppress(InfrastructureError):  # a failure shows when the clock is read back
-                        await self._apply(node, to_new=True)
+                        await self._apply(node, only_unpatched=True)
 
     async def _change(self, node: str, verb: str, value: int) -> None:
         settings = self._settings[node]
         self._settings[node] = process_clocks.change_settings(
             settings, verb, value, clock.wall_ns(), clock.monotonic_ns()
         )
-        await self._apply(node, to_new=False)
+        await self._apply(node, only_unpatched=False)
 
-    async def _apply(self, name: str, *, to_new: bool) -> None:
+    async def _apply(self, name: str, *, only_unpatched: bool) -> None:
         node = self._nodes[name]
         async with node.pausing:  # a process is stopped and continued while it gets the code
             try:
-                for program in list(node.keepers):
+                for program in list(node.supervisors):
                     await asyncio.to_thread(
                         process_clocks.apply,
                         self._settings[name],
                         self._code,
                         partial(node.list_processes, program),
-                        to_new=to_new,
+                        only_unpatched=only_unpatched,
                         is_paused=program in node.paused,
                     )
             except (process_clocks.ClockError, OSError) as error:
@@ -156,7 +156,7 @@ class LocalFaketimeClocks:
     async def offset_ns(self, node: str) -> int:
         local_node = self._nodes[node]
         pids = []
-        for program in local_node.keepers.keys() - local_node.paused:  # a paused one cannot respond
+        for program in local_node.supervisors.keys() - local_node.paused:  # a paused one cannot respond
             pids += local_node.list_processes(program)
         try:
             return await asyncio.to_thread(faketime_clocks.measure_offset_ns, self._files[node], pids)

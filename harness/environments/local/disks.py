@@ -1,4 +1,4 @@
-"""Disk faults for the processes of this machine. Each node has a disk of its own, as on Docker (`volume.py`)."""
+"""Disk faults for the processes of this machine. Each node has a dedicated disk, as on Docker (`volume.py`)."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ TOOL_S: Final = 30.0
 
 
 def why_no_disks() -> str:
-    """Why nodes cannot have disks of their own, as "problem; remedy"; "" if they can."""
+    """Why nodes cannot have dedicated disks, as "problem; remedy"; "" if they can."""
     if os.geteuid() != 0 or not server.has_other_users():
         return "only root can give each node a disk of its own; run as root"
     return why_no_loop_device()

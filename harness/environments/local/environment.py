@@ -21,7 +21,7 @@ from typing import Any
 from splitbrain.archive.store import MISSING_LOG
 from splitbrain.base import commands
 from splitbrain.base.errors import InfrastructureError
-from splitbrain.base.ledger import Ledger
+from splitbrain.base.undo_log import UndoLog
 from splitbrain.harness.environments.clock_methods import CLOCK_METHOD, uses_faketime
 from splitbrain.harness.environments.linux.network import IptablesNet
 from splitbrain.harness.environments.linux.packet_queue import NEED_QUEUE, why_no_queue
@@ -64,7 +64,7 @@ class LocalEnvironment(Environment):
 
     @property
     def faults(self) -> frozenset[str]:
-        """Network faults need namespaces. `lacking` reports which of the others this machine does not allow."""
+        """Network faults need namespaces. `find_unavailable` reports which others this machine does not allow."""
         faults = frozenset({"processes", "clocks", "disks", CRASH_POINTS, CLIENTS}) | list_capabilities(
             NodeProcesses, LocalClocks, LocalDisks
         )
@@ -72,10 +72,10 @@ class LocalEnvironment(Environment):
             return faults
         return faults | {"net"} | list_capabilities(IptablesNet)
 
-    def refused(self, options: Mapping[str, Any]) -> str | None:
+    def explain_unusable(self, options: Mapping[str, Any]) -> str | None:
         return None
 
-    def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
+    def find_unavailable(self, options: Mapping[str, Any]) -> Mapping[str, str]:
         reasons = dict(self._find_unsupported_link_faults())
         if reason := why_no_tracing():
             reasons[CRASH_POINTS] = reason
@@ -85,7 +85,7 @@ class LocalEnvironment(Environment):
         reasons |= find_unsupported_local_clocks(options, self.system)
         if reason := why_no_disks():
             reasons[POWER_OFF] = reason
-            reasons["breakages"] = reason
+            reasons["disk-failures"] = reason
         reasons |= dict.fromkeys(ONLY_ON_DOCKER, "its disks cannot fail in this way; use --on docker --disk loop")
         return reasons
 
@@ -107,7 +107,7 @@ class LocalEnvironment(Environment):
         enter_user_namespace()
 
     def preflight(self, system: System) -> None:
-        """Raise SetupError if this machine lacks an executable of the system."""
+        """Raise SetupError if an executable of the system is not installed."""
         require_installed(system, system.executables)
 
     @asynccontextmanager
@@ -121,8 +121,8 @@ class LocalEnvironment(Environment):
         """
         self.preflight(system)
         async with AsyncExitStack() as stack:
-            ledger = stack.enter_context(Ledger(run_id))
-            directory = ledger.make_directory()
+            undo_log = stack.enter_context(UndoLog(run_id))
+            directory = undo_log.make_directory()
 
             # Create the network and the disks.
             namespaces = None
@@ -130,22 +130,22 @@ class LocalEnvironment(Environment):
             if not self.no_net:
                 namespaces = NodeNamespaces(run_id, nodes, directory)
                 stack.callback(namespaces.down)
-                await run_to_completion(namespaces.up, ledger)
+                await run_to_completion(namespaces.up, undo_log)
                 namespaces.listen()
                 threads = stack.enter_context(ThreadPoolExecutor(thread_name_prefix="namespaces"))
                 net = IptablesNet(make_control(namespaces, threads), tuple(system.ports.values()))
             volumes: dict[str, Volume] = {}
             if "disks" in self.needs:
-                volumes = plan_volumes(ledger, nodes)
+                volumes = plan_volumes(undo_log, nodes)
             for volume in volumes.values():
                 volume.make()  # not on a thread, which could mount the disk after the cleanup
-                stack.callback(volume.end_watcher)
+                stack.callback(volume.stop_watcher)
 
             # Start the nodes. libfaketime must be set up first, because programs load it when they start.
             is_traced = CRASH_POINTS in self.needs
             local_nodes = _build_nodes(system, nodes, options, directory, namespaces, volumes, is_traced=is_traced)
             for node in local_nodes.values():
-                stack.callback(node.end_all)
+                stack.callback(node.kill_all)
             faketime = None
             if "clocks" in self.needs and self.preloads_clocks(options):
                 faketime = LocalFaketimeClocks(local_nodes, directory)
@@ -172,8 +172,8 @@ class LocalEnvironment(Environment):
 class LocalCluster(SupervisedCluster[LocalNode]):
     """Processes of this machine."""
 
-    async def call_tracer(self, node: str, verb: str, question: bytes) -> str:
-        return self.by_name[node].call_tracer(verb, question)
+    async def call_tracer(self, node: str, verb: str, request: bytes) -> str:
+        return self.by_name[node].call_tracer(verb, request)
 
     def log_tail(self, node: str) -> str:
         first_log, *_ = self.by_name[node].logs.values()

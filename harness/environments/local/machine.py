@@ -1,11 +1,11 @@
-"""Gives a node a process table of its own: a pid namespace, as a container has.
+"""Gives a node a private process table: a pid namespace, as a container has.
 
 No process can leave the namespace, whatever it does to its parent, session or user. It sees and can signal only the
 processes of its node. When the namespace's first process ends, the kernel kills all others. That process is a `cat`
 which reads a pipe from the harness, so it ends with the harness, even after a SIGKILL.
 
 Limitations: needs root or a user namespace, and `unshare`. Without them, programs start as ordinary processes, and only
-their keepers end them (`harness/environments/server.py`).
+their supervisors end them (`harness/environments/server.py`).
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ KERNEL_SETTINGS: Final = Path("/proc/sys/kernel")
 
 
 @cache
-def can_make_machines() -> bool:
+def can_create_pid_namespace() -> bool:
     """Whether this process may create a pid namespace, and mount a /proc for it."""
     if os.geteuid() != 0 or commands.find_program("unshare") is None:
         return False
@@ -40,10 +40,10 @@ def can_make_machines() -> bool:
 
 
 class Machine:
-    """The pid namespace of one node. Each command in it has a mount namespace of its own.
+    """The pid namespace of one node. Each command in it has a private mount namespace.
 
     Attributes:
-        init: The first process. It adopts every process whose keeper was killed.
+        init: The first process. It adopts every process whose supervisor was killed.
 
     Raises:
         InfrastructureError: The kernel rejects the namespace.

@@ -1,7 +1,7 @@
 """A virtual network on this machine: one namespace with a packet filter per node, connected by a switch.
 
     this machine ──┐
-    n1 ────────────┤ switch (a bridge, in a namespace of its own)
+    n1 ────────────┤ switch (a bridge, in a separate namespace)
     n2 ────────────┘
 
 The switch has its own namespace because this machine's packet filter may drop bridged traffic, as Docker's rules do.
@@ -27,7 +27,7 @@ from typing import Final
 
 from splitbrain.base import commands
 from splitbrain.base.errors import InfrastructureError
-from splitbrain.base.ledger import Ledger, LedgerEntry
+from splitbrain.base.undo_log import UndoEntry, UndoLog
 from splitbrain.base.workers import end_with_parent
 from splitbrain.harness.environments.linux.control import Control, ThreadedRemote
 from splitbrain.harness.environments.linux.node_image import CHAIN, PROBE_PORT
@@ -122,7 +122,7 @@ def choose_subnet(routes: Sequence[IPv4Network], start: int) -> IPv4Network:
 
 
 class NodeNamespaces:
-    """The network namespaces of one run. `up` creates them, and the ledger removes them.
+    """The network namespaces of one run. `up` creates them, and the undo log removes them.
 
     Attributes:
         addresses: The IP address of each node; known after `up`.
@@ -139,30 +139,30 @@ class NodeNamespaces:
         self._listeners: list[subprocess.Popen[bytes]] = []
         self._watchdog = commands.start_watchdog(KILL_ALL, *map(self.namespace, nodes))
 
-    def up(self, ledger: Ledger) -> None:
+    def up(self, undo_log: UndoLog) -> None:
         """Create the switch, namespaces and links.
 
         Raises:
-            InfrastructureError: A command failed. The ledger lists what was created so far.
+            InfrastructureError: A command failed. The undo log lists what was created so far.
         """
         subnet = choose_subnet(list_routes(), start=int(self._token, 16))
         self.addresses = {node: str(subnet[number]) for number, node in enumerate(self._nodes, 1)}
         switch = self.namespace("switch")
-        self._create_namespace(ledger, switch)
+        self._create_namespace(undo_log, switch)
         commands.check(["ip", "-n", switch, "link", "add", "bridge", "type", "bridge"])
         commands.check(["ip", "-n", switch, "link", "set", "bridge", "up"])
-        self._connect_to_switch(ledger, None, str(subnet[-2]))
+        self._connect_to_switch(undo_log, None, str(subnet[-2]))
         for node, address in self.addresses.items():
-            self._create_namespace(ledger, self.namespace(node))
-            self._connect_to_switch(ledger, node, address)
+            self._create_namespace(undo_log, self.namespace(node))
+            self._connect_to_switch(undo_log, node, address)
             self._create_chains(node)
 
     def listen(self) -> None:
         """Start a probe listener on each node. They die with the calling thread; see `workers.end_with_parent`."""
         for node in self._nodes:
-            heard_directory = self.heard_directory(node)
-            heard_directory.mkdir(parents=True)
-            command = [sys.executable, "-I", "-S", str(LISTENER), str(PROBE_PORT), str(heard_directory)]
+            received_probes_directory = self.received_probes_directory(node)
+            received_probes_directory.mkdir(parents=True)
+            command = [sys.executable, "-I", "-S", str(LISTENER), str(PROBE_PORT), str(received_probes_directory)]
             listener = subprocess.Popen(  # noqa: S603 - our own program
                 self.wrap_command(node, command),
                 stdin=subprocess.DEVNULL,
@@ -180,7 +180,7 @@ class NodeNamespaces:
         """The command line that runs a command on a node."""
         return [commands.find_program("ip") or "ip", "netns", "exec", self.namespace(node), *command]
 
-    def heard_directory(self, node: str) -> Path:
+    def received_probes_directory(self, node: str) -> Path:
         """The directory in which the node's listener records received probes."""
         return self._directory / node / "probes" / "heard"
 
@@ -191,18 +191,18 @@ class NodeNamespaces:
             listener.wait()
         commands.cancel_watchdog(self._watchdog)
 
-    def _create_namespace(self, ledger: Ledger, name: str) -> None:
-        ledger.add(LedgerEntry("namespace", name))
+    def _create_namespace(self, undo_log: UndoLog, name: str) -> None:
+        undo_log.add(UndoEntry("namespace", name))
         commands.check(["ip", "netns", "add", name])
         commands.check(["ip", "-n", name, "link", "set", "lo", "up"])
 
-    def _connect_to_switch(self, ledger: Ledger, node: str | None, address: str) -> None:
+    def _connect_to_switch(self, undo_log: UndoLog, node: str | None, address: str) -> None:
         """Connect a node, or this machine if `node` is None, to the switch with a veth pair."""
         number = address.rpartition(".")[2]
         port = f"sp{self._token}{number}"  # the switch's end of the pair
         plug = f"sb{self._token}{number}"  # the node's end
         switch = self.namespace("switch")
-        ledger.add(LedgerEntry("link", plug))
+        undo_log.add(UndoEntry("link", plug))
         commands.check(["ip", "link", "add", plug, "type", "veth", "peer", "name", port, "netns", switch])
         commands.check(["ip", "-n", switch, "link", "set", port, "master", "bridge", "up"])
         in_namespace: list[str] = []
@@ -228,7 +228,7 @@ def make_control(namespaces: NodeNamespaces, threads: Executor) -> Control:
     def call(node: str, arguments: Sequence[str], stdin: bytes, timeout_s: float) -> CompletedCommand:
         paths = {
             "/opt/splitbrain/node": str(NODE_DIRECTORY),
-            "/run/splitbrain": str(namespaces.heard_directory(node).parent),
+            "/run/splitbrain": str(namespaces.received_probes_directory(node).parent),
         }
         command = list(arguments)
         for old, new in paths.items():

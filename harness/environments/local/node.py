@@ -2,9 +2,9 @@
 
     <directory>/data/   <directory>/files/   <directory>/<program>.log
 
-Each program runs under a keeper process, as on SSH machines (`harness/environments/server.py`). All keepers of a
-node share a pid namespace (`machine.py`), which ends with the harness, even if the harness is killed.
-For crash points, the keeper runs under a tracer (`file_calls.py`).
+Each program runs under a supervisor process, as on SSH machines (`harness/environments/server.py`). All supervisors of
+a node share a pid namespace (`machine.py`), which ends with the harness, even if the harness is killed.
+For crash points, the supervisor runs under a tracer (`file_calls.py`).
 
 Limitations: Linux.
 """
@@ -35,7 +35,7 @@ from splitbrain.harness.environments.installed import (
 )
 from splitbrain.harness.environments.linux.node_image import file_calls
 from splitbrain.harness.environments.linux.volume import DATA, Volume
-from splitbrain.harness.environments.local.machine import Machine, can_make_machines
+from splitbrain.harness.environments.local.machine import Machine, can_create_pid_namespace
 from splitbrain.harness.environments.supervised import Action, Files, ProgramExit, SupervisedNode
 from splitbrain.interfaces.product_protocol import Start
 from splitbrain.interfaces.protocols import ProcessState
@@ -44,7 +44,7 @@ from splitbrain.plan.script import NUMBERS
 
 
 def require_installed(system: System, executables: Sequence[str]) -> None:
-    """Raise SetupError if this machine lacks one of the executables."""
+    """Raise SetupError if one of the executables is not installed."""
     if missing := server.find_missing(executables, expand_search_path(system)):
         raise SetupError(describe_missing(system, missing, "this machine"))
 
@@ -61,7 +61,7 @@ class LocalNode(SupervisedNode):
     Attributes:
         directory: Where it keeps everything but a dedicated disk.
         logs: Each program's log file.
-        keepers: The parent process of each program that was started.
+        supervisors: The parent process of each program that was started.
         machine: Its pid namespace, from its first command on; None where there can be none.
         paused: The programs that the harness has paused.
         pausing: Held while processes are stopped or continued.
@@ -92,7 +92,7 @@ class LocalNode(SupervisedNode):
             self._disk_directories = [volume.directory.parent, volume.directory]
             self.host_directories.append(volume.parent_directory)
         self.logs = {program: directory / f"{program}.log" for program in system.programs}
-        self.keepers: dict[str, subprocess.Popen[bytes]] = {}
+        self.supervisors: dict[str, subprocess.Popen[bytes]] = {}
         self.machine: Machine | None = None
         self.paused: set[str] = set()
         self.pausing = asyncio.Lock()
@@ -108,20 +108,20 @@ class LocalNode(SupervisedNode):
         for log in self.logs.values():
             log.touch(mode=0o600)
         if server.has_other_users():  # any server may give up root
-            self._let_other_users_in()
+            self._grant_directory_access()
 
-    def end_all(self) -> None:
-        """Kill every process of the node, and reap the keepers."""
+    def kill_all(self) -> None:
+        """Kill every process of the node, and reap the supervisors."""
         if self.machine is not None:
             self.machine.end()
             return
-        for program, keeper in self.keepers.items():
-            _end(keeper)
-            if keeper.returncode < 0:  # the keeper itself was killed
+        for program, supervisor in self.supervisors.items():
+            _end(supervisor)
+            if supervisor.returncode < 0:  # the supervisor itself was killed
                 self._kill_orphans(program)
 
     def _kill_orphans(self, program: str) -> None:
-        """Kill what is left of a program whose keeper was killed."""
+        """Kill the remaining processes of a program whose supervisor was killed."""
         if self.machine is None:
             server.kill_orphans(self.logs[program])
             return
@@ -131,15 +131,15 @@ class LocalNode(SupervisedNode):
     def list_processes(self, program: str = "") -> list[int]:
         """The ids under which /proc shows the memory and files of a program's processes; of all programs for ""."""
         pids: list[int] = []
-        for name, keeper in list(self.keepers.items()):
-            if program in ("", name) and keeper.returncode is None:
-                pids += map(server.find_living_thread, server.find_descendants(keeper.pid))
+        for name, supervisor in list(self.supervisors.items()):
+            if program in ("", name) and supervisor.returncode is None:
+                pids += map(server.find_living_thread, server.find_descendants(supervisor.pid))
         return pids
 
-    def call_tracer(self, verb: str, question: bytes) -> str:
+    def call_tracer(self, verb: str, request: bytes) -> str:
         """Execute a verb of `file_calls.py`, without waiting."""
         try:
-            return file_calls.handle_request(verb, self._tracer_state, question)
+            return file_calls.handle_request(verb, self._tracer_state, request)
         except (OSError, ValueError) as error:
             raise InfrastructureError(f"{self.name}: its file operations cannot be traced: {error}.") from error
 
@@ -160,24 +160,24 @@ class LocalNode(SupervisedNode):
         try:
             await asyncio.to_thread(write_files, changed, self.directory / "files")
             if any(start.user for start in starts) and server.has_other_users():
-                self._let_other_users_in()
-                server.give_directory(self.data, starts[0].user)
-                server.give_directory(self.files, starts[0].user)
+                self._grant_directory_access()
+                server.chown_directory(self.data, starts[0].user)
+                server.chown_directory(self.files, starts[0].user)
         except OSError as error:
             raise InfrastructureError(f"{self.name}: its files cannot be written: {error}.") from error
         self._written = files
 
-    async def _run_to_end(self, program: str, start: Start, command: Sequence[str], timeout_s: float) -> str:
+    async def _run_to_completion(self, program: str, start: Start, command: Sequence[str], timeout_s: float) -> str:
         loop = asyncio.get_running_loop()
         with tempfile.TemporaryFile() as file:
-            keeper = self._spawn(start, command, file)
+            supervisor = self._spawn(start, command, file)
             try:
                 deadline_s = loop.time() + timeout_s
-                while keeper.poll() is None and loop.time() < deadline_s:  # noqa: ASYNC110 - polls a process
-                    await asyncio.sleep(server.PAUSE_S)
-                status = keeper.returncode
+                while supervisor.poll() is None and loop.time() < deadline_s:  # noqa: ASYNC110 - polls a process
+                    await asyncio.sleep(server.POLL_S)
+                status = supervisor.returncode
             finally:
-                _end(keeper)
+                _end(supervisor)
             file.seek(0)
             output = file.read().decode(errors="replace")
         if status != 0:
@@ -186,13 +186,13 @@ class LocalNode(SupervisedNode):
 
     async def _launch(self, program: str, start: Start) -> None:
         with self.logs[program].open("ab") as log:
-            keeper = self._spawn(start, start.command, log, is_traced=self._is_traced)
+            supervisor = self._spawn(start, start.command, log, is_traced=self._is_traced)
         self.paused.discard(program)
         try:
-            while server.read_state(keeper.pid) == "stopped" and keeper.poll() is None:  # noqa: ASYNC110 - polls /proc
-                await asyncio.sleep(server.PAUSE_S)
+            while server.read_state(supervisor.pid) == "stopped" and supervisor.poll() is None:  # noqa: ASYNC110 - polls /proc
+                await asyncio.sleep(server.POLL_S)
         finally:
-            self.keepers[program] = keeper  # only now, because a keeper without children counts as ended
+            self.supervisors[program] = supervisor  # only now, because a supervisor without children counts as ended
         await self._read_state(program)
 
     async def _signal(self, program: str, action: Action) -> None:
@@ -212,38 +212,38 @@ class LocalNode(SupervisedNode):
 
     def _kill_known(self, program: str) -> None:
         """Kill the processes that were last seen. A search takes milliseconds, in which a server finishes its work."""
-        keeper = self.keepers.get(program)
-        if keeper is not None and keeper.poll() is None:
-            pids = [pid for pid in self._known_pids.get(program, ()) if server.is_descendant(pid, keeper.pid)]
+        supervisor = self.supervisors.get(program)
+        if supervisor is not None and supervisor.poll() is None:
+            pids = [pid for pid in self._known_pids.get(program, ()) if server.is_descendant(pid, supervisor.pid)]
             server.send_signal(pids, signal.SIGKILL)
 
     async def _act(self, program: str, action: Action) -> None:
         try:
-            await asyncio.to_thread(server.apply_action, self.keepers[program].pid, action)
+            await asyncio.to_thread(server.apply_action, self.supervisors[program].pid, action)
         except TimeoutError as error:
             raise InfrastructureError(f"{self.name}: {error}.") from error
 
     async def _read_state(self, program: str) -> ProcessState:
-        keeper = self.keepers.get(program)
-        # A search can miss a process that was just forked. Only the keeper's end shows that none is left.
+        supervisor = self.supervisors.get(program)
+        # A search can miss a process that was just forked. Only the supervisor's end shows that none is left.
         while True:
-            if keeper is None or keeper.poll() is not None:
+            if supervisor is None or supervisor.poll() is not None:
                 return "stopped"
-            family = server.find_descendants(keeper.pid)
-            if family:
+            descendants = server.find_descendants(supervisor.pid)
+            if descendants:
                 break
-            await asyncio.sleep(server.PAUSE_S)
-        self._known_pids[program] = family
-        state = server.summarize_state(family)
+            await asyncio.sleep(server.POLL_S)
+        self._known_pids[program] = descendants
+        state = server.summarize_state(descendants)
         if state == "paused" and self._is_traced and program not in self.paused:
             return "running"  # a traced process looks stopped during a call
         return state
 
     async def _find_exit(self, program: str) -> ProgramExit | None:
-        code = self.keepers[program].poll()
+        code = self.supervisors[program].poll()
         if code is None:
             return None
-        if code < 0:  # the keeper itself was killed, so nothing supervises its program any more
+        if code < 0:  # the supervisor itself was killed, so nothing supervises its program any more
             await asyncio.to_thread(self._kill_orphans, program)
         return ProgramExit(code=code, log=server.read_tail(self.logs[program]))
 
@@ -257,27 +257,27 @@ class LocalNode(SupervisedNode):
     def _spawn(
         self, start: Start, argv: Sequence[str], output: IO[bytes], *, is_traced: bool = False
     ) -> subprocess.Popen[bytes]:
-        """Start a keeper. It dies with the calling thread, so this must be the event loop's."""
+        """Start a supervisor. It dies with the calling thread, so this must be the event loop's."""
         python = [sys.executable, "-I", "-S"]
-        if self.machine is None and can_make_machines():
+        if self.machine is None and can_create_pid_namespace():
             self.machine = Machine()
         harness = str(os.getpid()) if self.machine is None else "0"  # it has no pid in the node's namespace
         if is_traced:
-            # The tracer watches the harness, and the keeper ends with the tracer.
+            # The tracer watches the harness, and the supervisor ends with the tracer.
             tracer = [*python, file_calls.__file__, "run", self._tracer_state, self.data, NUMBERS, harness]
-            keeper = [*self._prefix, *tracer, *python, server.__file__, "attend", "0"]
+            supervisor = [*self._prefix, *tracer, *python, server.__file__, "attend", "0"]
         else:
-            keeper = [*self._prefix, *python, server.__file__, "attend", harness]
+            supervisor = [*self._prefix, *python, server.__file__, "attend", harness]
         with tempfile.TemporaryFile() as description:
             description.write(build_command(self.system, self, start, argv).to_json())
             description.seek(0)
             if self.machine is not None:
-                return self.machine.spawn(keeper, description, output)
+                return self.machine.spawn(supervisor, description, output)
             return subprocess.Popen(  # noqa: S603 - our own program
-                keeper, stdin=description, stdout=output, stderr=subprocess.STDOUT, start_new_session=True
+                supervisor, stdin=description, stdout=output, stderr=subprocess.STDOUT, start_new_session=True
             )
 
-    def _let_other_users_in(self) -> None:
+    def _grant_directory_access(self) -> None:
         """Let a program that runs as another user reach its directories. The run's directory cannot be listed."""
         for directory in (self.directory.parent, self.directory, *self._disk_directories):
             directory.chmod(0o711)
@@ -285,11 +285,11 @@ class LocalNode(SupervisedNode):
         (self.directory / "files").chmod(0o700)  # they may hold the run's password
 
 
-def _end(keeper: subprocess.Popen[bytes]) -> None:
-    """Kill whatever a keeper runs, and reap it. A keeper that has only just started may not have a child yet."""
-    while keeper.poll() is None:
-        server.signal_all(keeper.pid, signal.SIGKILL)
+def _end(supervisor: subprocess.Popen[bytes]) -> None:
+    """Kill a supervisor's processes, and reap it. One that has only just started may not have a child yet."""
+    while supervisor.poll() is None:
+        server.signal_all(supervisor.pid, signal.SIGKILL)
         try:
-            keeper.wait(server.PAUSE_S)
+            supervisor.wait(server.POLL_S)
         except subprocess.TimeoutExpired:
             continue

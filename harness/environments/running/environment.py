@@ -16,7 +16,7 @@ from splitbrain.interfaces.system import System
 
 
 class RunningEnvironment(Environment):
-    """Also implements `Tunable` and `Counted` of `splitbrain.interfaces.protocols`."""
+    """Also implements `Tunable` and `HasFixedNodeCount` of `splitbrain.interfaces.protocols`."""
 
     name = "running"
     faults = frozenset({CLIENTS})
@@ -27,12 +27,12 @@ class RunningEnvironment(Environment):
     def count(self, options: Mapping[str, Any]) -> int:
         return len(parse_addresses(options["addresses"]))
 
-    def refused(self, options: Mapping[str, Any]) -> str | None:
+    def explain_unusable(self, options: Mapping[str, Any]) -> str | None:
         if self.count(options) == 0:
             return "no servers; specify them with --addresses HOST:PORT,HOST:PORT"
         return None
 
-    def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
+    def find_unavailable(self, options: Mapping[str, Any]) -> Mapping[str, str]:
         return {}
 
     def list_targets(self, options: Mapping[str, Any]) -> Sequence[str]:

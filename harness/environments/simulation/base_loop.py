@@ -94,8 +94,8 @@ class BaseLoop(RejectingLoop):
         self.steps = 0
         self.exposed: dict[str, Callable[[], Mapping[str, Any]]] = {}
         if self.world.draws == "by-moment":
-            moment_ns = undo_skips(parse_skips(self.world.skips), self.now_ns)
-            streams.key_by_time(moment_ns, parse_memory(self.world.remembered))
+            original_ns = undo_skips(parse_skips(self.world.skips), self.now_ns)
+            streams.key_by_time(original_ns, parse_memory(self.world.remembered))
         elif self.world.draws == "noted":
             streams.remember(self.now_ns)
         self._ready = make_ready_queue(self.world, streams.stream("callbacks"))

@@ -14,7 +14,7 @@ from splitbrain.harness.environments.simulation.fault_interfaces import SimClock
 from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.node import SimNode
 from splitbrain.history.servers import ServerExit
-from splitbrain.interfaces.protocols import Clocks, Cluster, Cut, Disks, Net, Processes, Simulated
+from splitbrain.interfaces.protocols import Clocks, Cluster, Disks, Link, Net, Processes, Simulated
 from splitbrain.interfaces.system import System
 
 START_SPREAD_NS: Final = 20_000_000
@@ -56,11 +56,11 @@ class SimCluster(Cluster):
         for host in self._hosts.values():
             host.listen(listener)
 
-    def strike(self, node: str, *, power: bool) -> None:
-        self._hosts[node].strike(power=power)
+    def crash_now(self, node: str, *, power: bool) -> None:
+        self._hosts[node].crash_now(power=power)
 
-    def sever(self, cuts: Iterable[Cut]) -> None:
-        self._loop.network.add_cuts(cuts)
+    def block_links_now(self, cuts: Iterable[Link]) -> None:
+        self._loop.network.add_partitioned(cuts)
 
     def list_exits(self) -> list[ServerExit]:
         return [server_exit for host in self._hosts.values() for server_exit in host.exits]
@@ -80,9 +80,9 @@ class SimCluster(Cluster):
     def remove(self) -> None:
         """Stop all nodes and heal the network, so that the loop can host another cluster."""
         network = self._loop.network
-        network.set_cuts(())
+        network.set_partitioned(())
         network.set_resets(())
-        network.set_port_cuts((), 0, reset=False)
+        network.set_blocked_ports((), 0, reset=False)
         network.set_shapes({})
         for host in self._hosts.values():
             host.limit_cpu(0)

@@ -100,7 +100,7 @@ class SimDatagramTransport(asyncio.DatagramTransport):
             loop.note("drop", host, "datagram", target_host, len(payload), message)
             return
         arrive = self._refused if passage == "reset" else self._arrive
-        link.carry_datagram(
+        link.transmit_datagram(
             loop.now_ns(),
             len(payload),
             lambda when_ns: loop.call_at_ns(when_ns, arrive, (target, payload, message), loop.kernel_context),

@@ -26,7 +26,7 @@ from fnmatch import fnmatchcase
 from typing import Final
 
 from splitbrain.harness.environments.disk import validate_path
-from splitbrain.harness.environments.simulation.file import PIECE_SURVIVES, SimFile, draw_lost_count
+from splitbrain.harness.environments.simulation.file import PIECE_SURVIVAL_PROBABILITY, SimFile, sample_lost_count
 from splitbrain.harness.environments.simulation.world import World
 from splitbrain.randomness.streams import Random
 
@@ -115,7 +115,7 @@ class SimDisk:
     def lose_power(self) -> int:
         """Discard some or all unsynced changes, and return the number of bytes lost."""
         world = self._world
-        self._commit_names(self._draw_surviving_names())
+        self._commit_names(self._sample_surviving_names())
         old_files = self._names.values()
         self._names = dict(self._synced_names)
         lost = 0
@@ -161,11 +161,11 @@ class SimDisk:
                     content[offset] ^= bit
         return f"{path}: flipped a bit in byte {', '.join(map(str, offsets))}"
 
-    def _draw_surviving_names(self) -> Sequence[NameChange]:
+    def _sample_surviving_names(self) -> Sequence[NameChange]:
         pending = self._pending_names
         if self._world.names == "subset":
-            return [change for change in pending if self._random.random() >= 1 - PIECE_SURVIVES]
-        kept = len(pending) - draw_lost_count(self._random, len(pending))
+            return [change for change in pending if self._random.random() >= 1 - PIECE_SURVIVAL_PROBABILITY]
+        kept = len(pending) - sample_lost_count(self._random, len(pending))
         return pending[:kept]
 
     def _commit_names(self, changes: Iterable[NameChange]) -> None:

@@ -26,13 +26,13 @@ from splitbrain.harness.environments.simulation.process import Killed, Process
 from splitbrain.harness.environments.simulation.world import World
 from splitbrain.randomness.streams import Random
 
-Breakage = Literal[
+DiskFault = Literal[
     "full", "read-only", "slow", "hung", "error", "lying-fsync", "write-EIO", "write-ENOSPC", "sync-EIO", "sync-ENOSPC"
 ]
-BREAKAGES: Final[frozenset[str]] = frozenset(get_args(Breakage))
+DISK_FAULTS: Final[frozenset[str]] = frozenset(get_args(DiskFault))
 SLOW_NS: Final = 100_000_000
 """How long a slow disk takes for each call."""
-BREAKAGE_ERRNOS: Final[dict[str | None, int]] = {"full": errno.ENOSPC, "read-only": errno.EROFS, "error": errno.EIO}
+FAULT_ERRNOS: Final[dict[str | None, int]] = {"full": errno.ENOSPC, "read-only": errno.EROFS, "error": errno.EIO}
 GROWING_CALLS: Final = frozenset({"append", "write"})
 SINGLE_FAILURES: Final[dict[str | None, tuple[frozenset[str], int]]] = {
     "write-EIO": (GROWING_CALLS, errno.EIO),
@@ -50,44 +50,44 @@ class DiskFailures:
     """The current failures of one host's disk.
 
     Attributes:
-        breakage: The injected failure, or None.
+        fault: The injected fault, or None.
         has_misbehaved: Whether it has had one of the world's random failures, which no fault records.
     """
 
     def __init__(self, random: Random, world: World) -> None:
-        self.breakage: Breakage | None = None
+        self.fault: DiskFault | None = None
         self.has_misbehaved = False
         self._random = random
         is_bad = world.bad_disks > 0
-        if 0 < world.bad_disks < 1:  # draw only if the outcome is open
+        if 0 < world.bad_disks < 1:  # sample only if the outcome is uncertain
             is_bad = random.random() < world.bad_disks
         self._lying_syncs = world.lying_syncs if is_bad else 0.0
         self._flipped_reads = world.flipped_reads if is_bad else 0.0
         self._failed_writes = world.failed_writes if is_bad else 0.0
 
-    def draw_errno(self, call: str) -> int | None:
+    def sample_errno(self, call: str) -> int | None:
         """The errno with which a disk call, such as "append", fails this time; None if it succeeds."""
-        number = self.find_breakage_errno(call)
+        number = self.find_fault_errno(call)
         if number is not None:
-            if self.breakage in SINGLE_FAILURES:
-                self.breakage = None
+            if self.fault in SINGLE_FAILURES:
+                self.fault = None
             return number
         if call in ("append", "write", "sync") and self._misbehaves(self._failed_writes):
             return errno.EIO
         return None
 
-    def find_breakage_errno(self, call: str) -> int | None:
-        """The errno with which the injected failure rejects a disk call, or None. Draws no random numbers."""
-        if self.breakage in SINGLE_FAILURES:
-            calls, number = SINGLE_FAILURES[self.breakage]
+    def find_fault_errno(self, call: str) -> int | None:
+        """The errno with which the injected failure rejects a disk call, or None. Uses no randomness."""
+        if self.fault in SINGLE_FAILURES:
+            calls, number = SINGLE_FAILURES[self.fault]
             return number if call in calls else None
-        if self.breakage == "full" and call not in GROWING_CALLS:
+        if self.fault == "full" and call not in GROWING_CALLS:
             return None
-        return BREAKAGE_ERRNOS.get(self.breakage)
+        return FAULT_ERRNOS.get(self.fault)
 
     def ignores_sync(self) -> bool:
         """Whether this sync reports success without doing anything."""
-        if self.breakage == "lying-fsync":
+        if self.fault == "lying-fsync":
             return True
         return self._misbehaves(self._lying_syncs)
 
@@ -159,15 +159,15 @@ class MachineDisk:
             size = sum(len(arg) for arg in args if isinstance(arg, bytes))
             self._loop.recording.add(self._loop.now_ns(), process.host, "disk", f"{call} {path}".strip(), "", size)
         result = function(*args)
-        if self._failures.breakage in ("slow", "hung"):
+        if self._failures.fault in ("slow", "hung"):
             self._stall()
         process.report_effect(call, "after", path)
         _raise_if_dead(process)
         return result
 
     def _raise_if_failing(self, call: str, path: str) -> None:
-        keeps_data = self._failures.breakage in SINGLE_FAILURES  # as on real nodes
-        number = self._failures.draw_errno(call)
+        keeps_data = self._failures.fault in SINGLE_FAILURES  # as on real nodes
+        number = self._failures.sample_errno(call)
         if number is None:
             return
         if call == "sync" and number == errno.EIO and not keeps_data:
@@ -179,14 +179,14 @@ class MachineDisk:
         loop = self._loop
         process = self._process
         loop.block(process)
-        if self._failures.breakage == "slow":
+        if self._failures.fault == "slow":
             until_ns = max(process.blocked_until_ns, loop.now_ns()) + SLOW_NS
             process.blocked_until_ns = until_ns
             loop.call_at_ns(until_ns, self._finish_slow_call, (until_ns,), loop.kernel_context)
 
     def _finish_slow_call(self, when_ns: int) -> None:
         """Unblock the process, unless a later call has extended its wait or the disk hangs by now."""
-        if self._process.blocked_until_ns == when_ns and self._failures.breakage != "hung":
+        if self._process.blocked_until_ns == when_ns and self._failures.fault != "hung":
             self._loop.release(self._process)
 
 

@@ -74,10 +74,10 @@ class SimEnvironment(Environment):
     def configure(self, fields: Mapping[str, Any]) -> None:
         self.world = read_world(fields)
 
-    def refused(self, options: Mapping[str, Any]) -> str | None:
+    def explain_unusable(self, options: Mapping[str, Any]) -> str | None:
         return None
 
-    def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
+    def find_unavailable(self, options: Mapping[str, Any]) -> Mapping[str, str]:
         return {"memory limit": "the simulation does not track memory use"}
 
     def streams(self) -> Streams:

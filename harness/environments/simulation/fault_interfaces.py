@@ -12,11 +12,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, Literal, get_args
 
 from splitbrain.base.errors import InfrastructureError
-from splitbrain.harness.environments.simulation.disk_failures import BREAKAGES, Breakage
+from splitbrain.harness.environments.simulation.disk_failures import DISK_FAULTS, DiskFault
 from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.network import ROUND_TRIP_GAP_S
 from splitbrain.harness.environments.simulation.node import SimNode
-from splitbrain.interfaces.protocols import Cut, DiskRepair, LinkShape, ProcessState
+from splitbrain.interfaces.protocols import DiskRepair, Link, LinkShape, ProcessState
 from splitbrain.randomness.streams import Streams
 
 DAMAGES: Final = ("truncate", "bitflip")
@@ -32,11 +32,11 @@ class SimNet:
         self._loop = loop
         self._network = loop.network
 
-    async def cut(self, cuts: Iterable[Cut]) -> None:
-        self._network.set_cuts(self._record_links("cut", cuts))
+    async def cut(self, cuts: Iterable[Link]) -> None:
+        self._network.set_partitioned(self._record_links("cut", cuts))
 
     async def heal(self) -> None:
-        self._network.set_cuts(self._record_links("cut", ()))
+        self._network.set_partitioned(self._record_links("cut", ()))
 
     async def reaches(self, source: str, destination: str) -> bool:
         return await self._network.probe(source, destination)
@@ -44,7 +44,7 @@ class SimNet:
     def shapes(self) -> frozenset[str]:
         return frozenset(LinkShape.__struct_fields__)
 
-    async def shape(self, links: Mapping[Cut, LinkShape]) -> None:
+    async def shape(self, links: Mapping[Link, LinkShape]) -> None:
         self._record_links("shape", links)
         self._network.set_shapes(links)
 
@@ -58,13 +58,13 @@ class SimNet:
     async def echoes(self, source: str, destination: str, count: int, over_ms: float = 0.0) -> list[int]:
         return await self._network.echoes(source, destination, count)
 
-    async def clog(self, links: Iterable[Cut]) -> None:
+    async def clog(self, links: Iterable[Link]) -> None:
         self._network.set_clogs(self._record_links("clog", links))
 
-    async def cut_port(self, cuts: Iterable[Cut], port: int, *, reset: bool = False) -> None:
-        self._network.set_port_cuts(self._record_links(f"cut port {port}", cuts), port, reset=reset)
+    async def cut_port(self, cuts: Iterable[Link], port: int, *, reset: bool = False) -> None:
+        self._network.set_blocked_ports(self._record_links(f"cut port {port}", cuts), port, reset=reset)
 
-    async def resets(self, cuts: Iterable[Cut]) -> None:
+    async def resets(self, cuts: Iterable[Link]) -> None:
         self._network.set_resets(self._record_links("reset", cuts))
 
     async def count_encounters(self, nodes: Sequence[str]) -> int:
@@ -76,7 +76,7 @@ class SimNet:
     async def connects(self, source: str, destination: str, port: int) -> Literal["open", "refused", "silent"]:
         return await self._network.try_port(source, destination, port)
 
-    def _record_links(self, what: str, cuts: Iterable[Cut]) -> list[Cut]:
+    def _record_links(self, what: str, cuts: Iterable[Link]) -> list[Link]:
         links_in_order = sorted(cuts)
         links = ", ".join(f"{source}>{destination}" for source, destination in links_in_order) or "none"
         self._loop.note("net", "control", f"{what}: {links}")
@@ -94,7 +94,7 @@ class SimProcesses:
 
     async def stop(self, node: str) -> bool:
         """A simulated server has no handler for SIGTERM, so that ends it immediately."""
-        self._nodes[node].strike(power=False)
+        self._nodes[node].crash_now(power=False)
         return False
 
     async def start(self, node: str) -> None:
@@ -145,16 +145,16 @@ class SimDisks:
     async def power_off(self, node: str) -> int:
         return await self._nodes[node].power_off()
 
-    def breakages(self) -> frozenset[str]:
-        return BREAKAGES
+    def failure_types(self) -> frozenset[str]:
+        return DISK_FAULTS
 
     async def break_disk(self, node: str, kind: str) -> str:
         """Replaces any earlier fault on this disk."""
-        if kind not in BREAKAGES:
-            raise InfrastructureError(f"Unknown disk fault {kind!r}; choose from {', '.join(get_args(Breakage))}.")
+        if kind not in DISK_FAULTS:
+            raise InfrastructureError(f"Unknown disk fault {kind!r}; choose from {', '.join(get_args(DiskFault))}.")
         host = self._nodes[node]
         host.repair_disk()
-        host.disk_failures.breakage = kind  # type: ignore[assignment]  # checked above
+        host.disk_failures.fault = kind  # type: ignore[assignment]  # checked above
         host.loop.note("disk", node, f"breaks: {kind}")
         return self._describe_test_write(host)
 
@@ -178,12 +178,12 @@ class SimDisks:
     def _describe_test_write(host: SimNode) -> str:
         """Describe what a write and a sync would do now."""
         failures = host.disk_failures
-        error_number = failures.find_breakage_errno("append") or failures.find_breakage_errno("sync")
-        if failures.breakage == "hung":
+        error_number = failures.find_fault_errno("append") or failures.find_fault_errno("sync")
+        if failures.fault == "hung":
             result = "no response"
-        elif failures.breakage == "slow":
+        elif failures.fault == "slow":
             result = "done after 100 ms"
-        elif failures.breakage == "lying-fsync":
+        elif failures.fault == "lying-fsync":
             result = "synced, but lost on power loss"
         elif error_number is not None:
             result = os.strerror(error_number)

@@ -23,11 +23,11 @@ from typing import Final, Literal
 from splitbrain.randomness.streams import Random
 
 SECTOR_BYTES: Final = 512
-KEEPS_NOTHING: Final = 0.4
-KEEPS_ALL: Final = 0.2
+LOSE_ALL_PROBABILITY: Final = 0.4
+LOSE_NONE_PROBABILITY: Final = 0.2
 """Probabilities that a power loss discards all, or none, of a list of unsynced changes."""
-SIZE_GOES_AHEAD: Final = 0.3
-PIECE_SURVIVES: Final = 0.5
+SIZE_AHEAD_PROBABILITY: Final = 0.3
+PIECE_SURVIVAL_PROBABILITY: Final = 0.5
 
 Survivors = Literal["ext4", "prefix", "subset"]
 Torn = Literal["byte", "sector"]
@@ -78,15 +78,15 @@ class SimFile:
         """Make the first few changes durable, the last of them possibly torn. Returns the number of bytes kept."""
         pending = self.pending
         kept_bytes = 0
-        kept_changes = len(pending) - draw_lost_count(random, len(pending))
+        kept_changes = len(pending) - sample_lost_count(random, len(pending))
         for index, (keep, data) in enumerate(pending[:kept_changes]):
             if index == kept_changes - 1:
-                torn_bytes = self._draw_torn_bytes(random, torn, keep, len(data))
+                torn_bytes = self._sample_torn_bytes(random, torn, keep, len(data))
                 data = data[: len(data) - torn_bytes]
             apply(self.synced, keep, data)
             kept_bytes += len(data)
 
-        if model == "ext4" and pending and random.random() < SIZE_GOES_AHEAD:
+        if model == "ext4" and pending and random.random() < SIZE_AHEAD_PROBABILITY:
             # The file gets the size that it had after the last kept change, or after any later one.
             earliest = max(0, kept_changes - 1)
             keep, data = pending[earliest + random.randrange(len(pending) - earliest)]
@@ -94,9 +94,9 @@ class SimFile:
         return kept_bytes
 
     @staticmethod
-    def _draw_torn_bytes(random: Random, torn: Torn, start: int, size: int) -> int:
+    def _sample_torn_bytes(random: Random, torn: Torn, start: int, size: int) -> int:
         """How many bytes of a write that begins at `start` are missing at its end."""
-        lost = draw_lost_count(random, size)
+        lost = sample_lost_count(random, size)
         if torn == "byte" or lost in (0, size):
             return lost
         # Round the tear down to a sector: a write of bytes 500 to 1100 that tears at 1050 keeps those up to 1024.
@@ -109,10 +109,10 @@ class SimFile:
         kept_bytes = 0
         for keep, data in self.pending:
             is_truncation = not data
-            if is_truncation and random.random() >= 1 - PIECE_SURVIVES:
+            if is_truncation and random.random() >= 1 - PIECE_SURVIVAL_PROBABILITY:
                 del self.synced[keep:]
             for start, stop in split_into_pieces(keep, keep + len(data), torn):
-                if random.random() < 1 - PIECE_SURVIVES:
+                if random.random() < 1 - PIECE_SURVIVAL_PROBABILITY:
                     continue
                 resize(self.synced, max(len(self.synced), stop))
                 self.synced[start:stop] = data[start - keep : stop - keep]
@@ -136,12 +136,12 @@ def split_into_pieces(start: int, end: int, torn: Torn) -> Iterator[tuple[int, i
         start = stop
 
 
-def draw_lost_count(random: Random, count: int) -> int:
-    """Draw how many of the last `count` unsynced changes or bytes are lost."""
-    share = random.random()
-    if share < KEEPS_NOTHING:
+def sample_lost_count(random: Random, count: int) -> int:
+    """Sample how many of the last `count` unsynced changes or bytes are lost."""
+    sample = random.random()
+    if sample < LOSE_ALL_PROBABILITY:
         return count
-    if share < KEEPS_NOTHING + KEEPS_ALL:
+    if sample < LOSE_ALL_PROBABILITY + LOSE_NONE_PROBABILITY:
         return 0
     return count - random.randint(0, count)
 

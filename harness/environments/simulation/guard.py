@@ -100,8 +100,8 @@ def _clock_patches() -> Iterator[tuple[Any, str, Replacement]]:
 def _random_patches(entropy: str) -> Iterator[tuple[Any, str, Replacement]]:
     instead = "use the machine's `random`, or pass --world entropy=seeded"
     if entropy == "seeded":
-        yield os, "urandom", _draw_bytes
-        yield random, "_urandom", _draw_bytes
+        yield os, "urandom", _random_bytes
+        yield random, "_urandom", _random_bytes
     else:
         yield os, "urandom", _make_rejection("os.urandom", instead)
         yield random, "_urandom", _make_rejection("random.SystemRandom", instead)
@@ -113,18 +113,18 @@ def _random_patches(entropy: str) -> Iterator[tuple[Any, str, Replacement]]:
     for name in random.__all__:
         function = getattr(random, name)
         if getattr(function, "__self__", None) is global_generator:
-            yield random, name, _make_draw(name)
+            yield random, name, _make_seeded_function(name)
 
 
 def _make_rejection(call: str, instead: str) -> Replacement:
     return lambda *_arguments, **_keywords: reject(call, instead)
 
 
-def _make_draw(name: str) -> Replacement:
-    def draw(_real: Any, process: Process, *arguments: Any, **keywords: Any) -> Any:
+def _make_seeded_function(name: str) -> Replacement:
+    def seeded_function(_real: Any, process: Process, *arguments: Any, **keywords: Any) -> Any:
         return getattr(process.random, name)(*arguments, **keywords)
 
-    return draw
+    return seeded_function
 
 
 def _seed_generator(real: Any, process: Process, generator: random.Random, a: Any = None, version: int = 2) -> None:
@@ -134,12 +134,12 @@ def _seed_generator(real: Any, process: Process, generator: random.Random, a: An
     real(generator, a, version)
 
 
-def _draw_bytes(_real: Any, process: Process, size: int) -> bytes:
+def _random_bytes(_real: Any, process: Process, size: int) -> bytes:
     return process.random.randbytes(size)
 
 
 def _open_read_only(real: Any, _process: Process, file: Any, mode: str = "r", *arguments: Any, **keywords: Any) -> Any:
-    """Reading is allowed: a program may come with files of its own."""
+    """Reading is allowed: a program may come with its own files."""
     if WRITE_MODE_LETTERS & set(mode):
         name = file if isinstance(file, int) else os.fspath(file)
         reject(f"open({name!r}, {mode!r})", _DISK_ADVICE)

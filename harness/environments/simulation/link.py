@@ -34,7 +34,7 @@ DELAY_MAX_NS: Final = 10_000_000_000
 RETRANSMIT_MIN_NS: Final = 200_000_000
 LOSSES_MAX: Final = 8
 """Maximum number of consecutive losses of one segment; more would kill the connection."""
-OVERTAKEN_NS: Final = 50_000_000
+REORDER_DELAY_MAX_NS: Final = 50_000_000
 """Maximum extra delay of a reordered datagram."""
 LOGNORMAL_SIGMA: Final = 0.8
 PARETO_INDEX: Final = 1.5
@@ -49,7 +49,7 @@ class Link:
 
     Attributes:
         plain: Whether the fast path applies: nothing but the delay affects a message.
-        delay_ns: Draws the delay of the next message.
+        delay_ns: Samples the delay of the next message.
         cut, reset, clogged, shape: The link's faults; see the module docstring.
         ports: The blocked ports of the destination, and for each whether it responds with a reset.
         stalled: Whether a process on the source host is blocked, so that its sends must be held.
@@ -58,8 +58,21 @@ class Link:
     """
 
     __slots__ = (
-        "_busy_until_ns", "_fault_random", "_has_dead_end", "_held", "_world", "clogged", "cut", "delay_ns", "dropped",
-        "encounters", "plain", "ports", "reset", "shape", "stalled",
+        "_busy_until_ns",
+        "_fault_random",
+        "_held",
+        "_is_endpoint_down",
+        "_world",
+        "clogged",
+        "cut",
+        "delay_ns",
+        "dropped",
+        "encounters",
+        "plain",
+        "ports",
+        "reset",
+        "shape",
+        "stalled",
     )  # fmt: skip
 
     def __init__(self, source: str, destination: str, world: World, streams: Streams) -> None:
@@ -69,7 +82,7 @@ class Link:
         self._world = world
         self._held: deque[Callable[[], object]] = deque()
         self._busy_until_ns = 0
-        self._has_dead_end = False
+        self._is_endpoint_down = False
         self.cut = False
         self.reset = False
         self.clogged = False
@@ -79,15 +92,15 @@ class Link:
         self.encounters = 0
         self.dropped = 0
         self.plain = True
-        self.refresh(has_dead_end=False)
+        self.refresh(is_endpoint_down=False)
 
-    def refresh(self, *, has_dead_end: bool) -> None:
-        """Recompute `plain`, and release held messages. `has_dead_end` means that one end is powered off or frozen."""
-        self._has_dead_end = has_dead_end
+    def refresh(self, *, is_endpoint_down: bool) -> None:
+        """Recompute `plain`, and release held messages. An endpoint is down if it is powered off or frozen."""
+        self._is_endpoint_down = is_endpoint_down
         world = self._world
         is_unreliable = world.loss or world.duplicate or world.reorder
         has_fault = self.cut or self.reset or self.clogged or self.ports or self.shape is not PLAIN_SHAPE
-        self.plain = not (is_unreliable or has_fault or has_dead_end or self.stalled)
+        self.plain = not (is_unreliable or has_fault or is_endpoint_down or self.stalled)
         if not self.cut:
             self.dropped = 0
         if not self.clogged:
@@ -96,18 +109,18 @@ class Link:
                 release()
 
     def passage(self, port: int) -> Passage:
-        """What happens to a message that is sent to this port of the destination now."""
+        """The outcome of sending a message to this port of the destination now."""
         if self.plain:
             return "open"
         if self.cut or self.reset or self.clogged or port in self.ports or self.shape is not PLAIN_SHAPE:
             self.encounters += 1
-        if self._has_dead_end or self.cut:
+        if self._is_endpoint_down or self.cut:
             return "silent"
         if port in self.ports:
             return "reset" if self.ports[port] else "silent"
         return "reset" if self.reset else "open"
 
-    def carry(self, now_ns: int, size: int, launch: Callable[[int], object]) -> None:
+    def transmit(self, now_ns: int, size: int, launch: Callable[[int], object]) -> None:
         """Transmit a TCP segment of `size` bytes.
 
         Args:
@@ -117,28 +130,28 @@ class Link:
         if self.clogged:
             self._held.append(lambda: launch(0))  # 0: as soon as possible, but in order
             return
-        leaves_ns = self._reserve_bandwidth(now_ns, size)
-        launch(leaves_ns + self._draw_travel_ns() + self._draw_retransmissions_ns())
+        departure_ns = self._reserve_bandwidth(now_ns, size)
+        launch(departure_ns + self._sample_transit_ns() + self._sample_retransmissions_ns())
 
-    def carry_datagram(self, now_ns: int, size: int, launch: Callable[[int], object]) -> None:
-        """Like `carry`, but `launch` is not called for a lost datagram, and twice for a duplicated one."""
+    def transmit_datagram(self, now_ns: int, size: int, launch: Callable[[int], object]) -> None:
+        """Like `transmit`, but `launch` is not called for a lost datagram, and twice for a duplicated one."""
         if self.clogged:
             self._held.append(lambda: launch(0))
             return
         shape = self.shape
         world = self._world
         stream = self._fault_random
-        leaves_ns = self._reserve_bandwidth(now_ns, size)
+        departure_ns = self._reserve_bandwidth(now_ns, size)
         if _any_happens(stream, world.loss, shape.loss, shape.corrupt):
             return
         late_ns = 0
         if _any_happens(stream, world.reorder, shape.reorder):
-            late_ns = 1 + stream.randrange(OVERTAKEN_NS)
-        launch(leaves_ns + self._draw_travel_ns() + late_ns)
+            late_ns = 1 + stream.randrange(REORDER_DELAY_MAX_NS)
+        launch(departure_ns + self._sample_transit_ns() + late_ns)
         if _any_happens(stream, world.duplicate, shape.duplicate):
-            launch(leaves_ns + self._draw_travel_ns())
+            launch(departure_ns + self._sample_transit_ns())
 
-    def _draw_travel_ns(self) -> int:
+    def _sample_transit_ns(self) -> int:
         shape = self.shape
         extra_ms = shape.delay_ms
         if shape.jitter_ms:
@@ -156,7 +169,7 @@ class Link:
         self._busy_until_ns = max(now_ns, self._busy_until_ns) + sending_ns
         return self._busy_until_ns
 
-    def _draw_retransmissions_ns(self) -> int:
+    def _sample_retransmissions_ns(self) -> int:
         late_ns = 0
         timeout_ns = RETRANSMIT_MIN_NS
         for _ in range(LOSSES_MAX):
@@ -168,7 +181,7 @@ class Link:
 
 
 def _any_happens(stream: Random, *probabilities: float) -> bool:
-    """Draw whether at least one of several independent events happens. Draws nothing if none is possible."""
+    """Sample whether any of several independent events happens. Uses no randomness if none is possible."""
     none_happens = 1.0
     for probability in probabilities:
         none_happens *= 1 - probability
@@ -183,28 +196,28 @@ def _find_distribution(world: World, source: str, destination: str) -> DelayDist
 
 
 def make_delay_sampler(delay: DelayDistribution | None, random: Random) -> Callable[[], int]:
-    """Return a function that draws delays in nanoseconds. A `delay` of None stands for the loopback link."""
-    draw = random.random
+    """Return a function that samples delays in nanoseconds. A `delay` of None stands for the loopback link."""
+    uniform = random.random
     if delay is None:
-        return lambda: LOOPBACK_MIN_NS + int(draw() * LOOPBACK_SPAN_NS)
+        return lambda: LOOPBACK_MIN_NS + int(uniform() * LOOPBACK_SPAN_NS)
     min_ns = int(delay.min_ms * MILLISECOND_NS)
     span_ns = int(delay.span_ms * MILLISECOND_NS)
 
-    def draw_uniform() -> int:
-        share = draw()
-        delay_ns = min_ns + int(share * span_ns)
-        if share < SLOW_FRACTION:
-            return delay_ns + int(draw() * SLOW_SPAN_NS)
+    def sample_uniform() -> int:
+        sample = uniform()
+        delay_ns = min_ns + int(sample * span_ns)
+        if sample < SLOW_FRACTION:
+            return delay_ns + int(uniform() * SLOW_SPAN_NS)
         return delay_ns
 
-    def draw_lognormal() -> int:
-        normal = NORMAL.inv_cdf(max(draw(), 1e-12))  # inv_cdf rejects 0
+    def sample_lognormal() -> int:
+        normal = NORMAL.inv_cdf(max(uniform(), 1e-12))  # inv_cdf rejects 0
         extra_ns = int(span_ns / 2 * math.exp(LOGNORMAL_SIGMA * normal))
         return min_ns + min(DELAY_MAX_NS - 1, extra_ns)
 
-    def draw_heavy_tail() -> int:
-        extra_ns = int(span_ns / 4 * (1 - draw()) ** (-1 / PARETO_INDEX))
+    def sample_heavy_tail() -> int:
+        extra_ns = int(span_ns / 4 * (1 - uniform()) ** (-1 / PARETO_INDEX))
         return min_ns + min(DELAY_MAX_NS - 1, extra_ns)
 
-    samplers = {"uniform": draw_uniform, "lognormal": draw_lognormal, "heavy-tail": draw_heavy_tail}
+    samplers = {"uniform": sample_uniform, "lognormal": sample_lognormal, "heavy-tail": sample_heavy_tail}
     return samplers[delay.kind]

@@ -74,7 +74,7 @@ class Network(Topology):
         link = self.link(source, destination)
         for attempt in range(PROBES):
             if link.passage(0) == "open":
-                link.carry(loop.now_ns(), 0, schedule_arrival)
+                link.transmit(loop.now_ns(), 0, schedule_arrival)
             timeout_s = PROBE_TIMEOUT_S / PROBES
             if attempt == PROBES - 1:
                 in_flight_s = max(0.0, (due_ns - loop.now_ns()) / 1e9)
@@ -122,12 +122,12 @@ class Network(Topology):
 
         link = self.link(source, destination)
         if link.passage(0) == "open":
-            link.carry_datagram(loop.now_ns(), SMALL_MESSAGE_BYTES, schedule_arrival)
+            link.transmit_datagram(loop.now_ns(), SMALL_MESSAGE_BYTES, schedule_arrival)
 
     async def try_port(self, source: str, destination: str, port: int) -> Literal["open", "refused", "silent"]:
         """Try one handshake from `source` to a `port` of `destination`."""
         try:
-            server = await self._shake_hands(source, (destination, port))
+            server = await self._handshake(source, (destination, port))
         except ConnectionRefusedError:
             return "refused"
         return "silent" if server is None else "open"
@@ -163,13 +163,13 @@ class Network(Topology):
         source = current_host()
         address = (self.resolve_host(host), port)
         for wait_s in HANDSHAKE_WAITS_S:
-            server = await self._shake_hands(source, address)
+            server = await self._handshake(source, address)
             if server is not None:
                 return self._establish(protocol_factory, source, server)
             await asyncio.sleep(wait_s)
         raise _make_os_error(errno.ETIMEDOUT, address)
 
-    async def _shake_hands(self, source: str, address: Address) -> SimServer | None:
+    async def _handshake(self, source: str, address: Address) -> SimServer | None:
         """Exchange SYN and SYN-ACK. Returns None if either direction is partitioned or the backlog is full."""
         destination, port = address
         forward = self.link(source, destination)
@@ -195,7 +195,7 @@ class Network(Topology):
         if link.plain:
             loop.call_at_ns(loop.now_ns() + link.delay_ns(), _set_done, (arrived,))
         else:
-            link.carry(
+            link.transmit(
                 loop.now_ns(), SMALL_MESSAGE_BYTES, lambda when_ns: loop.call_at_ns(when_ns, _set_done, (arrived,))
             )
         await arrived

@@ -49,7 +49,7 @@ class ServerIncarnation:
     """A process and its tasks.
 
     Attributes:
-        strike: A pending fault, which is called after `effects_until_crash` more effects; None if there is none.
+        pending_crash: A pending fault, which is called after `effects_until_crash` more effects; None if there is none.
         dead_tasks: The tasks that were unfinished when the process died.
     """
 
@@ -58,7 +58,7 @@ class ServerIncarnation:
         self.started_s = 0.0
         self.main: SimTask | None = None
         self.dead_tasks: list[SimTask] = []
-        self.strike: Callable[[], None] | None = None
+        self.pending_crash: Callable[[], None] | None = None
         self.effects_until_crash = 0
 
 
@@ -84,10 +84,10 @@ class SimNode:
         self.normal_exits: Collection[int] = ()
         world = loop.world
         stream = loop.streams.stream(f"clock/{name}")
-        drift_ppm = _draw_signed(stream, world.drift_ppm)
+        drift_ppm = _sample_signed(stream, world.drift_ppm)
         offset_ns = 0
         if world.offset_ms:
-            offset_ns = int(_draw_signed(stream, world.offset_ms) * 1_000_000)
+            offset_ns = int(_sample_signed(stream, world.offset_ms) * 1_000_000)
         self.clock = WallClock(loop, drift_ppm, offset_ns)
         self.monotonic = MonotonicClock(loop, drift_ppm)
         self.disk = SimDisk(loop.streams.stream(f"disk/{name}"), world=world)
@@ -124,7 +124,7 @@ class SimNode:
         """Report effects only while there is a listener, since that costs time with every message."""
         if self._incarnations:
             incarnation = self._incarnations[-1]
-            wanted = bool(self._listeners) or incarnation.strike is not None
+            wanted = bool(self._listeners) or incarnation.pending_crash is not None
             incarnation.process.effect_hook = self._on_effect if wanted else None
 
     def _on_effect(self, what: str, when: When, target: str) -> None:
@@ -137,12 +137,12 @@ class SimNode:
             else:
                 event = f"{what} done"
             self._notify(event, target)
-        if incarnation.strike is not None and incarnation.process.state != "dead":
+        if incarnation.pending_crash is not None and incarnation.process.state != "dead":
             incarnation.effects_until_crash -= 1
             if incarnation.effects_until_crash <= 0:
-                incarnation.strike()
+                incarnation.pending_crash()
 
-    # ── lives ────────────────────────────────────────────────────────────────────────────────────────────────────────
+    # ── lifecycle ────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def state(self) -> ProcessState:
         """The server's state, as an operating system would report it."""
@@ -251,7 +251,7 @@ class SimNode:
             self._log_event("thawed")
             self.loop.resume(process)
 
-    def strike(self, *, power: bool) -> None:
+    def crash_now(self, *, power: bool) -> None:
         """Kill the server immediately. A later `kill` or `power_off` finds it dead already."""
         if self.state() != "stopped":
             event = "power lost" if power else "killed"
@@ -276,25 +276,25 @@ class SimNode:
         if self.state() == "stopped":
             return
         incarnation = self._incarnations[-1]
-        struck = asyncio.Event()
+        crashed = asyncio.Event()
 
-        def strike() -> None:
-            self.strike(power=power)
-            struck.set()
+        def crash() -> None:
+            self.crash_now(power=power)
+            crashed.set()
 
-        # A separate stream for each virtual time, so that one fault does not change what another draws.
-        draws = self.loop.streams.stream(f"blows/{self.name}/{self.loop.virtual_ns}")
-        if draws.random() < CRASH_AT_EFFECT_PROBABILITY:
-            incarnation.effects_until_crash = 1 + draws.randrange(CRASH_EFFECTS_MAX)
-            incarnation.strike = strike
+        # A separate stream for each virtual time, so that one fault does not change another's random numbers.
+        stream = self.loop.streams.stream(f"blows/{self.name}/{self.loop.virtual_ns}")
+        if stream.random() < CRASH_AT_EFFECT_PROBABILITY:
+            incarnation.effects_until_crash = 1 + stream.randrange(CRASH_EFFECTS_MAX)
+            incarnation.pending_crash = crash
             self._update_effect_hook()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(CRASH_WAIT_S):
-                    await struck.wait()
-            incarnation.strike = None
+                    await crashed.wait()
+            incarnation.pending_crash = None
             self._update_effect_hook()
         if incarnation.process.state != "dead":
-            strike()
+            crash()
 
     def _maybe_arm_recovery_crash(self, incarnation: ServerIncarnation) -> None:
         """Maybe kill the server while it reads its disk, and restart it shortly afterwards."""
@@ -306,18 +306,18 @@ class SimNode:
         if stream.random() >= probability:
             return
 
-        def strike() -> None:
-            self.strike(power=False)
+        def crash() -> None:
+            self.crash_now(power=False)
             self._schedule_restart(incarnation)
 
-        loop.call_at_ns(loop.virtual_ns + RECOVERY_NS, self._disarm, (incarnation, strike), loop.kernel_context)
-        incarnation.strike = strike
+        loop.call_at_ns(loop.virtual_ns + RECOVERY_NS, self._disarm, (incarnation, crash), loop.kernel_context)
+        incarnation.pending_crash = crash
         incarnation.effects_until_crash = 1 + stream.randrange(RECOVERY_EFFECTS_MAX)
 
-    def _disarm(self, incarnation: ServerIncarnation, strike: Callable[[], None]) -> None:
+    def _disarm(self, incarnation: ServerIncarnation, crash: Callable[[], None]) -> None:
         """Cancel a recovery crash that has not happened within RECOVERY_NS."""
-        if incarnation.strike is strike:
-            incarnation.strike = None
+        if incarnation.pending_crash is crash:
+            incarnation.pending_crash = None
             self._update_effect_hook()
 
     def _restart(self, incarnation: ServerIncarnation) -> None:
@@ -328,13 +328,13 @@ class SimNode:
 
     async def wait_until_recovered(self) -> None:
         """Wait until no recovery crash or restart is pending."""
-        while self._to_restart is not None or self._incarnations[-1].strike is not None:  # noqa: ASYNC110 - there is no event for it
+        while self._to_restart is not None or self._incarnations[-1].pending_crash is not None:  # noqa: ASYNC110 - there is no event for it
             await asyncio.sleep(RESTART_NS / 1e9)
 
     def _end(self, incarnation: ServerIncarnation, quietly: bool) -> None:
         """Kill the process, but keep its tasks until the run ends: dropping them would run their `finally` blocks."""
         self.loop.end(incarnation.process, quietly)
-        incarnation.strike = None
+        incarnation.pending_crash = None
         self.loop.exposed.pop(self.name, None)
         self.frozen = False
         tasks = (task for task in asyncio.all_tasks(self.loop) if isinstance(task, SimTask))
@@ -395,7 +395,7 @@ class SimNode:
 
     def repair_disk(self) -> None:
         """Repair the disk, and unblock the process that waited for it."""
-        self.disk_failures.breakage = None
+        self.disk_failures.fault = None
         process = self._current_process()
         if process is not None and process.blocked and not process.throttled:
             self.loop.release(process)
@@ -442,8 +442,8 @@ def _close_coroutine(coroutine: Any) -> None:
         return
 
 
-def _draw_signed(random: Random, span: float) -> float:
-    """Draw a value between -span and span. The seeds in tests and documents depend on this arithmetic."""
+def _sample_signed(random: Random, span: float) -> float:
+    """Sample a value between -span and span. The seeds in tests and documents depend on this arithmetic."""
     steps = 1 << 30
     step = int(random.random() * steps)
     share = 2 * step / steps

@@ -63,7 +63,7 @@ class Segment:
 
 
 class Endpoint(Protocol):
-    """What a pipe needs of the socket at either end. `SimTransport` explains each member."""
+    """A pipe's interface to the socket at either end. `SimTransport` explains each member."""
 
     host: str
     port: int
@@ -76,7 +76,7 @@ class Endpoint(Protocol):
 
     def resume_if_drained(self) -> None: ...
 
-    def kernel_lost(self, error: int) -> None: ...
+    def on_connection_error(self, error: int) -> None: ...
 
 
 class Pipe:
@@ -194,7 +194,9 @@ class Pipe:
             self._note("send", segment)
         if not self._forward.plain:
             size = sum(map(len, segment.parts)) + HEADER_BYTES
-            self._forward.carry(loop.virtual_ns, size, lambda arrival_ns: self._schedule_arrival(segment, arrival_ns))
+            self._forward.transmit(
+                loop.virtual_ns, size, lambda arrival_ns: self._schedule_arrival(segment, arrival_ns)
+            )
             return
         # Hot path: the same as _schedule_arrival, inlined.
         arrival_ns = loop.virtual_ns + self._delay_ns()
@@ -250,7 +252,7 @@ class Pipe:
         self._retransmissions += 1
         if self._retransmissions > RETRANSMISSIONS_MAX:
             self.silence()
-            self._sender.kernel_lost(errno.ETIMEDOUT)
+            self._sender.on_connection_error(errno.ETIMEDOUT)
             return
         self._timeout_ns = min(2 * self._timeout_ns, RETRANSMIT_MAX_NS)
         self._start_timer()
@@ -267,4 +269,6 @@ class Pipe:
         """Reset a segment for a closed port, if the return link is open."""
         if segment.kind in ("open", "data") and self._back.passage(self._sender.port) == "open":
             back_ns = arrival_ns + self._back.delay_ns()
-            self._loop.call_at_ns(back_ns, self._sender.kernel_lost, (errno.ECONNRESET,), self._loop.kernel_context)
+            self._loop.call_at_ns(
+                back_ns, self._sender.on_connection_error, (errno.ECONNRESET,), self._loop.kernel_context
+            )

@@ -25,7 +25,7 @@ from splitbrain.harness.environments.simulation.world import World
 from splitbrain.randomness.streams import Random
 
 PRIORITIES: Final = 1 << 20
-"""PCT draws priorities from 0 to PRIORITIES - 1. A demoted owner gets a negative one."""
+"""PCT samples priorities from 0 to PRIORITIES - 1. A demoted owner gets a negative one."""
 BELOW_ALL_PRIORITIES: Final = -(1 << 30)
 WINDOW: Final = 64
 """Schedulers choose among this many of the oldest ready callbacks, which bounds the cost of a choice."""
@@ -87,7 +87,7 @@ class PctQueue(ReadyQueue):
         best = 0
         highest = BELOW_ALL_PRIORITIES
         for index in range(min(len(self), WINDOW)):
-            priority = self._get_or_draw_priority(self[index])
+            priority = self._get_or_sample_priority(self[index])
             if priority > highest:
                 best = index
                 highest = priority
@@ -97,7 +97,7 @@ class PctQueue(ReadyQueue):
             self._set_priority(find_owner(chosen), self._demotions[self._step])
         return chosen
 
-    def _get_or_draw_priority(self, handle: ReadyHandle) -> int:
+    def _get_or_sample_priority(self, handle: ReadyHandle) -> int:
         owner = find_owner(handle)
         try:
             priority = self._priorities.get(owner)

@@ -57,30 +57,30 @@ class Topology:
             link = Link(source, destination, self._world, self._streams)
             self._links[source, destination] = link
             link.stalled = source in self._blocked_counts
-            link.refresh(has_dead_end=source in self._dead_hosts or destination in self._dead_hosts)
+            link.refresh(is_endpoint_down=source in self._dead_hosts or destination in self._dead_hosts)
         return link
 
-    def set_cuts(self, cuts: Iterable[HostPair]) -> None:
+    def set_partitioned(self, pairs: Iterable[HostPair]) -> None:
         """Partition exactly these links."""
-        self._set_on_all_links("cut", dict.fromkeys(cuts, True), False)
+        self._set_on_all_links("cut", dict.fromkeys(pairs, True), False)
 
-    def add_cuts(self, cuts: Iterable[HostPair]) -> None:
-        """Partition these links in addition, until the next `set_cuts`."""
-        for pair in cuts:
+    def add_partitioned(self, pairs: Iterable[HostPair]) -> None:
+        """Partition these links in addition, until the next `set_partitioned`."""
+        for pair in pairs:
             self.link(*pair).cut = True
         self._refresh_links()
 
-    def set_resets(self, cuts: Iterable[HostPair]) -> None:
+    def set_resets(self, pairs: Iterable[HostPair]) -> None:
         """Send resets on exactly these links."""
-        self._set_on_all_links("reset", dict.fromkeys(cuts, True), False)
+        self._set_on_all_links("reset", dict.fromkeys(pairs, True), False)
 
     def set_clogs(self, pairs: Iterable[HostPair]) -> None:
         """Clog exactly these links. Messages that were held on other links are released."""
         self._set_on_all_links("clogged", dict.fromkeys(pairs, True), False)
 
-    def set_port_cuts(self, cuts: Iterable[HostPair], port: int, *, reset: bool) -> None:
-        """Block the destination's `port` on exactly the links in `cuts`, silently or with a `reset`."""
-        self._set_on_all_links("ports", {pair: {port: reset} for pair in cuts}, {})
+    def set_blocked_ports(self, pairs: Iterable[HostPair], port: int, *, reset: bool) -> None:
+        """Block the destination's `port` on exactly the links in `pairs`, silently or with a `reset`."""
+        self._set_on_all_links("ports", {pair: {port: reset} for pair in pairs}, {})
 
     def set_shapes(self, shapes: Mapping[HostPair, LinkShape]) -> None:
         """Shape exactly these links."""
@@ -125,7 +125,7 @@ class Topology:
 
     def _refresh_links(self) -> None:
         for (source, destination), link in self._links.items():
-            link.refresh(has_dead_end=source in self._dead_hosts or destination in self._dead_hosts)
+            link.refresh(is_endpoint_down=source in self._dead_hosts or destination in self._dead_hosts)
 
     def count_encounters(self) -> int:
         """Count the messages that a link fault has affected so far."""

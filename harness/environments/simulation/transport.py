@@ -1,7 +1,8 @@
 """One end of a simulated connection: the transport that asyncio's protocols and streams talk to.
 
-`receive` runs in the context of the owning process, so a paused or dead process reads nothing. `kernel_lost` runs
-outside of any process, because resets and timeouts hit a socket regardless; the process finds out when it runs next.
+`receive` runs in the context of the owning process, so a paused or dead process reads nothing. `on_connection_error`
+runs outside of any process, because resets and timeouts hit a socket regardless; the process finds out when it runs
+next.
 
 Limitations: `BufferedProtocol` is rejected; nothing is encrypted.
 """
@@ -224,7 +225,7 @@ class SimTransport(asyncio.Transport):
             self.outgoing.reset()
             self._lose(None)
 
-    def kernel_lost(self, error: int) -> None:
+    def on_connection_error(self, error: int) -> None:
         """Close the connection after a retransmission timeout or a reset; `error` is an errno."""
         if not self.gone:
             self.outgoing.silence()

@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from splitbrain.base.errors import PlanError, UsageError
-from splitbrain.base.ledger import MANUAL, Ledger, LedgerEntry
+from splitbrain.base.undo_log import MANUAL, UndoEntry, UndoLog
 from splitbrain.harness.environments.linux.network import IptablesNet
 from splitbrain.harness.environments.ssh.fleet import Fleet
 from splitbrain.harness.environments.ssh.login import SshSettings
@@ -51,13 +51,13 @@ OPTIONS: Final = (
 
 
 class SshEnvironment(Environment):
-    """Also implements `Tunable` and `Counted` of `splitbrain.interfaces.protocols`."""
+    """Also implements `Tunable` and `HasFixedNodeCount` of `splitbrain.interfaces.protocols`."""
 
     name = "ssh"
     faults = frozenset({"net", "processes", CLIENTS}) | list_capabilities(IptablesNet, NodeProcesses)
     options = OPTIONS
 
-    def refused(self, options: Mapping[str, Any]) -> str | None:
+    def explain_unusable(self, options: Mapping[str, Any]) -> str | None:
         """The problem with the list of machines or the SSH configuration; None if there is none."""
         try:
             machines = list_machines(options)
@@ -75,7 +75,7 @@ class SshEnvironment(Environment):
     def count(self, options: Mapping[str, Any]) -> int:
         return len(list_machines(options))
 
-    def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
+    def find_unavailable(self, options: Mapping[str, Any]) -> Mapping[str, str]:
         return {}
 
     def cluster(
@@ -106,11 +106,11 @@ class SshEnvironment(Environment):
         run_id: str,
     ) -> AsyncIterator[Cluster]:
         threads = ThreadPoolExecutor(THREADS_PER_MACHINE * len(machines), thread_name_prefix="ssh-environment")
-        with threads, Ledger(run_id) as ledger:
+        with threads, UndoLog(run_id) as undo_log:
             # This has no automatic undo: cleaning a machine would also end a run that has started there since.
             name = f"the servers, files and firewall rules on {', '.join(each.host for each in machines.values())}"
             remedy = "run `splitbrain cleanup --on ssh` with the run's --machines and login options"
-            change = ledger.add(LedgerEntry(MANUAL, name, remedy))
+            change = undo_log.add(UndoEntry(MANUAL, name, remedy))
             fleet = Fleet(machines, settings, threads)
             try:
                 yield await fleet.up(system, options, run_id)

@@ -34,7 +34,7 @@ HELPERS: Final = ("probe_listener.py", "connect.py", "link_queue.py")
 """The programs of the node image that a machine needs, besides `server.py`."""
 SETUP_S: Final = 60.0
 CLEAN_S: Final = 20.0
-REFUSED: Final = 3
+EXIT_REJECTED: Final = 3
 """The exit status with which `machine.sh prepare` rejects a machine. It has left nothing there to clean."""
 
 
@@ -56,9 +56,9 @@ class Fleet:
         addresses = {node: await self._resolve_host(node) for node in self.nodes}
         control = Control(self.remotes, addresses)
         packed = await asyncio.to_thread(_pack_helpers)
-        await self._everywhere(lambda node: self._install(node, run_id, packed))
+        await self._on_all_nodes(lambda node: self._install(node, run_id, packed))
         nodes = {name: SshNode(system, options, name, control, remote) for name, remote in self.remotes.items()}
-        await control.everywhere(self.nodes, lambda node: nodes[node].require_installed(system.executables))
+        await control.on_nodes(self.nodes, lambda node: nodes[node].require_installed(system.executables))
         members = await self._supervision.enter_async_context(start_nodes(list(nodes.values())))
         net = IptablesNet(control, tuple(system.ports.values()))
         return SshCluster(nodes, members, net, system.find_faulty_port())
@@ -93,7 +93,7 @@ class Fleet:
         script = MACHINE_SCRIPT.read_bytes()
         prepare = ["sh", "-s", "--", "prepare", run_id, CHAIN, str(PROBE_PORT)]
         result = await remote.run(prepare, timeout_s=SETUP_S, stdin=script)
-        if result.status == REFUSED:
+        if result.status == EXIT_REJECTED:
             reason = result.errors.strip() or "it cannot be prepared"
             raise InfrastructureError(f"{node} ({self._format_address(node)}): {reason}.")
         self._prepared.add(node)
@@ -102,7 +102,7 @@ class Fleet:
         await remote.check(["tar", "-x", "-f", "-", "-C", "/", "--no-same-owner"], timeout_s=SETUP_S, stdin=packed)
         await remote.check(["sh", "-s", "--", "listen", str(PROBE_PORT)], timeout_s=SETUP_S, stdin=script)
 
-    async def _everywhere(self, work: Callable[[str], Awaitable[object]]) -> None:
+    async def _on_all_nodes(self, work: Callable[[str], Awaitable[object]]) -> None:
         """Run `work` for all nodes concurrently, and join their InfrastructureErrors into one."""
         results = await asyncio.gather(*(work(node) for node in self.nodes), return_exceptions=True)
         failures = [result for result in results if isinstance(result, BaseException)]

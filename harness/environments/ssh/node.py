@@ -53,11 +53,11 @@ class SshNode(SupervisedNode):
         self._installed: set[str] = set()
 
     async def require_installed(self, executables: Sequence[str]) -> None:
-        """Raise SetupError if the machine lacks one of the executables."""
+        """Raise SetupError if one of the executables is not installed on the machine."""
         if self._installed.issuperset(executables):
             return
-        question = {"executables": list(executables), "search_path": expand_search_path(self.system)}
-        if missing := await self._run_verb("missing", stdin=json.dumps(question).encode()):
+        request = {"executables": list(executables), "search_path": expand_search_path(self.system)}
+        if missing := await self._run_verb("missing", stdin=json.dumps(request).encode()):
             raise SetupError(describe_missing(self.system, missing, f"{self.name} ({self.host})"))
         self._installed.update(executables)
 
@@ -86,7 +86,7 @@ class SshNode(SupervisedNode):
             await self._run_verb("own", self.data, starts[0].user)
             await self._run_verb("own", self.files, starts[0].user)
 
-    async def _run_to_end(self, program: str, start: Start, command: Sequence[str], timeout_s: float) -> str:
+    async def _run_to_completion(self, program: str, start: Start, command: Sequence[str], timeout_s: float) -> str:
         description = build_command(self.system, self, start, command).to_json()
         run = [*SERVER, "run", str(timeout_s + GRACE_S)]
         try:

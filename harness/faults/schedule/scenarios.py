@@ -24,7 +24,7 @@ from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.fault import sample_log_uniform
 from splitbrain.harness.faults.targets import VOTER
 from splitbrain.history.profile import Profile
-from splitbrain.plan.script import CATCH_UP, START, THERE, Cue, PlannedFault, Until
+from splitbrain.plan.script import CATCH_UP, SAME_NODE, START, Cue, PlannedFault, Until
 from splitbrain.randomness.streams import Random
 
 FAULTS_MAX: Final = 100_000
@@ -209,7 +209,7 @@ def _clock_in_partition(maker: FaultMaker) -> list[PlannedFault]:
     """Isolate the leader and set its clock back, so that a lease on the wall clock outlives the election."""
     cut = maker.fault("partition", "leader", maker.elections(1.0, 2.0), until="served")
     assert cut.duration_s is not None
-    jump = maker.fault("clock-skew", THERE, cut.duration_s, until="served")
+    jump = maker.fault("clock-skew", SAME_NODE, cut.duration_s, until="served")
     offset_ms = -round(maker.random.uniform(*JUMP_MS))
     return [cut, replace(jump, offset_ms=offset_ms)]
 
@@ -235,7 +235,7 @@ def _pause_leader(maker: FaultMaker) -> list[PlannedFault]:
 def _wake_in_partition(maker: FaultMaker) -> list[PlannedFault]:
     """Pause the leader, and resume it inside a partition, where it cannot learn of its successor."""
     pause = maker.fault("pause", "leader", maker.elections(0.2, 0.5), until="served")
-    cut = maker.fault("partition", THERE, maker.elections(1.2, 2.0), until="served")
+    cut = maker.fault("partition", SAME_NODE, maker.elections(1.2, 2.0), until="served")
     return [pause, cut]
 
 
@@ -282,9 +282,9 @@ def _lagging_successor(maker: FaultMaker) -> list[PlannedFault]:
 
 @_scenario("kill-in-partition", "partition kill", weight=0.6, needs_disk=True)
 def _kill_in_partition(maker: FaultMaker) -> list[PlannedFault]:
-    """Isolate the leader, and restart it inside the partition, with entries that nobody else has."""
+    """Isolate the leader, and restart it inside the partition, with entries that no other node has."""
     cut = maker.fault("partition", "leader", maker.elections(1.0, 2.0), until="served")
-    restart = maker.fault("kill", THERE, maker.elections(0.05, 0.5), at_s=maker.elections(0.2, 1.2))
+    restart = maker.fault("kill", SAME_NODE, maker.elections(0.05, 0.5), at_s=maker.elections(0.2, 1.2))
     return [cut, restart]
 
 
@@ -442,7 +442,7 @@ def _snapshot_after_restart(maker: FaultMaker) -> list[PlannedFault]:
 def _kill_in_catch_up(maker: FaultMaker) -> list[PlannedFault]:
     """Isolate a follower until it needs a snapshot. While it catches up, kill it, or the leader that sends."""
     behind = maker.lag("partition")
-    target = maker.random.choice((THERE, "leader"))
+    target = maker.random.choice((SAME_NODE, "leader"))
     return [
         behind,
         maker.fault("kill", target, maker.elections(0.05, 0.5), cue="healed", at_s=maker.elections(0.02, 1.0)),
@@ -462,7 +462,7 @@ def _kill_in_recovery(maker: FaultMaker) -> list[PlannedFault]:
     """Kill a node, and twice more while it starts."""
     faults = [maker.fault("kill", "one", maker.elections(0.05, 0.3))]
     for _ in range(2):
-        faults.append(maker.fault("kill", THERE, duration_s=0.0, cue="healed", at_s=maker.elections(0.02, 1.0)))
+        faults.append(maker.fault("kill", SAME_NODE, duration_s=0.0, cue="healed", at_s=maker.elections(0.02, 1.0)))
     return faults
 
 
@@ -570,13 +570,13 @@ def list_feasible(kinds: Collection[str], *, nodes: int, keeps_data: bool, has_r
 def sample_scenarios(
     names: Sequence[str], profile: Profile, length_s: float, random: Random, lag_writes: int = LAG_WRITES
 ) -> tuple[PlannedFault, ...]:
-    """Sample the faults of a run: more scenarios than fit, because nobody knows how long each will take.
+    """Sample the faults of a run: more scenarios than fit, because their durations are unknown.
 
     The scenarios come in the given order first, and then in shuffled passes. So none is repeated before all were tried.
 
     Args:
         names: The scenarios, as `find_scenario` takes them.
-        profile: What is known of the system. Times are multiples of its election time.
+        profile: The measured behaviour of the system. Times are multiples of its election time.
         length_s: The length of the main phase.
         lag_writes: By how many writes a follower must lag to need a snapshot.
     """

@@ -1,7 +1,7 @@
 """The generator that starts and stops the faults of a list. Like all generators, it is an immutable value.
 
     waiting ──▶ starting ──▶ active ──▶ stopping ──▶ over
-       ▲─refused───┤            ▲────refused──┘
+       ▲─rejected──┤            ▲───rejected──┘
                    └──▶ given up
 
 A fault waits for one of three things (`plan/script.py` explains the fields):
@@ -13,8 +13,8 @@ A fault waits for one of three things (`plan/script.py` explains the fields):
 The faults of a scenario overlap as they are listed. Any other fault waits until none outside a scenario is active or,
 if faults may overlap, none of its type. A fault's duration counts from the end of its injection, or from its `until`.
 
-The nemesis does one thing at a time, in chronological order. If several things are overdue, stops come first. What it
-rejects, for example because there is no leader, is retried. The history records each rejection.
+The nemesis does one thing at a time, in chronological order. If several things are overdue, stops come first. An
+operation that it rejects, for example because there is no leader, is retried. The history records each rejection.
 
 >>> from splitbrain.generator.simulate import quick
 >>> script = FaultScript.of([PlannedFault(kind="kill", at_s=1.0, duration_s=0.5)], Lifecycle(), time_limit_s=10)
@@ -65,8 +65,8 @@ class FaultState(msgspec.Struct, frozen=True, kw_only=True):
         rejections: How often its start was rejected.
         began_ns, ended_ns: When it took effect, and when it was healed. Both are set when it is given up.
         node: The first node that it affected.
-        leader: The leader when it took effect. Of several leaders, the one that it affected; None if it affected not
-            just one.
+        leader: The leader when it took effect. Of several leaders, the one that it affected; None unless it affected
+            exactly one.
         elected_ns, served_ns: When another leader was seen, and when a write was acknowledged after that.
         missed_writes, lagged_ns: How many writes were acknowledged since it took effect, up to the fault's `writes`,
             and when the last of these was.
@@ -173,7 +173,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def has_triggers(self) -> bool:
-        """Whether some faults wait for an event or a file call."""
+        """Whether some faults wait for an event or a file system call."""
         return any(fault.after is not None for fault in self.faults)
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator] | None:
@@ -320,25 +320,25 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             return self.states[self.scenario[-1]].began_ns
         # If no leader can be seen, an acknowledged write is the only sign of an election.
         waits_for_election = fault.until == "elected" and not self.is_leader_hidden
-        happened_ns = state.elected_ns if waits_for_election else state.served_ns
-        if happened_ns is None:
+        event_ns = state.elected_ns if waits_for_election else state.served_ns
+        if event_ns is None:
             return state.began_ns + self.pace.limit_wait_ns(fault)
         if self.is_leader_hidden:
-            return max(happened_ns, state.began_ns + round(self.pace.elect_ns * HIDDEN_ELECTION_SHARE))
-        return happened_ns
+            return max(event_ns, state.began_ns + round(self.pace.elect_ns * HIDDEN_ELECTION_SHARE))
+        return event_ns
 
     def _build_start_value(self, index: int) -> dict[str, Any]:
         """Return the value of the operation that starts a fault. `FaultNemesis` explains its fields."""
         state = self.states[index]
         value: dict[str, Any] = {"planned": index}
-        there = state.trigger_node if state.previous is None else self.states[state.previous].node
-        if there is not None:
-            value["node"] = there
-        if self._has_missed_its_cue(index):
+        same_node = state.trigger_node if state.previous is None else self.states[state.previous].node
+        if same_node is not None:
+            value["node"] = same_node
+        if self._has_missed_start_event(index):
             value["missed"] = "no successor of the leader was seen"
         return value
 
-    def _has_missed_its_cue(self, index: int) -> bool:
+    def _has_missed_start_event(self, index: int) -> bool:
         previous_index = self.states[index].previous
         if previous_index is None or self.faults[index].cue != "replaced":
             return False
@@ -396,24 +396,24 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         nodes = completion.value.get("nodes")
         node = nodes[0] if nodes else None
         # A successor may have been seen during the injection. Then the leader that was targeted is already replaced.
-        has_hit_leader = completion.value.get("roles") == ["leader"]
+        has_targeted_leader = completion.value.get("roles") == ["leader"]
         only_leader = min(self.leaders) if len(self.leaders) == 1 else None
-        leader = node if has_hit_leader else only_leader
+        leader = node if has_targeted_leader else only_leader
         state = replace(state, stage="in force", began_ns=now_ns, node=node, leader=leader)
         if leader is not None and self.leaders and leader not in self.leaders:
             return replace(state, elected_ns=now_ns)
         return state
 
     def _gives_up(self, index: int, now_ns: int) -> bool:
-        """Whether a start that was just rejected is not retried. It is tried for as long as an election may take."""
+        """Whether to stop retrying a rejected start. It is tried for as long as an election may take."""
         fault = self.faults[index]
         state = self.states[index]
         if fault.scenario:
             trying_ns = now_ns - (state.tried_ns or 0)
-            return self._has_missed_its_cue(index) or trying_ns >= self.pace.elect_ns
+            return self._has_missed_start_event(index) or trying_ns >= self.pace.elect_ns
         if not self._was_injected(fault.kind):
             return False  # a run that misses one of its types is untested
-        is_crash_point = fault.after is not None and fault.after.is_file_call  # it is too late
+        is_crash_point = fault.after is not None and fault.after.is_file_syscall  # it is too late
         return is_crash_point or state.rejections >= self.rejections_max
 
     def _was_injected(self, kind: str) -> bool:
@@ -423,8 +423,10 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         """Learn from a start or stop in the current scenario. If that is over now, begin the next."""
         state = self.states[index]
         pace = self.pace
-        has_waited_in_vain = state.stage == "over" and self.faults[index].until == "served" and state.elected_ns is None
-        if has_waited_in_vain and not self.is_leader_hidden:
+        has_waited_without_election = (
+            state.stage == "over" and self.faults[index].until == "served" and state.elected_ns is None
+        )
+        if has_waited_without_election and not self.is_leader_hidden:
             pace = pace.without_election()
         script = replace(self, pace=pace, writers=frozenset())
         if all(self.states[other].ended_ns is not None for other in self.scenario):
@@ -513,8 +515,8 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             states[index] = state
         return replace(self, pace=pace, states=states)._plan_next()
 
-    def _follow_leaders(self, sighting: Mapping[str, Any], now_ns: int) -> FaultScript:
-        leaders = frozenset(sighting.get("leaders") or filter(None, [sighting["node"]]))
+    def _follow_leaders(self, leader_event: Mapping[str, Any], now_ns: int) -> FaultScript:
+        leaders = frozenset(leader_event.get("leaders") or filter(None, [leader_event["node"]]))
         pace = self.pace
         states = dict(self.states)
         for index in self.scenario:

@@ -3,7 +3,7 @@
 If the cluster implements `ObservesNodes`, log lines, disk calls and sends are reported as they happen. A kill, power
 loss or exact partition can then be injected before the disk call or send takes effect. In other environments the leader
 is polled, which is enough for the event "elected". Client events are available everywhere. `faults/crash_points.py`
-handles the file calls of real servers.
+handles the file system calls of real servers.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from splitbrain.plan.script import (
     CREATE,
     DISK_EVENTS,
     EFFECTS,
-    FILE_CALLS,
+    FILE_SYSCALLS,
     PHASES,
     PlannedFault,
     Trigger,
@@ -57,7 +57,7 @@ class TriggerWatch:
 
     Attributes:
         leader: The last known leader.
-        struck: (index in the list, node) of each fault that was injected directly, ahead of the nemesis.
+        injected: (index in the list, node) of each fault that was injected directly, ahead of the nemesis.
     """
 
     def __init__(
@@ -71,7 +71,7 @@ class TriggerWatch:
     ) -> None:
         self._phases = phases or NodePhases()
         self.leader = leader
-        self.struck: list[tuple[int, str]] = []
+        self.injected: list[tuple[int, str]] = []
         self._triggers: list[_TriggerCount] = []
         for index, fault in enumerate(faults):
             if fault.after is not None:
@@ -164,8 +164,8 @@ class TriggerWatch:
 
     def _fire(self, waiting: _TriggerCount, node: str) -> None:
         if self._try_inject_now(waiting.fault, waiting.trigger, node):
-            self.struck.append((waiting.index, node))
-            self._phases.strikes += 1
+            self.injected.append((waiting.index, node))
+            self._phases.direct_injections += 1
         value = {"planned": waiting.index, "node": node}
         self._announce(Op(process=NEMESIS, type="info", f=TRIGGERED, time=self._now_ns(), value=value))
 
@@ -175,12 +175,12 @@ class TriggerWatch:
             return False
         kind = find_fault(fault.kind)
         if kind.is_plain_crash:
-            self._observed.strike(node, power=kind.loses_unsynced)
+            self._observed.crash_now(node, power=kind.loses_unsynced)
             return True
         if kind.is_partition and fault.cuts is not None:
             ends = chain.from_iterable(fault.cuts)
             if self._nodes.issuperset(ends):  # only the nemesis can resolve a role, such as "leader"
-                self._observed.sever(fault.cuts)
+                self._observed.block_links_now(fault.cuts)
                 return True
         return False
 
@@ -192,7 +192,7 @@ def check_triggers(faults: Sequence[PlannedFault], events: Mapping[str, str], ob
         events: The system's log patterns, by event name.
         observed: Whether the environment reports node events as they happen.
     """
-    known = {ACKNOWLEDGED, ELECTED, *FILE_CALLS}
+    known = {ACKNOWLEDGED, ELECTED, *FILE_SYSCALLS}
     if observed:
         known.update(events, EFFECTS)
         known.remove(CREATE)
@@ -204,7 +204,7 @@ def check_triggers(faults: Sequence[PlannedFault], events: Mapping[str, str], ob
             raise PlanError(
                 f"Fault {index + 1} waits for the event {fault.after.event!r}, which is not reported here.{suggestion}"
             )
-        is_disk_event = fault.after.event in DISK_EVENTS or fault.after.is_file_call
+        is_disk_event = fault.after.event in DISK_EVENTS or fault.after.is_file_syscall
         if not is_disk_event and (fault.after.file or fault.after.when != "before"):
             raise PlanError(f"Fault {index + 1}: only a disk event has `file` and `when`, not {fault.after.event!r}.")
         if fault.after.phase and fault.after.phase not in PHASES:

@@ -15,7 +15,7 @@ from splitbrain.history.holders import ACQUIRE, LOCK_HOLDER
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan
-from splitbrain.plan.script import THERE, PlannedFault, PlannedOp, split_target
+from splitbrain.plan.script import SAME_NODE, PlannedFault, PlannedOp, split_target
 
 
 def check_lists(plan: Plan, system: System, *, observed: bool) -> None:
@@ -48,8 +48,8 @@ def check_targets(plan: Plan, operations: Collection[str]) -> None:
         targets = [plan.target]
     else:
         return
-    aims_at_lock_holder = any(split_target(target)[0] == LOCK_HOLDER for target in targets)
-    if aims_at_lock_holder and ACQUIRE not in operations:
+    targets_lock_holder = any(split_target(target)[0] == LOCK_HOLDER for target in targets)
+    if targets_lock_holder and ACQUIRE not in operations:
         raise PlanError(
             f"The target {LOCK_HOLDER!r} needs a workload that takes locks, as --workload lock;"
             f" {plan.workload!r} takes none."
@@ -81,12 +81,12 @@ def _check_program(target: str, kinds: Collection[str], system: System, on: str)
     if program not in system.programs:
         known = ", ".join(system.programs)
         raise PlanError(f"Target {target!r}: {system.name} has no program {program!r}. Its programs: {known}.")
-    any_hits_programs = any(find_fault(kind).hits_programs for kind in kinds)
-    if any_hits_programs and len(system.programs) > 1 and environment_traits(on).attaches:
+    any_targets_programs = any(find_fault(kind).targets_programs for kind in kinds)
+    if any_targets_programs and len(system.programs) > 1 and environment_traits(on).attaches:
         raise PlanError(f"Target {target!r}: the {on} environment can only target whole nodes; remove ':{program}'.")
     # A plan may mix faults, and a system may have a program in its default target. So one fault that fits is enough.
-    if kinds and not any_hits_programs and target != system.defaults.get("target"):
-        suitable = ", ".join(name for name, kind in general_faults().items() if kind.hits_programs)
+    if kinds and not any_targets_programs and target != system.defaults.get("target"):
+        suitable = ", ".join(name for name, kind in general_faults().items() if kind.targets_programs)
         raise PlanError(
             f"Target {target!r}: {', '.join(kinds)} cannot target a single program. These faults can: {suitable}."
         )
@@ -114,9 +114,9 @@ def _check_fault(plan: Plan, fault: PlannedFault) -> None:
         raise PlanError("only a fault of a scenario can have a cue or an until.")
     if fault.writes < 0 or (fault.until == "lagged" and not fault.writes):
         raise PlanError(f"writes must specify by how many writes its node lags, found {fault.writes}.")
-    if nodes == THERE and fault.is_timed:
-        raise PlanError(f"the target {THERE!r} is where a trigger happened, and it has none.")
-    if nodes != THERE:
+    if nodes == SAME_NODE and fault.is_timed:
+        raise PlanError(f"the target {SAME_NODE!r} is where a trigger happened, and it has none.")
+    if nodes != SAME_NODE:
         validate(fault.target, plan.node_names())
     if fault.partition not in SHAPES:
         raise PlanError(f"there is no partition shape {fault.partition!r}.{suggest_name(fault.partition, SHAPES)}")

@@ -55,7 +55,7 @@ class Interpreter:
         nemesis: Runs fault operations; None for a run without faults.
         random: The stream for all random choices of generators.
         op_timeout_s, nemesis_timeout_s: After this time, an operation of a client or the nemesis ends `info`.
-        answers: Turns malformed responses into `info`.
+        response_check: Turns malformed responses into `info`.
 
     Attributes:
         problems: Up to `MAX_PROBLEMS` distinct messages about misbehaving clients, for the log.
@@ -72,12 +72,12 @@ class Interpreter:
         random: Random,
         op_timeout_s: float,
         nemesis_timeout_s: float = 60.0,
-        answers: ResponseCheck | None = None,
+        response_check: ResponseCheck | None = None,
     ) -> None:
         self.problems: list[str] = []
         self.timeouts = Timeouts(op_timeout_s)
         self._recorder = recorder
-        self._answers = answers
+        self._response_check = response_check
         self._open_client = open_client
         self._nemesis = nemesis
         self._nemesis_timeout_ns = round(nemesis_timeout_s * 1e9)
@@ -272,8 +272,8 @@ class Interpreter:
         self._record_completion(worker.thread, op.info("timeout"))
 
     def _record_completion(self, thread: int | str, op: Op) -> None:
-        if self._answers is not None and thread != NEMESIS:
-            op = self._answers.sanitize(self._invocations[thread], op)
+        if self._response_check is not None and thread != NEMESIS:
+            op = self._response_check.sanitize(self._invocations[thread], op)
         recorded = self._recorder.record(op)
         self._ctx = self._ctx.freed(thread, recorded.time or 0)
         self._generator = apply_event(self._generator, self._ctx, recorded)
@@ -294,21 +294,21 @@ class Interpreter:
         # deadline of an operation that is still running.
         while deadlines:
             deadline_ns, _, op = deadlines[0]
-            if self._is_running(op):
+            if self._is_pending(op):
                 if deadline_ns > now_ns:
                     break
                 overdue.append(op)
             heapq.heappop(deadlines)
         if self._nemesis_deadline is not None:
             deadline_ns, op = self._nemesis_deadline
-            if not self._is_running(op):
+            if not self._is_pending(op):
                 self._nemesis_deadline = None
             elif deadline_ns <= now_ns:
                 self._nemesis_deadline = None
                 overdue.append(op)
         return overdue
 
-    def _is_running(self, op: Op) -> bool:
+    def _is_pending(self, op: Op) -> bool:
         worker = self._workers.get(self._ctx.thread(op.process))
         return worker is not None and worker.op is op
 
@@ -346,19 +346,19 @@ class Interpreter:
         finally:
             self._wake = None
 
-    def _set_timer(self, loop: asyncio.AbstractEventLoop, moment_ns: int) -> None:
-        """Arrange to wake up by `moment_ns`. An earlier timer is kept, since a spurious wake-up is cheap."""
-        if self._timer is not None and self._timer_ns <= moment_ns:
+    def _set_timer(self, loop: asyncio.AbstractEventLoop, wake_ns: int) -> None:
+        """Arrange to wake up by `wake_ns`. An earlier timer is kept, since a spurious wake-up is cheap."""
+        if self._timer is not None and self._timer_ns <= wake_ns:
             return
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        delay_ns = max(0, moment_ns - self._recorder.elapsed_ns())
+        delay_ns = max(0, wake_ns - self._recorder.elapsed_ns())
         # Round down, so that converting to seconds and back never adds a nanosecond.
         delay_s = math.nextafter(delay_ns / 1e9, 0.0)
         if delay_s < FOREVER_S:
             self._timer = loop.call_later(delay_s, self._on_timer)
-            self._timer_ns = moment_ns
+            self._timer_ns = wake_ns
 
     def _on_timer(self) -> None:
         self._timer = None

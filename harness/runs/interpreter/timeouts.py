@@ -12,7 +12,7 @@ from typing import Final
 SHORTEST_S: Final = 0.35
 LATENCY_FACTOR: Final = 4
 LATENCY_QUANTILE: Final = 0.9
-LATENCIES_KEPT: Final = 100
+LATENCIES_MAX: Final = 100
 """An impatient client waits 4 times the 90th percentile of the last 100 latencies, but at least SHORTEST_S."""
 
 
@@ -27,7 +27,7 @@ class Timeouts:
     def __init__(self, patient_s: float) -> None:
         self.patient_s = patient_s
         self.impatient: frozenset[int] = frozenset()
-        self._latencies_s: deque[float] = deque(maxlen=LATENCIES_KEPT)
+        self._latencies_s: deque[float] = deque(maxlen=LATENCIES_MAX)
         self._short_timeouts: dict[int, tuple[int | str, float]] = {}  # worker → (its current process, the timeout)
 
     def seconds(self, worker: int, process: int | str) -> float:

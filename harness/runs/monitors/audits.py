@@ -58,7 +58,7 @@ class Agrees(Probe):
         test = self.run.test
         self._deadline_s = self.run.now_s() + limit_final_audit_s(test.system.lifecycle, test.plan.nodes)
 
-    async def ask(self, node: str) -> str:
+    async def check(self, node: str) -> str:
         return "" if await self._auditor.continue_final_audit() else "the replicas differ"
 
     def has_time(self, *, is_within_limit: bool) -> bool:

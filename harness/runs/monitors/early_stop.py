@@ -99,14 +99,14 @@ def watch_for_violation(test: Test, history_path: Path) -> Iterator[FindViolatio
         return
 
     call = BackgroundCall(partial(follow_file, history_path, header, checkers))
-    next_question_ns = 0
+    next_request_ns = 0
 
     def poll_other_process(op: Op) -> str:
-        nonlocal next_question_ns
+        nonlocal next_request_ns
         now_ns = op.time or 0
-        if now_ns < next_question_ns:
+        if now_ns < next_request_ns:
             return ""
-        next_question_ns = now_ns + POLL_EVERY_NS
+        next_request_ns = now_ns + POLL_EVERY_NS
         return call.poll() or ""
 
     try:

@@ -1,4 +1,4 @@
-"""Watches for the events and the file calls that faults wait for."""
+"""Watches for the events and the file system calls that faults wait for."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from splitbrain.history.op import Op
 
 
 class TriggerMonitor(Monitor):
-    """Fires the plan's triggers and crash points, and counts file calls if the plan traces files."""
+    """Fires the plan's triggers and crash points, and counts file system calls if the plan traces files."""
 
     @asynccontextmanager
     async def during_main(self) -> AsyncIterator[None]:
@@ -48,7 +48,7 @@ class TriggerMonitor(Monitor):
         if plan.traces_files:
             with suppress(StoreError):  # a full disk must not prevent the final reads
                 run.directory.write_json("files.json", run.file_operations)
-        if overdue := run.nemesis.overdue_ops(triggers.struck):
+        if overdue := run.nemesis.overdue_ops(triggers.injected):
             await run.interpreter.run(phases(*overdue))
 
     async def _poll_leader(self, triggers: TriggerWatch) -> None:

@@ -57,7 +57,7 @@ class _Upgraded(Probe):
         super().__init__(run)
         self._upgrade = upgrade
 
-    async def ask(self, node: str) -> str:
+    async def check(self, node: str) -> str:
         return "" if await self._upgrade.confirm_last() else "the new version does not respond"
 
     def has_time(self, *, is_within_limit: bool) -> bool:

@@ -1,4 +1,4 @@
-// Shows where operations took effect: the linearizations that `reports/html/orders.py` packed.
+// Shows where operations took effect: the linearizations that `reports/html/linearizations.py` packed.
 //
 // The columns "order.…" hold the order of each object, one object after another. A "place" is a position in them.
 // An answer that no order allows has a place too, and "order.possible" then names the states that were possible.

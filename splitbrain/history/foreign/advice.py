@@ -1,6 +1,6 @@
 """Suggests a value of `--names` for a file that is rejected for its fields.
 
-People paste what a rejection suggests, so a wrong guess becomes a wrong verdict. A role is suggested only if one field
+Users paste the suggestion, so a wrong guess becomes a wrong verdict. A role is suggested only if one field
 alone fits it, and a name counts for more than the pattern of the values. Anything unresolved becomes a question, with
 the unmapped fields. Ignoring a field is never suggested.
 """
@@ -37,7 +37,7 @@ class Advice(NamedTuple):
     Attributes:
         doubts: The fields for which it is rejected.
         meanings: The role of each field whose name or values support one.
-        questions: What the user must settle besides, as phrases.
+        questions: The questions that remain for the user, as phrases.
         free: The fields that still have no role.
     """
 
@@ -75,7 +75,7 @@ def advise(records: Sequence[Record], given: Names) -> Advice:
     draft.suggest_output()
     draft.suggest_key()
 
-    doubts = fields.find_doubts(records, fields.choose_roles(records, given))
+    doubts = fields.find_ambiguous_fields(records, fields.choose_roles(records, given))
     return Advice(
         doubts=[name for names in doubts for name in names],
         meanings=draft.meanings,
@@ -85,7 +85,7 @@ def advise(records: Sequence[Record], given: Names) -> Advice:
 
 
 class _Draft:
-    """The roles of a file's fields, with the suggestions so far. Each suggestion may settle doubts, or raise others."""
+    """The roles of a file's fields, with the suggestions so far. Each may resolve or create ambiguities."""
 
     def __init__(self, records: Sequence[Record], given: Names) -> None:
         self._all_records = records
@@ -150,18 +150,22 @@ class _Draft:
 
     def suggest_times(self) -> None:
         """Suggest the time of events, or the two times of operations."""
-        times = fields.find_doubts(self._records, self._roles).times
-        moments = _prefer([name for name in times if not fields.is_named_like_a_duration(name)], self._is_plain_time)
+        times = fields.find_ambiguous_fields(self._records, self._roles).times
+        time_fields = _prefer(
+            [name for name in times if not fields.is_named_like_a_duration(name)], self._is_plain_time
+        )
         if self._has_invocations():
-            names = set(moments)
+            names = set(time_fields)
             are_alternatives = all(len(names.intersection(record)) <= 1 for record in self._records)
             if are_alternatives:
-                self._add(dict.fromkeys(moments, "time"))
+                self._add(dict.fromkeys(time_fields, "time"))
             return
-        moments += [name for name, role in self._roles.items() if role == "time"]
+        time_fields += [name for name, role in self._roles.items() if role == "time"]
         # That a number grows does not make it the start or the end of anything.
-        if len(moments) == 2 and all(map(self._is_plain_time, moments)):
-            orders = [(start, end) for start, end in (moments, moments[::-1]) if self._never_follows(start, end)]
+        if len(time_fields) == 2 and all(map(self._is_plain_time, time_fields)):
+            orders = [
+                (start, end) for start, end in (time_fields, time_fields[::-1]) if self._never_follows(start, end)
+            ]
             if orders:
                 self._add(dict(zip(orders[0], ("start", "end"), strict=True)))
 
@@ -201,7 +205,7 @@ class _Draft:
         if any(event.get("value") is not None for event in events):
             return
         others = [record for record in self._records if not self._is_read(record)]
-        answers = fields.find_doubts(self._records, self._roles).answers
+        answers = fields.find_ambiguous_fields(self._records, self._roles).answers
         results = [name for name in answers if join_words(name) in ("result", "output", "response", "res", "reply")]
         if fields.has_two_times(self._roles):  # there, the result of a write may say that it failed
             results = [name for name in results if all(record.get(name) is None for record in others)]
@@ -209,7 +213,7 @@ class _Draft:
 
     def suggest_key(self) -> None:
         """Suggest the key. Values that recur may be anything, so they count only if no other role is missing."""
-        keys = _prefer(fields.find_doubts(self._records, self._roles).keys, fields.is_named_like_a_key)
+        keys = _prefer(fields.find_ambiguous_fields(self._records, self._roles).keys, fields.is_named_like_a_key)
         if all(map(fields.is_named_like_a_key, keys)) or not self._list_missing():
             self._suggest("key", keys)
 
@@ -225,7 +229,7 @@ class _Draft:
 
     def list_questions(self) -> list[str]:
         """List what the suggestions leave open."""
-        doubts = fields.find_doubts(self._records, self._roles)
+        doubts = fields.find_ambiguous_fields(self._records, self._roles)
         questions = []
         if not self._has_invocations() and not fields.has_two_times(self._roles):
             questions.append(self._ask_for_order())
@@ -240,7 +244,7 @@ class _Draft:
                 f"whether {_list_words(doubts.keys)} is the key (key=FIELD, or ignore=FIELD if not;"
                 " a key of several fields must be joined in the file)"
             )
-        questions += map(self._ask_for_answer, doubts.answers[:_ASKED_MAX])
+        questions += map(self._ask_for_outcome, doubts.answers[:_ASKED_MAX])
         if questions or not self.has("f"):
             return self._list_missing() + questions
         return []
@@ -253,7 +257,7 @@ class _Draft:
             " type=FIELD,invoke=VALUE,ok=VALUE if it is a request or a response)"
         )
 
-    def _ask_for_answer(self, name: str) -> str:
+    def _ask_for_outcome(self, name: str) -> str:
         quoted = quote_name(name)
         values = _list_words(self._collect_words(name))
         if fields.is_named_like_an_outcome(name) and self.has("type"):

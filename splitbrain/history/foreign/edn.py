@@ -6,7 +6,7 @@ to DEPTH_MAX, because code that uses the values does recurse.
 
 Keywords, symbols and characters become strings, sets become sorted lists, and tags are dropped. Decimals (`1.5M`) and
 ratios become floats if that loses nothing. Otherwise they stay strings, so that different values never become equal.
-`##Inf`, `##-Inf` and `##NaN`, which JSON lacks, stay strings too.
+`##Inf`, `##-Inf` and `##NaN`, which JSON does not have, stay strings too.
 
     >>> read_edn('{:type :ok, :value [1 nil]}').values
     [{'type': 'ok', 'value': [1, None]}]
@@ -29,7 +29,7 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.base.deadline import with_checkpoints
+from splitbrain.base.deadline import with_deadline_checks
 from splitbrain.history.op import encode_canonical
 
 # The most frequent tokens come first. For speed, `numbers` and `open` each take what would be several tokens.
@@ -67,7 +67,7 @@ _NUMBER: Final = re.compile(
 )
 
 DEPTH_MAX: Final = 400
-"""Brackets that may be open at once."""
+"""Brackets that may be nested."""
 
 
 class EdnError(Exception):
@@ -88,12 +88,12 @@ class Edn:
     """The top-level values of a text.
 
     Attributes:
-        cut_at: The length of the text if it ends inside a value; otherwise None.
+        truncated_at: The length of the text if it ends inside a value; otherwise None.
         starts: The offset of each map in the two outermost levels, by its `id()`, for error messages.
     """
 
     values: list[Any]
-    cut_at: int | None
+    truncated_at: int | None
     starts: dict[int, int]
 
     def operations(self) -> list[Any]:
@@ -135,7 +135,7 @@ def read_edn(text: str) -> Edn:
     root = _OpenForm("", 0, [])
     stack = [root]
     starts: dict[int, int] = {}
-    for match in with_checkpoints(_TOKEN.finditer(text)):
+    for match in with_deadline_checks(_TOKEN.finditer(text)):
         kind = match.lastgroup
         if kind is None:  # a comment, or the end of the text
             continue
@@ -169,7 +169,7 @@ def read_edn(text: str) -> Edn:
             raise EdnError(offset, f"found {token!r}")
     if len(stack) > 1:
         return _keep_complete(stack, text, starts)
-    return Edn(values=root.items, cut_at=None, starts=starts)
+    return Edn(values=root.items, truncated_at=None, starts=starts)
 
 
 def _open(token: str, offset: int) -> _OpenForm:
@@ -198,7 +198,7 @@ def _keep_complete(stack: list[_OpenForm], text: str, starts: dict[int, int]) ->
         indentation = " " * (form.offset - line_start)
         if "\n" + indentation + "{" in text[form.offset :]:
             raise EdnError(form.offset, f"found {form.kind!r} that is not closed before the next operation begins")
-    return Edn(values=values, cut_at=len(text), starts=starts)
+    return Edn(values=values, truncated_at=len(text), starts=starts)
 
 
 def _close(stack: list[_OpenForm], token: str, offset: int, starts: dict[int, int]) -> None:

@@ -26,7 +26,7 @@ _INJECTING: Final = ("kill", "partition", "pause", "start-")
 
 
 def mark_after_silence(events: list[WrittenEvent]) -> list[WrittenEvent]:
-    """Mark the reads after the last long time without a running operation, unless another operation follows it."""
+    """Mark the reads after the last long time without a pending operation, unless another operation follows it."""
     if _has_marks(events):
         return events
     running: set[int | str] = set()
@@ -107,8 +107,8 @@ def mark_without_times(events: list[WrittenEvent]) -> list[WrittenEvent]:
 
 def _is_injection(event: WrittenEvent) -> bool:
     """Whether an event of the nemesis leaves a fault in force. Jepsen's oldest partitioner calls that `start`."""
-    is_cut = event.f == "start" and any(word in str(event.value) for word in ("isolated", "Cut off"))
-    return is_cut or event.f.startswith(_INJECTING)
+    is_partition = event.f == "start" and any(word in str(event.value) for word in ("isolated", "Cut off"))
+    return is_partition or event.f.startswith(_INJECTING)
 
 
 def _has_marks(events: Sequence[WrittenEvent]) -> bool:

@@ -20,15 +20,15 @@ EVENTS_MAX: Final = 100_000
 
 
 def list_first_values(events: Iterable[Op]) -> list[Any]:
-    """List the values that were seen before anybody wrote them, null included.
+    """List the values that were seen before any process wrote them, null included.
 
     Only operations that began before the first acknowledged change of their key count. If all that they saw may have
     been written, and one saw 0, that is listed: the write of 0 may have failed.
     """
     # All bytes here are canonical JSON.
-    written: defaultdict[bytes, set[bytes]] = defaultdict(set)  # by key, the values that anybody tried to write
+    written: defaultdict[bytes, set[bytes]] = defaultdict(set)  # by key, the values that any process tried to write
     changed_keys: set[bytes] = set()
-    early: dict[int | str, Op] = {}  # by process, a running operation that began before its key changed
+    early: dict[int | str, Op] = {}  # by process, a pending operation that began before its key changed
     unwritten: dict[bytes, Any] = {}
     has_seen_zero = False
     for event in islice(events, EVENTS_MAX):

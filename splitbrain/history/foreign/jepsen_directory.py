@@ -1,9 +1,9 @@
-"""What a run directory of Jepsen or Maelstrom says besides its history.
+"""Reads the metadata of a Jepsen or Maelstrom run directory.
 
     jepsen.log      begins with the command line and the options of the test: the workload, and the isolation level
     results.edn     the verdict, and figures whose names show which checker gave it
 
-Either may be missing, truncated or full of printed objects. Then it says less, but that is never an error.
+Either may be missing, truncated or full of printed objects. That yields less metadata, but is never an error.
 """
 
 from __future__ import annotations

@@ -21,7 +21,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from splitbrain.history.functions import find_first_steps
+from splitbrain.history.functions import find_first_micro_ops
 from splitbrain.history.op import encode_canonical
 from splitbrain.history.validate import MODELS, WrittenEvent
 
@@ -29,15 +29,15 @@ NOT_RECORDED: Final = "not recorded"
 """The `seeks_to_beginning` of events from the text files, which leave that field out."""
 _CRASH: Final = "crash"
 _LEFT_OUT: Final = frozenset({_CRASH, "debug-topic-partitions"})
-_WITH_STEPS: Final = ("send", "poll", "txn")
+_WITH_MICRO_OPS: Final = ("send", "poll", "txn")
 
 
 def is_kafka(events: Sequence[WrittenEvent], functions: Set[str], model: str) -> bool:
     """Whether this is a history of logs, and in Jepsen's form rather than ours."""
     if model not in ("", "kafka") or not functions <= {*MODELS["kafka"], *_LEFT_OUT}:
         return False
-    first_steps = find_first_steps(events, _WITH_STEPS)
-    if not model and not any(step[0] in ("send", "poll") for step in first_steps):
+    first_micro_ops = find_first_micro_ops(events, _WITH_MICRO_OPS)
+    if not model and not any(micro_op[0] in ("send", "poll") for micro_op in first_micro_ops):
         return False
     return any(_is_in_jepsens_form(event) for event in events if event.is_client())
 
@@ -49,11 +49,11 @@ def _is_in_jepsens_form(event: WrittenEvent) -> bool:
         return isinstance(event.value, list)
     if event.f == "subscribe":
         return isinstance(event.value, list) and any(isinstance(key, int) for key in event.value)
-    return event.f in _WITH_STEPS and _translate_steps(event) != event.value
+    return event.f in _WITH_MICRO_OPS and _translate_micro_ops(event) != event.value
 
 
 def translate(events: Sequence[WrittenEvent]) -> list[WrittenEvent]:
-    """Return the events in our form. What is malformed stays as it is, for the validation to name."""
+    """Return the events in our form. Malformed events are left for validation to report."""
     translated = []
     for event in events:
         if not event.is_client():
@@ -75,36 +75,36 @@ def _translate_value(event: WrittenEvent) -> Any:
     if event.f in ("assign", "subscribe"):
         offset = 0 if event.f == "assign" and event.seeks_to_beginning is True else None
         return dict.fromkeys(map(_name_key, event.value), offset)
-    if event.f not in _WITH_STEPS:
+    if event.f not in _WITH_MICRO_OPS:
         return event.value
-    steps = _translate_steps(event)
+    micro_ops = _translate_micro_ops(event)
     if event.type == "invoke":
-        return steps
+        return micro_ops
     rebalanced_keys = _list_rebalanced(event.rebalance_log)
     if rebalanced_keys:
-        steps = _surround_polls(steps, ["rebalance", rebalanced_keys])
+        micro_ops = _surround_polls(micro_ops, ["rebalance", rebalanced_keys])
     if event.type == "fail":
-        polled_keys = _list_polled(steps)
+        polled_keys = _list_polled(micro_ops)
         if polled_keys:
-            steps.append(["rebalance", polled_keys])
-    return steps
+            micro_ops.append(["rebalance", polled_keys])
+    return micro_ops
 
 
-def _translate_steps(event: WrittenEvent) -> Any:
+def _translate_micro_ops(event: WrittenEvent) -> Any:
     if not isinstance(event.value, list):
         return event.value
-    steps = []
-    for step in event.value:
-        match step:
+    micro_ops = []
+    for micro_op in event.value:
+        match micro_op:
             case ["send", key, message]:
-                steps.append(["send", _name_key(key), message])
+                micro_ops.append(["send", _name_key(key), message])
             case ["poll"] | ["poll", None] if event.type == "ok":
-                steps.append(["poll", {}])
+                micro_ops.append(["poll", {}])
             case ["poll", dict(messages)]:
-                steps.append(["poll", {key: pairs or [] for key, pairs in messages.items()}])
+                micro_ops.append(["poll", {key: pairs or [] for key, pairs in messages.items()}])
             case _:
-                steps.append(step)
-    return steps
+                micro_ops.append(micro_op)
+    return micro_ops
 
 
 def _name_key(key: Any) -> str:
@@ -123,21 +123,21 @@ def _list_rebalanced(log: Any) -> list[str]:
     return sorted(keys)
 
 
-def _list_polled(steps: list[Any]) -> list[str]:
+def _list_polled(micro_ops: list[Any]) -> list[str]:
     keys: set[str] = set()
-    for step in steps:
-        match step:
+    for micro_op in micro_ops:
+        match micro_op:
             case ["poll", dict(messages)]:
                 keys.update(messages)
     return sorted(keys)
 
 
-def _surround_polls(steps: list[Any], rebalance: list[Any]) -> list[Any]:
-    """Put the step `rebalance` before every poll, and at the end."""
+def _surround_polls(micro_ops: list[Any], rebalance: list[Any]) -> list[Any]:
+    """Put the micro-operation `rebalance` before every poll, and at the end."""
     surrounded = []
-    for step in steps:
-        match step:
+    for micro_op in micro_ops:
+        match micro_op:
             case ["poll", *_]:
                 surrounded.append(rebalance)
-        surrounded.append(step)
+        surrounded.append(micro_op)
     return [*surrounded, rebalance]

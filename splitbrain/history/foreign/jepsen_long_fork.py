@@ -13,30 +13,30 @@ from typing import Final
 from msgspec.structs import replace
 
 from splitbrain.history.op import encode_canonical
-from splitbrain.history.validate import MODELS, WrittenEvent, has_steps
+from splitbrain.history.validate import MODELS, WrittenEvent, has_micro_ops
 
 _NAMES: Final = frozenset({"read", "write", "txn"})
 
 
 def has_misnamed_transactions(events: Sequence[WrittenEvent], functions: Set[str], model: str) -> bool:
-    """Whether the reads and writes have steps as their values, and `model`, if there is one, has transactions."""
+    """Whether the reads and writes have micro-operations as values, and `model`, if there is one, has transactions."""
     if not functions <= _NAMES or functions <= {"txn"}:
         return False
     if model and "txn" not in MODELS.get(model, ()):
         return False
     invocations = (event for event in events if event.type == "invoke" and event.is_client())
     first = next(invocations, None)
-    return first is not None and has_steps(first.value) and all(has_steps(event.value) for event in invocations)
+    return first is not None and has_micro_ops(first.value) and all(has_micro_ops(event.value) for event in invocations)
 
 
 def choose_model(events: Sequence[WrittenEvent]) -> str:
     """Return "long-fork" if each key is written at most once, as in that workload; else "transactions"."""
-    steps = []
+    micro_ops = []
     for event in events:
         if event.type == "invoke" and event.is_client():
-            steps += event.value
-    written = [encode_canonical(step[1]) for step in steps if step[0] == "w"]
-    is_long_fork = all(step[0] in ("r", "w") for step in steps) and len(set(written)) == len(written)
+            micro_ops += event.value
+    written = [encode_canonical(micro_op[1]) for micro_op in micro_ops if micro_op[0] == "w"]
+    is_long_fork = all(micro_op[0] in ("r", "w") for micro_op in micro_ops) and len(set(written)) == len(written)
     return "long-fork" if is_long_fork else "transactions"
 
 

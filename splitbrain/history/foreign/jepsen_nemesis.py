@@ -44,7 +44,7 @@ _FACTS: Final = {
     "pause": FaultFacts(effect="pauses", noun="pause"),
     "clock-skew": FaultFacts(effect="shifts clocks", noun="clock skew"),
 }
-"""What the faults of Jepsen's own nemeses do."""
+"""The properties of the faults of Jepsen's built-in nemeses."""
 _OLD_PARTITION: Final = "Cut off "
 """The prefix of the result in older versions, which is a string."""
 

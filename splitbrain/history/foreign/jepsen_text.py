@@ -26,7 +26,7 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.base.deadline import with_checkpoints
+from splitbrain.base.deadline import with_deadline_checks
 from splitbrain.history.foreign.edn import EdnError, read_edn
 from splitbrain.history.foreign.jepsen_kafka import NOT_RECORDED
 from splitbrain.history.op import NEMESIS
@@ -57,13 +57,13 @@ class ParsedText:
     Attributes:
         lines: The line number of each event.
         is_porcupines: Whether the lines have the form of Porcupine's files.
-        cut_line: The number of the last line, if the text ends inside its event.
+        truncated_line: The number of the last line, if the text ends inside its event.
     """
 
     events: list[WrittenEvent] = field(default_factory=list)
     lines: list[int] = field(default_factory=list)
     is_porcupines: bool = False
-    cut_line: int | None = None
+    truncated_line: int | None = None
 
 
 def is_table(text: str) -> bool:
@@ -80,16 +80,16 @@ def read_text(text: str) -> ParsedText:
     """Parse a table or a log. The events of a log get the times of their lines, counted from the first event.
 
     Raises:
-        TextError: A value is not EDN, a process or a type is invalid, a table has a line that is no event, or a
+        TextError: A value is not EDN, a process or a type is invalid, a table has a line that is not an event, or a
             log has the events of two runs.
     """
     in_log = not is_table(text)
     lines = text.split("\n")
     parsed = ParsedText()
-    first_moment = None
+    first_timestamp = None
     second_run_line = 0  # where another run begins, if one does
     consumed_until = 0  # the last line of the latest value that spans several lines
-    for number, line in enumerate(with_checkpoints(lines), 1):
+    for number, line in enumerate(with_deadline_checks(lines), 1):
         if number <= consumed_until or not line.strip():
             continue
 
@@ -103,12 +103,12 @@ def read_text(text: str) -> ParsedText:
             match = _EVENT.match(line.rstrip(), logger.end())
             if match is None:
                 continue  # another message
-            moment = _parse_time(line[: logger.start()])
+            timestamp = _parse_time(line[: logger.start()])
         else:
-            if parsed.events and _may_go_on(parsed.events[-1]) and not _begins_event(line):
+            if parsed.events and _may_continue(parsed.events[-1]) and not _begins_event(line):
                 continue
             match = _EVENT.match(line.rstrip())
-            moment = None
+            timestamp = None
         if second_run_line:
             raise TextError(second_run_line, "a second run starts here; split the file into one run per file")
 
@@ -125,11 +125,11 @@ def read_text(text: str) -> ParsedText:
             lacks_line_feed = number == len(lines)
             if not lacks_line_feed or not parsed.events:
                 raise
-            parsed.cut_line = number
+            parsed.truncated_line = number
             break
-        if moment is not None:
-            first_moment = first_moment or moment
-            elapsed_us = (moment - first_moment) // timedelta(microseconds=1)
+        if timestamp is not None:
+            first_timestamp = first_timestamp or timestamp
+            elapsed_us = (timestamp - first_timestamp) // timedelta(microseconds=1)
             event = msgspec.structs.replace(event, time=max(0, elapsed_us * 1000))
         parsed.is_porcupines = _PORCUPINE.match(line) is not None
         parsed.events.append(msgspec.structs.replace(event, index=len(parsed.events)))
@@ -137,7 +137,7 @@ def read_text(text: str) -> ParsedText:
     return parsed
 
 
-def _may_go_on(event: WrittenEvent) -> bool:
+def _may_continue(event: WrittenEvent) -> bool:
     """Whether an event ends in free text, which the next line may continue."""
     return bool(event.error) or event.process == NEMESIS
 
@@ -155,10 +155,10 @@ def _list_rest_of_value(beginning: str, lines: list[str], number: int) -> list[s
     if end == number or "\t" in beginning:
         return []
     try:
-        is_cut = read_edn(beginning).cut_at is not None
+        is_truncated = read_edn(beginning).truncated_at is not None
     except EdnError:
         return []
-    return lines[number:end] if is_cut else []
+    return lines[number:end] if is_truncated else []
 
 
 def _parse_time(prefix: str) -> datetime | None:
@@ -201,7 +201,7 @@ def _parse_value(number: int, kind: str, rest: str) -> tuple[Any, str]:
         edn = read_edn(text)
     except EdnError as problem:
         raise TextError(number, f"its value is not EDN: {problem.problem}") from problem
-    if edn.cut_at is not None:
+    if edn.truncated_at is not None:
         raise TextError(number, f"its value is not EDN: {text[:40]!r} ends too early")
     values = edn.values
     if kind in ("invoke", "ok"):  # anything after the value is a remark, such as one of Porcupine's hints

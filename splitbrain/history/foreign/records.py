@@ -1,4 +1,4 @@
-"""Turns records with other fields than ours into events. `splitbrain.history.fields` says what each field means.
+"""Turns records with other fields than ours into events. `splitbrain.history.fields` determines what each field means.
 
 A record is one event, or a whole operation with its two times, as recorders in Go and Porcupine have it:
 
@@ -20,7 +20,7 @@ from fractions import Fraction
 from itertools import count, pairwise
 from typing import Any, Final, NamedTuple
 
-from splitbrain.base.deadline import with_checkpoints
+from splitbrain.base.deadline import with_deadline_checks
 from splitbrain.history import fields
 from splitbrain.history.fields import NOT_FOUND, OUTCOMES, Names, Record, join_words
 from splitbrain.history.foreign.advice import NAME_OUTCOMES, Advice, advise
@@ -75,17 +75,17 @@ def translate(objects: Sequence[Record], given: Names) -> Translation:
         MalformedError: A field may decide the verdict, and is not understood.
         RecordError: A record is malformed.
     """
-    records = [fields.flatten(record, given) for record in with_checkpoints(objects)]
+    records = [fields.flatten(record, given) for record in with_deadline_checks(objects)]
     separate_fields(records, given)
     given = fields.separate_types(records, given)
     roles = fields.choose_roles(records, given)
     fields.rename_types(records, roles, given.types)
-    if any(fields.find_doubts(records, roles)):
-        raise MalformedError(_try_out(advise(records, given), records, given).describe())
+    if any(fields.find_ambiguous_fields(records, roles)):
+        raise MalformedError(_validate_advice(advise(records, given), records, given).describe())
     return _translate_records(records, roles, given)
 
 
-def _try_out(advice: Advice, records: Sequence[Record], given: Names) -> Advice:
+def _validate_advice(advice: Advice, records: Sequence[Record], given: Names) -> Advice:
     """Return the advice. If the file cannot be read by it, the reason becomes an open question."""
     if advice.questions:
         return advice
@@ -101,7 +101,7 @@ def _try_out(advice: Advice, records: Sequence[Record], given: Names) -> Advice:
 def _translate_records(records: Sequence[Record], roles: Mapping[str, str], given: Names) -> Translation:
     notes = fields.describe_reading(fields.list_ignored(records, roles), roles)
     _convert_times(records, [name for name, role in roles.items() if role in _TIME_ROLES])
-    records = [fields.apply_roles(record, roles) for record in with_checkpoints(records)]
+    records = [fields.apply_roles(record, roles) for record in with_deadline_checks(records)]
     for row, record in enumerate(records):
         _name_function(row, record, given.functions)
     if not fields.has_two_times(roles):
@@ -111,7 +111,7 @@ def _translate_records(records: Sequence[Record], roles: Mapping[str, str], give
         _convert_flags(row, record)
     answers = ResultReader(records, roles)
     operations = []
-    for row, record in enumerate(with_checkpoints(records)):
+    for row, record in enumerate(with_deadline_checks(records)):
         try:
             operations.append(_split_operation(record, answers))
         except MalformedError as error:
@@ -149,9 +149,9 @@ def _complete_event(event: Record) -> Record:
 
 
 def _convert_times(records: Sequence[Record], names: Sequence[str]) -> None:
-    """Turn the fields `names` into whole nanoseconds, in place. What is no time is left for the validation."""
+    """Turn the fields `names` into integer nanoseconds, in place. Invalid times are left to validation."""
     numbers = [record[name] for record in records for name in names if _is_number(record.get(name))]
-    # If the name has no unit, whole numbers are nanoseconds. Fractions have the largest unit at which all fit.
+    # If the name has no unit, integers are nanoseconds. Fractions have the largest unit at which all fit.
     usual_scale = 1
     if any(number % 1 for number in numbers):
         largest = max(abs(number) for number in numbers if number < _NEVER_NS)
@@ -185,10 +185,10 @@ def _parse_date(text: str) -> int | str:
     """Parse a time of RFC 3339, with all its nanoseconds. Any other text is returned unchanged."""
     fraction = _FRACTION_OF_SECOND.search(text)
     try:
-        moment = datetime.fromisoformat(_FRACTION_OF_SECOND.sub("", text))
+        timestamp = datetime.fromisoformat(_FRACTION_OF_SECOND.sub("", text))
     except ValueError:
         return text
-    seconds = int(moment.replace(tzinfo=moment.tzinfo or UTC).timestamp())
+    seconds = int(timestamp.replace(tzinfo=timestamp.tzinfo or UTC).timestamp())
     nanoseconds = int(fraction[1][:9].ljust(9, "0")) if fraction else 0
     return seconds * 10**9 + nanoseconds
 

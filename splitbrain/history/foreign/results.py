@@ -2,7 +2,7 @@
 
 Our models take no result from a put, an append or a delete, and only yes or no from a cas. A recorder may still write
 one. It may say that the operation failed, or show the state. So each such result is read as the outcome, mentioned in a
-note, or rejected. The user settles a rejection with a name such as `append:result`: the field `result` of appends
+note, or rejected. The user resolves a rejection with a name such as `append:result`: the field `result` of appends
 alone.
 """
 
@@ -18,9 +18,9 @@ from splitbrain.history.key_value import USUAL_FUNCTIONS
 from splitbrain.history.validate import MalformedError, quote_value
 
 _CHANGES: Final = ("put", "append", "delete", "cas", "enqueue", "push")
-"""The functions whose result is no value."""
+"""The functions that return no value."""
 _BLANKS: Final = (None, "", 0)
-"""What Go writes for a part of a result that was not set."""
+"""Go's zero values, which stand for an unset part of a result."""
 _REGISTER_FUNCTIONS: Final = ("read", "write", "cas")
 _MISMATCHES: Final = "Unless --fail-cas says otherwise, a cas that returned false saw another value."
 _DROPPED: Final = "A failed cas shows nothing, unless --fail-cas mismatch says that it saw another value."
@@ -69,7 +69,7 @@ class ResultReader:
             if f in ("put", "append", "cas"):
                 self._has_empty_value |= record.get("new", record.get("input", record.get("value"))) == ""
             if f in ("put", "append") and not record.get("error"):
-                self._is_false_a_failure |= _says_no(record)
+                self._is_false_a_failure |= _indicates_failure(record)
 
     @property
     def has_mismatches(self) -> bool:
@@ -178,10 +178,12 @@ class ResultReader:
         if "mismatch" in (status, join_words(record.get("output"))):
             return True
         if record.get("type") is not None:
-            return OUTCOMES.get(status) == "ok" and _says_no(record)
+            return OUTCOMES.get(status) == "ok" and _indicates_failure(record)
         # Porcupine gives the whole Output to the model.
         is_response = fields.split_words(fields.find_field(self._roles, "ok") or "")[:1] == ["output"]
-        return not self._is_false_a_failure and (record.get("output") is False or (is_response and _says_no(record)))
+        return not self._is_false_a_failure and (
+            record.get("output") is False or (is_response and _indicates_failure(record))
+        )
 
 
 def _may_be_mismatch(error: Any) -> bool:
@@ -189,7 +191,7 @@ def _may_be_mismatch(error: Any) -> bool:
     return str(error).startswith("mismatch") or (not error and error != {})
 
 
-def _says_no(record: Record) -> bool:
+def _indicates_failure(record: Record) -> bool:
     return record.get("ok") is False or record.get("output") is False
 
 

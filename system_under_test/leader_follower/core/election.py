@@ -23,7 +23,7 @@ from __future__ import annotations
 
 from . import autopilot, changes, lease, paxos, transfer
 from .leading import become_leader, check_quorum
-from .messages import StandNow, VoteRequest, VoteResponse
+from .messages import TimeoutNow, VoteRequest, VoteResponse
 from .replication import broadcast
 from .roles import become_follower, restart_election_timer, save_hard_state
 from .state import State
@@ -89,7 +89,7 @@ def on_vote_response(state: State, source: str, message: VoteResponse) -> None:
         _count_votes(state)
 
 
-def on_stand_now(state: State, source: str, message: StandNow) -> None:
+def on_timeout_now(state: State, source: str, message: TimeoutNow) -> None:
     """Campaign without a pre-vote, because the leader is transferring its leadership to this node."""
     from_current_leader = message.generation == state.generation and source == state.leader
     if from_current_leader and state.role == "follower" and state.is_member():
@@ -108,7 +108,7 @@ def _on_election_timeout(state: State) -> None:
 
 
 def _start_pre_vote(state: State) -> None:
-    """Ask whether a majority would vote for this node in the next generation."""
+    """Check whether a majority would vote for this node in the next generation."""
     state.role = "pre-candidate"
     _request_votes(state, _next_generation(state), pre_vote=True)
 

@@ -142,8 +142,8 @@ class Decided(NamedTuple):
     leader: str
 
 
-class StandNow(NamedTuple):
-    """Tells the target of a leadership transfer to campaign immediately (Raft's TimeoutNow)."""
+class TimeoutNow(NamedTuple):
+    """Tells the target of a leadership transfer to campaign immediately, as in Raft."""
 
     generation: int
 
@@ -231,7 +231,7 @@ Message = (
     | AcceptRequest
     | AcceptResponse
     | Decided
-    | StandNow
+    | TimeoutNow
     | AppendRequest
     | AppendResponse
     | SnapshotRequest

@@ -60,9 +60,9 @@ from .messages import (
     Snapshot,
     SnapshotRequest,
     SnapshotResponse,
-    StandNow,
     Started,
     Tick,
+    TimeoutNow,
     Vote,
     VoteRequest,
     VoteResponse,
@@ -201,8 +201,8 @@ class StoreNode:
                 election.on_vote_request(self.state, source, message)
             case VoteResponse() if message.pre_vote or not by_paxos:
                 election.on_vote_response(self.state, source, message)
-            case StandNow():
-                election.on_stand_now(self.state, source, message)
+            case TimeoutNow():
+                election.on_timeout_now(self.state, source, message)
             case PrepareRequest() if by_paxos:
                 paxos.on_prepare(self.state, source, message)
             case PrepareResponse() if by_paxos:

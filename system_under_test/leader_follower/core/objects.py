@@ -1,6 +1,6 @@
 """The types of object that a key can hold, and their operations.
 
-    register   one JSON scalar       write, cas, increment (a whole number; null counts as 0)
+    register   one JSON scalar       write, cas, increment (an integer; null counts as 0)
     list       in order of arrival   append
     set        each element once     add, remove; read sorted
     queue      first in, first out   enqueue, dequeue
@@ -58,7 +58,7 @@ class OperationRejected(Exception):  # noqa: N818 - a rejection is a response, n
 
 @dataclass(slots=True)
 class StoredObject:
-    """What a key holds. `version` is the entry that changed it last; `size` is a collection's bytes as JSON."""
+    """A key's object. `version` is the entry that changed it last; `size` is a collection's bytes as JSON."""
 
     kind: str = "register"
     content: Any = None

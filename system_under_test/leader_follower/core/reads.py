@@ -50,7 +50,7 @@ def on_read(state: State, request: Request) -> None:
         responses.reject(state, request.reference, "no-lease")
     elif request.mode == "bounded" and not rounds.is_fresh(state):
         responses.reject(state, request.reference, "too-stale")
-    elif _is_served_at_once(state, request):
+    elif _is_served_immediately(state, request):
         _serve(state, request)
     elif len(state.reads_next) + len(state.reads_by_token) >= WAITING_READS_MAX:
         responses.reject(state, request.reference, "busy")
@@ -148,7 +148,7 @@ def _has_lease_or_can_confirm(state: State) -> bool:
     return state.configuration.lease != "off"
 
 
-def _is_served_at_once(state: State, request: Request) -> bool:
+def _is_served_immediately(state: State, request: Request) -> bool:
     """Whether the read needs to wait neither for a round nor for its token."""
     if request.mode in ("follower", "leader-local", "bounded"):
         return True

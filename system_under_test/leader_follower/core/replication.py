@@ -65,7 +65,7 @@ def flush(state: State) -> None:
     """Send new entries to the followers that are keeping up."""
     state.replication_due = False
     for name, progress in state.followers.items():
-        if not progress.probing and progress.next_index <= state.log.last_index and _has_room(progress):
+        if not progress.probing and progress.next_index <= state.log.last_index and _has_window_capacity(progress):
             _send_append(state, name, progress)
 
 
@@ -136,7 +136,7 @@ def _on_matched(state: State, source: str, progress: Progress, index: int) -> No
     progress.match_index = max(progress.match_index, index)
     progress.next_index = max(progress.next_index, progress.match_index + 1)
     advance_commit(state)
-    if progress.next_index <= state.log.last_index and _has_room(progress):
+    if progress.next_index <= state.log.last_index and _has_window_capacity(progress):
         _send_append(state, source, progress)
 
 
@@ -151,7 +151,7 @@ def _on_mismatched(state: State, source: str, progress: Progress, index: int) ->
     _send_append(state, source, progress)
 
 
-def _has_room(progress: Progress) -> bool:
+def _has_window_capacity(progress: Progress) -> bool:
     return progress.next_index - progress.match_index <= WINDOW_ENTRIES
 
 
@@ -163,7 +163,7 @@ def _send_append(state: State, to: str, progress: Progress) -> None:
         state.send(to, snapshots.build_chunk(state, progress))
         return
     entries = []
-    if _has_room(progress):
+    if _has_window_capacity(progress):
         entries = state.log.batch(progress.next_index, BATCH_ENTRIES, BATCH_BYTES)
     fields = (
         state.generation,
@@ -308,7 +308,7 @@ def _append_new_entries(state: State, message: AppendRequest) -> bool:
     # entries after it may have been acknowledged.
     common_index = message.previous_index
     for entry in message.entries:
-        if state.log.generation_at(entry.index) != entry.generation and not _keeps_divergent_entry(state, entry):
+        if state.log.generation_at(entry.index) != entry.generation and not _retains_divergent_entry(state, entry):
             break
         common_index = entry.index
     new_entries = message.entries[common_index - message.previous_index :]
@@ -328,7 +328,7 @@ def _append_new_entries(state: State, message: AppendRequest) -> bool:
     return True
 
 
-def _keeps_divergent_entry(state: State, entry: Entry) -> bool:
+def _retains_divergent_entry(state: State, entry: Entry) -> bool:
     """Whether a seeded bug keeps this node's own entry, although the leader's entry at that index differs."""
     return state.has_bug("divergent-tail-kept") and entry.index <= state.log.last_index
 

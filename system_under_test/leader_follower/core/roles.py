@@ -1,4 +1,4 @@
-"""How a node becomes a follower, and what a leader that steps down tells its waiting clients.
+"""How a node becomes a follower, and how a leader that steps down responds to its waiting clients.
 
 A node that learns of a newer generation adopts it and becomes a follower, whatever its role was (Raft paper, 5.1).
 This is how a deposed leader finds out.

@@ -124,7 +124,7 @@ class FreshnessTarget(NamedTuple):
 
 @dataclass(slots=True)
 class Progress:
-    """What the leader knows of one follower."""
+    """The leader's replication state for one follower."""
 
     next_index: int
     """The next entry to send."""

@@ -12,7 +12,7 @@ timeout.
 from __future__ import annotations
 
 from . import lease, responses
-from .messages import Request, StandNow
+from .messages import Request, TimeoutNow
 from .state import State, Transfer
 
 
@@ -45,7 +45,7 @@ def on_progress(state: State) -> None:
     if target not in state.followers or state.followers[target].match_index < state.log.last_index:
         return
     lease.release(state)
-    state.send(target, StandNow(state.generation))
+    state.send(target, TimeoutNow(state.generation))
 
 
 def on_leader(state: State) -> None:

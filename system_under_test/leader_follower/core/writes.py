@@ -20,7 +20,7 @@ def build_request_command(request: Request) -> list[Any]:
 def submit(state: State, reference: Reference, command: list[Any]) -> None:
     """Append a command to the log, where its client waits until `replication.apply_committed` responds.
 
-    A rejection must come before the command is appended. Afterwards, nobody can promise that it has no effect.
+    A rejection must come before the command is appended. Afterwards, it may still take effect.
     """
     if state.role != "leader":
         responses.reject(state, reference, "not-leader")

@@ -168,7 +168,7 @@ class NodeServer:
             return
         try:
             for effect in self._node.handle(event, self._monotonic_ns(), self._wall_ns()):
-                self._carry_out(effect)
+                self._execute_effect(effect)
         except Exception as error:
             self._fail(error)
             return
@@ -181,7 +181,7 @@ class NodeServer:
             self._flush_due = True
             self._loop.call_soon(self._flush)
 
-    def _carry_out(self, effect: Effect) -> None:
+    def _execute_effect(self, effect: Effect) -> None:
         """Execute one effect. The cases are ordered by frequency."""
         if isinstance(effect, Send):
             # Send nothing while a vote or generation is not durable yet.

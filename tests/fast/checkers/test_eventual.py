@@ -10,7 +10,7 @@ from splitbrain.checkers.eventual.checker import Eventual
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from tests.support.comparisons.eventual import MODELS, compare_eventual
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle.verification import verify
 from tests.support.torture import sample
 
 SECOND_NS = 10**9
@@ -19,7 +19,7 @@ SECOND_NS = 10**9
 def history_of(model, *calls):
     """Build a history from (f, value) or (f, value, outcome). The f "final" stands for a final read.
 
-    Each operation has a process of its own and takes a second. The next one begins a second later.
+    Each operation has a separate process and takes a second. The next one begins a second later.
     """
     events = []
     for process, (name, value, *outcomes) in enumerate(calls):
@@ -58,7 +58,7 @@ def test_the_checker_agrees_with_the_definition_on_100_000_histories(model):
         ([("add", 1, "fail"), ("final", [1])], "invented-element"),
     ],
 )
-def test_each_way_to_break_a_set_has_its_name(calls, name):
+def test_each_set_violation_has_its_own_anomaly_type(calls, name):
     verdict = check(history_of("eventual-set", *calls))
     assert [anomaly.name for anomaly in verdict.anomalies] == [name]
 
@@ -91,7 +91,7 @@ def test_the_time_to_converge_ends_with_the_last_read_that_lags(model, calls):
         [("add", 1), ("final", [1]), ("add", 2)],
     ],
 )
-def test_without_a_final_read_on_every_node_nothing_is_shown(calls):
+def test_without_a_final_read_on_every_node_convergence_is_not_shown(calls):
     assert check(history_of("eventual-set", *calls)).answer == "unknown"
 
 

@@ -91,17 +91,17 @@ def test_a_plugin_keeps_its_wording_and_ranking_after_it_is_uninstalled(installe
         "1 read saw a 7",
         "at least 1 read shows a value that was never written",
     ]
-    assert "Sevens were read" in render_html(Content(result=result, counterexample=counterexample, trouble=""))
+    assert "Sevens were read" in render_html(Content(result=result, counterexample=counterexample, history_error=""))
 
 
 def test_a_plugin_names_what_held_and_the_models_that_it_can_check(installed, tmp_path, capsys):
-    assert check_read_of(1, tmp_path, "--check", "no-sevens") == 0
+    assert check_read_of(1, tmp_path, "--check", "no-sevens", "--format", "details") == 0
     assert "Freedom from sevens held." in capsys.readouterr().out
     assert check_read_of(1, tmp_path, "--check", "no-sevens", "--model", "cas-register") == 254
     assert "cannot check the model cas-register, only register" in capsys.readouterr().err
 
 
-def test_a_plugin_without_info_is_told_what_to_add(installed, tmp_path, capsys):
+def test_a_plugin_without_info_gets_a_hint_what_to_add(installed, tmp_path, capsys):
     installed.delattr(NoSevens, "info")
     assert check_read_of(1, tmp_path, "--check", "no-sevens") == 254
     assert "info = CheckerInfo('no-sevens')" in capsys.readouterr().err
@@ -191,7 +191,7 @@ def structure_of(history, checkers):
     checkers = [adapt_to_event_order(checker, history.header) for checker in checkers]
     result = analyze(history, checkers, Budget(), verify="all")
     counterexample = build_counterexample(result, CounterexampleSources(history))
-    page = render_html(Content(result=result, counterexample=counterexample, history=history, trouble=""))
+    page = render_html(Content(result=result, counterexample=counterexample, history=history, history_error=""))
     page_without_scripts = re.sub(r"(?s)<script.*?</script>", "", page)
     return {
         "outcome": result.outcome,
@@ -210,7 +210,7 @@ def structure_of(history, checkers):
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_other_sentences_and_names_change_no_outcome_and_no_structure(case):
+def test_other_messages_and_names_change_no_outcome_and_no_structure(case):
     history, names = CASES[case]
     checkers = suites.create_checkers(names)
     misleading = ("coverage", "transactions")

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.comparisons.invariants import compare_invariant
-from tests.support.oracle.made_invariants import KINDS
+from tests.support.oracle.random_invariants import KINDS
 from tests.support.torture import sample
 
 

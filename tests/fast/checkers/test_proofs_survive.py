@@ -50,7 +50,7 @@ def make_history(model: str, operations: Sequence[Operation]) -> History:
         (FinalSet(), "set-final", LOST, verdict_builders, "record_proven"),
     ],
 )
-def test_a_violation_stands_if_the_time_ends_right_after_it_was_found(
+def test_a_violation_stands_if_time_runs_out_right_after_it_was_found(
     monkeypatch: pytest.MonkeyPatch, checker: Any, model: str, operations: list[Operation], owner: Any, step: str
 ) -> None:
     now_ns = 0

@@ -64,7 +64,7 @@ def find_imported_modules() -> set[str]:
     return modules
 
 
-def test_every_dependency_to_run_is_used_and_everything_that_is_used_is_declared() -> None:
+def test_every_runtime_dependency_is_used_and_every_import_is_declared() -> None:
     used = find_imported_modules() - sys.stdlib_module_names - {"splitbrain"}
     used = {PACKAGE_OF.get(module, module) for module in used}
     assert used >= TO_RUN, f"declared, and imported nowhere: {sorted(TO_RUN - used)}"

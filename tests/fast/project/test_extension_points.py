@@ -33,7 +33,7 @@ class HasLeader(Probe):
 
     name = "has leader"
 
-    async def ask(self, node: str) -> str:
+    async def check(self, node: str) -> str:
         status = await self.run.servers.cluster_status()
         return "" if status.leader else "there is no leader"
 
@@ -91,7 +91,7 @@ def test_a_run_is_untested_if_the_probe_fails_or_the_sample_is_missing(monkeypat
     assert "No sample was taken." in details
 
 
-def test_this_file_has_the_samples_of_the_page():
+def test_this_file_has_the_samples_of_the_document():
     page = (Path(__file__).parents[3] / "ARCHITECTURE.md").read_text(encoding="utf-8")
     samples = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
     assert len(samples) == 3

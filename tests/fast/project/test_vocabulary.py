@@ -74,5 +74,5 @@ def test_an_old_word_is_caught(line: str) -> None:
     assert len(list(find_old_words("x.py", line))) == 1
 
 
-def test_similar_words_are_let_through() -> None:
+def test_similar_words_are_allowed() -> None:
     assert not OLD.search("a knotted, stranded doubt-told-as-rejection; in doubtful cases, a history of amended runs")

@@ -1,4 +1,4 @@
-"""Under which circumstances faults struck, and the figures of each fault, in every report."""
+"""Fault coverage by role and phase, and the figures of each fault, in every report."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from splitbrain.reports.terminal.coverage import (
 )
 from splitbrain.reports.terminal.report import print_verdict
 from splitbrain.verdicts.result import Counts, CoverageGap, FaultHits, RequirementResult, Result
-from tests.support.made_evidence import build_evidence
+from tests.support.synthetic_evidence import build_evidence
 
 HITS = {("kill", "leader", "steady"): 3, ("kill", "follower", "recovering"): 1}
 FAULT = build_evidence(
@@ -62,14 +62,14 @@ def render_terminal(result: Result, width: int, details: bool = False) -> str:
     return " ".join(output.getvalue().split())
 
 
-def test_gaps_are_named_by_role_and_a_role_that_was_never_hit_stands_alone() -> None:
+def test_gaps_are_named_by_role_and_a_role_that_was_never_targeted_is_listed_alone() -> None:
     [line] = list_coverage_lines(RESULT)
     assert line == ("kill", "leader 3 steady; follower 1 recovering", GAPS)
     assert summarize_coverage(RESULT) == "faults covered 2 of 11 circumstances"
     assert list_coverage_rows(RESULT)[0].cells == ("3", "", "never", "never")
 
 
-def test_figures_that_are_not_known_are_dashes() -> None:
+def test_unknown_figures_are_dashes() -> None:
     assert format_figures(FAULT) == ("0.50 s", "1.25 s", "2.00 s", "40 %")
     assert format_figures(build_evidence(fault="kill-2", kind="kill")) == ("–", "–", "–", "–")
 
@@ -118,7 +118,7 @@ def test_nothing_is_said_about_the_roles_that_a_crash_point_spared() -> None:
     assert list_untested(replace(RESULT, faults=(fault,), coverage=coverage)) == []
 
 
-def test_the_terminal_truncates_neither_claims_nor_gaps() -> None:
+def test_the_terminal_truncates_neither_coverage_requirements_nor_gaps() -> None:
     shown = "Something was shown. " * 20 + "This is the last claim."
     gap = CoverageGap("Something never happened. " * 20 + "This is the last limit.", is_tolerated=True)
     result = replace(RESULT, claims=(RequirementResult("faults", shown=shown), RequirementResult("plan", gaps=(gap,))))
@@ -127,7 +127,7 @@ def test_the_terminal_truncates_neither_claims_nor_gaps() -> None:
     assert gap.detail in terminal
 
 
-def test_a_run_that_was_interrupted_is_not_told_to_change_its_plan() -> None:
+def test_a_run_that_was_interrupted_gets_no_advice_to_change_its_plan() -> None:
     claim = RequirementResult("faults", gaps=(CoverageGap("No kill was injected.", "Raise --time-limit."),))
     result = replace(RESULT, outcome="untested", claims=(claim,))
     assert "Raise --time-limit." in render_terminal(result, width=100)

@@ -12,7 +12,7 @@ from splitbrain.reports.levels import BOXES
 from splitbrain.verdicts.guarantees import BY_NAME, ISOLATION, OBJECTS, Lattice
 from splitbrain.verdicts.states import choose_lattice, find_level_states, find_undecided
 from splitbrain.verdicts.verdict import Verdict
-from tests.support.made_runs import about
+from tests.support.synthetic_runs import about
 
 
 def test_the_lattice_has_exactly_the_implications_of_the_isolation_levels() -> None:
@@ -24,7 +24,7 @@ def test_the_lattice_has_exactly_the_implications_of_the_isolation_levels() -> N
         assert implied(level) == {name for name, other in BY_NAME.items() if BY_NAME[level].implies(other)}
 
 
-def test_a_broken_level_breaks_stronger_ones_and_a_held_level_implies_weaker_ones() -> None:
+def test_a_violated_level_violates_stronger_ones_and_a_satisfied_level_implies_weaker_ones() -> None:
     verdicts = [
         about("linearizability", "invalid", per_key=True, counts={"anomalies": 3, "keys": 17}),
         Verdict(
@@ -48,7 +48,7 @@ def test_a_broken_level_breaks_stronger_ones_and_a_held_level_implies_weaker_one
     assert list(find_undecided(states)) == ["monotonic-writes", "read-your-writes"]
 
 
-def test_transactions_are_checked_by_the_level_that_was_asked_for() -> None:
+def test_transactions_are_checked_by_the_requested_level() -> None:
     # A lost update: both transactions read nothing, and both write.
     first = [["r", "x", None], ["w", "x", 1]]
     second = [["r", "x", None], ["w", "x", 2]]

@@ -1,4 +1,4 @@
-"""The words that every report shares."""
+"""The wording that all reports share."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from splitbrain.reports.summary import (
     summarize_verdict,
 )
 from splitbrain.verdicts.anomalies import count_anomalies, list_anomalies, sort_worst_first
-from tests.support.made_runs import FAULTS, Anomaly, Counts, Verdict, result_of, stale_history
+from tests.support.synthetic_runs import FAULTS, Anomaly, Counts, Verdict, result_of, stale_history
 
 
 def verdict(checker: str, answer: str, *anomalies: Anomaly, **more: object) -> Verdict:
@@ -24,7 +24,7 @@ def anomaly(sentence: str) -> Anomaly:
     return Anomaly("n", "g", sentence)
 
 
-def test_failing_checkers_come_first_and_equal_answers_keep_their_order() -> None:
+def test_failing_checkers_come_first_and_equal_results_keep_their_order() -> None:
     verdicts = (verdict("a", "valid"), verdict("b", "invalid"), verdict("c", "unknown"), verdict("d", "invalid"))
     assert [entry.checker for entry in sort_worst_first(verdicts)] == ["b", "d", "c", "a"]
 
@@ -72,7 +72,7 @@ def test_unverified_faults_are_named(faults: tuple, expected: str) -> None:
     assert summarize_faults(result_of(stale_history(), faults=faults)) == expected
 
 
-def test_a_fault_is_called_by_its_shape_or_else_by_its_nodes() -> None:
+def test_a_fault_is_labelled_by_its_shape_or_else_by_its_nodes() -> None:
     assert format_fault_name(FAULTS[0]) == "partition n1 n2 | n3 n4 n5"
     assert format_fault_name(msgspec.structs.replace(FAULTS[0], detail="")) == "partition n1 n2"
 

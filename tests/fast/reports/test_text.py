@@ -34,7 +34,7 @@ def test_harmless_text_stays_as_it_is(text: str) -> None:
     assert sanitize(text) == text
 
 
-def test_terminal_escapes_and_direction_marks_are_written_out() -> None:
+def test_terminal_escapes_and_direction_marks_are_escaped() -> None:
     assert sanitize("a\x1b[2Jb\u202ec\x00") == "a\\u001b[2Jb\\u202ec\\u0000"
     assert sanitize("\U000e0041") == "\\udb40\\udc41"
 
@@ -67,7 +67,7 @@ def test_half_of_a_surrogate_pair_still_has_a_text() -> None:
         ("1" * 70, '"' + "1" * 59 + "… (72 characters)"),
     ],
 )
-def test_plain_words_stay_bare_and_all_else_is_json(value: object, text: str) -> None:
+def test_plain_words_stay_unquoted_and_all_else_is_json(value: object, text: str) -> None:
     assert format_value(value) == text
 
 
@@ -85,11 +85,11 @@ def test_plain_words_stay_bare_and_all_else_is_json(value: object, text: str) ->
         (7_262_000_000_000, "2 h 01 min"),
     ],
 )
-def test_a_length_of_time_has_the_unit_that_suits_it(duration_ns: int, text: str) -> None:
+def test_a_duration_gets_a_suitable_unit(duration_ns: int, text: str) -> None:
     assert format_duration(duration_ns) == text
 
 
-def test_a_moment_has_as_many_digits_as_its_neighbours_need() -> None:
+def test_a_timestamp_has_enough_digits_to_distinguish_its_neighbours() -> None:
     assert format_time(41_210_500_000, 10_000_000) == "41.21 s"
     assert format_time(41_210_500_000, 1_000_000_000) == "41 s"
     assert format_time(41_210_500_000, 1) == "41.210500000 s"

@@ -1,4 +1,4 @@
-"""Products that can run code for a client demand the run's password, and nobody else gets to see it."""
+"""Products that can run code for a client require the run's password, and it does not leak."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def test_the_password_reaches_the_server_but_no_command_line(system: System) -> 
     assert cluster.password not in str([(start.command, start.before) for start in starts])
 
 
-def test_a_password_of_ours_is_hidden_wherever_a_server_prints_it() -> None:
+def test_a_generated_password_is_hidden_wherever_a_server_prints_it() -> None:
     password = passwords.make_password()
     assert redaction.redact(f"connecting to group '{password}'") == "connecting to group '***'"
     assert password != passwords.make_password()

@@ -1,4 +1,4 @@
-"""A client renews its lease through any member that answers, and marks it as lapsed if none does in time."""
+"""A client renews its lease through any member that responds, and marks it as lapsed if none does in time."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ GONE: dict[str, Any] = {"result": {}}
 def run_keep_alive(
     monkeypatch: pytest.MonkeyPatch, answer: Callable[[str, int], Any]
 ) -> tuple[etcd_leases.Lease, list[str]]:
-    """Return the finished lease and the members asked. `answer` gets the member and the request number."""
+    """Return the finished lease and the members tried. `answer` gets the member and the request number."""
     asked: list[str] = []
 
     def send_request(member: str, path: str, **_: Any) -> Any:
@@ -39,7 +39,7 @@ def run_keep_alive(
     return etcd_leases.Lease(["n1", "n2"]), asked  # type: ignore[list-item]  # names stand for nodes
 
 
-def test_another_member_is_asked_when_one_does_not_respond(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_another_member_is_tried_when_one_does_not_respond(monkeypatch: pytest.MonkeyPatch) -> None:
     def answer(member: str, count: int) -> Any:
         if member == "n1" and count > 3:
             raise TimeoutError
@@ -52,7 +52,7 @@ def test_another_member_is_asked_when_one_does_not_respond(monkeypatch: pytest.M
     assert not lease.is_lapsed, "every renewal came in time, so the cluster lost the lease"
 
 
-def test_a_lease_that_nobody_renews_in_time_is_known_to_be_lapsed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_lease_that_is_not_renewed_in_time_is_marked_as_lapsed(monkeypatch: pytest.MonkeyPatch) -> None:
     def answer(member: str, count: int) -> Any:
         raise TimeoutError
 

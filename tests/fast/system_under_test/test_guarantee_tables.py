@@ -1,4 +1,4 @@
-"""What products guarantee: everything, apart from the breaks that they list."""
+"""What products guarantee: everything, apart from the allowed violations that they list."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import pytest
 from splitbrain.base import registry
 from splitbrain.guarantees.explain import RunGuarantees
 from splitbrain.harness.analysis.anomaly_types import list_anomaly_types
-from splitbrain.harness.products import Break, GuaranteeTable, stale_reads
+from splitbrain.harness.products import AllowedViolation, GuaranteeTable, stale_reads
 from splitbrain.system_under_test.etcd import SYSTEM as ETCD
 from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES
 
@@ -15,11 +15,11 @@ NO_FAULTS = frozenset[str]()
 PARTITION = frozenset({"partition"})
 
 
-def test_a_break_needs_its_options_its_faults_and_its_guarantee() -> None:
+def test_an_allowed_violation_needs_its_options_its_faults_and_its_guarantee() -> None:
     table = GuaranteeTable(
         {"read": ("safe", "fast"), "sync": (True, False)},
         stale_reads(read=["fast"]),
-        Break("durability", "nothing is on disk", "power kill", sync=[False], read=["safe"]),
+        AllowedViolation("durability", "nothing is on disk", "power kill", sync=[False], read=["safe"]),
     )
     safe = {"read": "safe", "sync": True}
     fast = {"read": "fast", "sync": False}
@@ -48,7 +48,7 @@ def test_a_break_needs_its_options_its_faults_and_its_guarantee() -> None:
         ({"isolation": "serializable"}, PARTITION, "transactions", True),
     ],
 )
-def test_postgres_guarantees_by_default_what_its_documentation_says(changed, faults, guarantee, holds) -> None:
+def test_postgres_has_its_documented_guarantees_by_default(changed, faults, guarantee, holds) -> None:
     defaults = {option.name: option.default for option in POSTGRES.options}
     assert POSTGRES.guarantees.status({**defaults, **changed}, faults, guarantee).holds is holds
 
@@ -91,7 +91,7 @@ def test_the_tables_name_only_anomalies_that_exist() -> None:
     for name in registry.names("systems"):
         guarantees = registry.load("systems", name).guarantees
         if isinstance(guarantees, GuaranteeTable):
-            for exception in guarantees.breaks:
+            for exception in guarantees.allowed_violations:
                 named.update(exception.anomalies)
     assert "precommitted-read" in named
     assert named - known == set()

@@ -97,7 +97,7 @@ def test_a_drain_fails_while_a_replica_lags(driver):
     assert complete(drain=["k0"]).error == "not-in-sync"
 
 
-def test_a_rebalance_stands_between_the_messages_around_it(driver):
+def test_a_rebalance_is_recorded_between_the_messages_around_it(driver):
     def messages():
         yield fake_message(5, b"1")
         driver.subscribe.call_args.kwargs["on_assign"](driver, [Mock(partition=0)])
@@ -114,7 +114,7 @@ def run_member_transaction(driver):
     return complete(subscribe={"k0": 0}, txn=[["poll"], *SEND, ["commit"]])
 
 
-def test_a_transaction_commits_the_offset_after_what_it_read(driver):
+def test_a_transaction_commits_the_offset_after_its_last_read(driver):
     assert run_member_transaction(driver).value == [
         ["poll", {"k0": [[5, 1], [6, 2]]}],
         ["send", "k0", [3, 7]],
@@ -146,12 +146,12 @@ def test_a_call_that_ignores_its_timeout_is_abandoned():
     released.set()
 
 
-def test_a_poll_that_breaks_off_is_indeterminate(driver):
+def test_an_interrupted_poll_is_indeterminate(driver):
     driver.poll.side_effect = [fake_message(5, b"1"), TIMED_OUT]
     assert complete(assign={"k0": 0}, poll=[["poll"]]).type == "info"
 
 
-def test_a_member_commits_what_it_read_and_still_owns():
+def test_a_member_commits_the_offsets_of_partitions_that_it_still_owns():
     generator = LogOps(consumers=range(1), in_transactions=False, in_group=True)
     steps = [["poll", {"k0": [[5, 1]], "k1": [[2, 2]]}], ["rebalance", ["k0"]], ["poll", {}]]
     assert generator.update(None, Op(process=0, type="ok", f="poll", value=steps)).uncommitted == {0: {"k1": 3}}
@@ -167,7 +167,7 @@ def test_metadata_has_the_leader_its_generation_and_the_replicas_in_sync():
     assert parse_metadata(brokers + topic + partition) == (1, {0: PartitionState(leader=2, generation=9, in_sync=[2])})
 
 
-def test_a_process_polls_only_after_it_has_taken_logs():
+def test_a_process_polls_only_after_it_is_assigned_partitions():
     events = imperfect(clients(limit(200, WORKLOAD.generator(parse_plan("-c", "4")))), concurrency=4)
     polling = {op.process for op in events if op.f == "poll"}
     assert polling
@@ -178,7 +178,7 @@ def test_the_drain_of_all_partitions_is_repeated_until_it_succeeds():
     events = imperfect(clients(WORKLOAD.final_reads(parse_plan(), [])))
     completions = events[1::2]
     assert [op.type for op in completions if op.node is None] == ["fail", "info", "ok"]
-    # These three attempts are six events. Then each node is asked once.
+    # These three attempts are six events. Then each node is queried once.
     assert [op.node for op in events[6::2]] == list(parse_plan().node_names())
     assert events[0].value == list(kafka_client.KAFKA_KEYS)
 

@@ -1,4 +1,4 @@
-"""What the client of Kubernetes sends, and what it makes of the answers of an API server."""
+"""What the client of Kubernetes sends, and how it interprets the responses of an API server."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class ApiRequest(NamedTuple):
 
 
 class FakeApiServer:
-    """Returns or raises its answers in order, and records each request."""
+    """Returns or raises its responses in order, and records each request."""
 
     def __init__(self) -> None:
         self.answers: list[Any] = []

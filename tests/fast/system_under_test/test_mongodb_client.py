@@ -66,7 +66,7 @@ def invoke(*ops: Op, **options: Any) -> Op:
         (errors.AutoReconnect("connection closed"), "info"),
     ],
 )
-def test_a_write_fails_only_if_it_surely_did_not_happen(error, outcome, monkeypatch) -> None:
+def test_a_write_fails_only_if_it_definitely_did_not_happen(error, outcome, monkeypatch) -> None:
     primary = start_servers(monkeypatch, "n1")["n1"]
     primary.documents.update_one.side_effect = error
     assert invoke(WRITE).type == outcome
@@ -100,7 +100,7 @@ def test_a_compare_and_set_compares_the_text_on_the_server(monkeypatch) -> None:
 
 
 @pytest.mark.parametrize("causal_sessions", ["on", "off"])
-def test_a_session_takes_its_time_to_the_next_node_even_after_an_error(causal_sessions, monkeypatch) -> None:
+def test_a_session_carries_its_cluster_time_to_the_next_node_even_after_an_error(causal_sessions, monkeypatch) -> None:
     servers = start_servers(monkeypatch, "n1")
     servers["n1"].session.operation_time = Timestamp(7, 1)
     servers["n2"].documents.find_one.side_effect = errors.AutoReconnect("connection closed")
@@ -124,12 +124,12 @@ def test_a_connection_from_before_the_member_served_is_not_used_forever(op, monk
     assert invoke(op, op).type == "ok"
 
 
-def test_behind_a_proxy_the_servers_say_who_leads_and_clients_share_no_pool(monkeypatch) -> None:
+def test_behind_a_proxy_the_servers_report_the_primary_and_clients_share_no_pool(monkeypatch) -> None:
     opened = []
 
     def open_pool(node, _account):
         opened.append(node.host)
-        return FakeServer(is_primary=node.host == "n1").pool  # a fault keeps the proxy from telling
+        return FakeServer(is_primary=node.host == "n1").pool  # a fault prevents the proxy from responding
 
     monkeypatch.setattr(mongodb, "open_pool", open_pool)
     system = mongodb.Mongodb()

@@ -42,7 +42,7 @@ def invoke(product: Any, op: Op) -> Op:
     [(1213, "fail"), (1290, "fail"), (1047, "fail"), (1180, "info"), (1317, "info"), (2013, "info")],
     ids=["deadlock", "read-only", "not-primary", "error-during-commit", "interrupted", "connection-lost"],
 )
-def test_a_write_fails_only_if_it_surely_did_not_happen(op, verb, number, outcome, monkeypatch) -> None:
+def test_a_write_fails_only_if_it_definitely_did_not_happen(op, verb, number, outcome, monkeypatch) -> None:
     def execute(statement: str, _: Any) -> None:
         if statement.startswith(verb):
             raise pymysql.OperationalError(number, "no")
@@ -58,7 +58,7 @@ def test_a_write_fails_only_if_it_surely_did_not_happen(op, verb, number, outcom
 @pytest.mark.parametrize(
     ("primaries", "outcome", "served_by"), [(["n3"], "ok", "n3"), (["n3", "n2"], "ok", "n2"), ([], "fail", "n2")]
 )
-def test_a_client_passes_over_dead_and_read_only_nodes(primaries, outcome, served_by, monkeypatch) -> None:
+def test_a_client_skips_dead_and_read_only_nodes(primaries, outcome, served_by, monkeypatch) -> None:
     def connect(host: str, **_: Any) -> Any:
         if host == "n1":
             raise pymysql.OperationalError(2003, "cannot connect")
@@ -193,7 +193,7 @@ def test_galera_is_bootstrapped_once_from_its_most_advanced_node() -> None:
     ],
     ids=["intact", "damaged", "half-copied"],
 )
-def test_a_galera_node_resumes_from_its_last_commit_only_if_its_data_is_whole(last_commit, cluster_id, position):
+def test_a_galera_node_resumes_from_its_last_commit_only_if_its_data_is_intact(last_commit, cluster_id, position):
     node = FakeGaleraNode("n1", last_commit, cluster_id)
     galera_cluster(node)
     assert f"--wsrep-start-position={position}" in restart(node)
@@ -216,4 +216,4 @@ def test_a_galera_node_is_ready_when_it_is_synced_with_all_others(changed, leads
     monkeypatch.setattr(mysql_family, "run_statements", lambda *_: rows)
     status = galera.SYSTEM.status(make_members()["n1"])
     assert status.is_leader == leads
-    assert (not status.missing) == is_ready
+    assert (not status.not_ready_reason) == is_ready

@@ -42,7 +42,7 @@ def test_only_a_member_of_the_majority_has_a_term(states, leads, term, is_ready,
     status = mysql_group.SYSTEM.status(cluster["n1"])
     assert status.is_leader == leads
     assert status.term == term
-    assert (not status.missing) == is_ready
+    assert (not status.not_ready_reason) == is_ready
 
 
 class FakeMember:
@@ -101,7 +101,7 @@ def test_a_group_without_a_majority_is_bootstrapped_again_on_its_most_advanced_n
     assert "start_on_boot = ON" in nodes[0].settings
 
 
-def test_no_second_group_is_founded_beside_a_majority(monkeypatch) -> None:
+def test_no_second_group_is_bootstrapped_beside_a_majority(monkeypatch) -> None:
     nodes = repair(monkeypatch, ("ERROR", 9), ("ONLINE ONLINE", 8), ("ONLINE ONLINE", 8))
     assert [node.starts for node in nodes] == [["joins"], [], []]
     assert [bool(node.settings) for node in nodes] == [True, False, False]

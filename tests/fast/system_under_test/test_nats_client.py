@@ -1,4 +1,4 @@
-"""NATS: which answers of JetStream mean that a key is empty, that a write failed, or that nothing is known."""
+"""NATS: which responses of JetStream mean that a key is empty, that a write failed, or that nothing is known."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ STORE_FAILED = 10077
 
 def failing_store(error: Exception) -> NatsStore:
     jetstream = Mock(publish=AsyncMock(side_effect=error), get_msg=AsyncMock(side_effect=error))
-    return NatsStore(Mock(jetstream=Mock(return_value=jetstream)), direct=True, deadline_s=1)
+    return NatsStore(Mock(jetstream=Mock(return_value=jetstream)), direct=True, timeout_s=1)
 
 
 @pytest.mark.parametrize(

@@ -67,7 +67,7 @@ def test_a_cluster_that_already_runs_gets_its_table_once_at_its_own_port(monkeyp
     ("is_synchronous", "role", "is_ready"),
     [(False, "replica", True), (True, "replica", False), (True, "sync_standby", True)],
 )
-def test_patroni_is_ready_once_it_can_failover(
+def test_patroni_is_ready_once_it_can_fail_over(
     is_synchronous: bool, role: str, is_ready: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     answers = {
@@ -77,4 +77,4 @@ def test_patroni_is_ready_once_it_can_failover(
     }
     monkeypatch.setattr(products, "request_json", lambda _http, _method, path: (200, answers[path]))
     status = patroni.SYSTEM.status(Address("n1", "db", patroni.SYSTEM.ports))
-    assert (status.missing == "") == is_ready
+    assert (status.not_ready_reason == "") == is_ready

@@ -1,4 +1,4 @@
-"""What products make of a command line: their defaults, what they reject, and how they explain a violation."""
+"""How products interpret a command line: their defaults, what they reject, and how they explain a violation."""
 
 import pytest
 
@@ -61,7 +61,7 @@ def test_every_workload_of_a_table_checks_one_of_its_guarantees(system: str) -> 
         ("kubernetes --read not-older", "linearizability", "what this client has seen"),
     ],
 )
-def test_documented_behaviour_gets_its_reason_and_is_no_bug(arguments: str, guarantee: str, reason: str) -> None:
+def test_documented_behaviour_gets_its_reason_and_is_not_a_bug(arguments: str, guarantee: str, reason: str) -> None:
     # Only select the parts: a full parse would reject power faults on a machine without loop devices.
     _, fields = plan_arguments.parse_fields([*arguments.split()])
     selection = select(fields)

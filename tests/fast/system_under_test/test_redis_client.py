@@ -1,4 +1,4 @@
-"""Redis: which answers make a write succeed, fail or stay indeterminate, and when a node counts as healthy."""
+"""Redis: which responses make a write succeed, fail or stay indeterminate, and when a node counts as healthy."""
 
 from __future__ import annotations
 
@@ -61,14 +61,14 @@ def test_a_replaced_primary_is_unhealthy_and_older_than_its_successor(server) ->
     server.info.return_value = {"role": "master", "redis_version": "7.0.15"}
     old = redis.SYSTEM.status(MEMBERS["n1"])
     new = redis.SYSTEM.status(MEMBERS["n2"])
-    assert (old.missing, new.missing) == ("its Sentinel names another primary", "")
+    assert (old.not_ready_reason, new.not_ready_reason) == ("its Sentinel names another primary", "")
     assert old.term < new.term
 
 
 def test_nodes_that_share_a_host_are_distinguished_by_their_ports(server) -> None:
     members = members_at({"n1": ("host2", 6378), "n2": ("host2", 6379)}, redis.SYSTEM.ports)
-    store = redis.RedisStore(members["n1"], replicas=0, deadline_s=600)
+    store = redis.RedisStore(members["n1"], replicas=0, timeout_s=600)
     store.get("k")
     assert store.served_by == "n2"
     server.info.return_value = {"role": "master", "redis_version": "7.0.15"}
-    assert redis.SYSTEM.status(members["n1"]).missing == "its Sentinel names another primary"
+    assert redis.SYSTEM.status(members["n1"]).not_ready_reason == "its Sentinel names another primary"

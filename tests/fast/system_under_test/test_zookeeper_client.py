@@ -12,12 +12,12 @@ from splitbrain.system_under_test.zookeeper import ZooKeeperStore, parse_status
 
 
 def scripted_store(*answers: object, read: str = "local") -> ZooKeeperStore:
-    """A store whose requests get these answers, in order."""
+    """A store whose requests get these responses, in order."""
     session = Mock()
     request = Mock(name="request", get=Mock(side_effect=answers))
     for method in (session.get_async, session.set_async, session.create_async, session.sync_async):
         method.return_value = request
-    return ZooKeeperStore(session, read, deadline_s=1)
+    return ZooKeeperStore(session, read, timeout_s=1)
 
 
 @pytest.mark.parametrize(("read", "before"), [("local", []), ("sync", ["sync_async"]), ("quorum", ["set_async"])])
@@ -46,4 +46,4 @@ def test_the_status_has_the_role_and_the_generation() -> None:
     answer = "Zookeeper version: 3.8.0-5a02a05, built on 2022-02-25\nZxid: 0x30000001f\nMode: leader\n"
     assert parse_status(answer) == Status(is_leader=True, term=3, version="3.8.0")
     assert not parse_status(answer.replace("leader", "follower")).is_leader
-    assert parse_status("This ZooKeeper instance is not currently serving requests\n").missing
+    assert parse_status("This ZooKeeper instance is not currently serving requests\n").not_ready_reason

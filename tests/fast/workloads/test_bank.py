@@ -1,4 +1,4 @@
-"""The workload `bank` tells a bank with transactions from one without, and from one that does nothing."""
+"""The workload `bank` distinguishes a bank with transactions from one without, and from one that does nothing."""
 
 import asyncio
 

@@ -11,8 +11,8 @@ from splitbrain.history.op import FINAL_READS, NEMESIS
 from splitbrain.reports.counterexample.build import CounterexampleSources, build_counterexample
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from splitbrain.workloads.convergence import CONVERGE_S
-from tests.support.made_histories import Script
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle.verification import verify
+from tests.support.synthetic_histories import Script
 
 PLAN = {
     "check": ["eventual"],

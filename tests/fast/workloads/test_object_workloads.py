@@ -17,11 +17,11 @@ from splitbrain.randomness.streams import Streams
 from splitbrain.workloads.append import WORKLOAD as APPEND
 from splitbrain.workloads.counter import WORKLOAD as COUNTER
 from splitbrain.workloads.lock import WORKLOAD as LOCK
-from splitbrain.workloads.queue import PATIENCE, Drain
+from splitbrain.workloads.queue import FAILED_DEQUEUES_MAX, Drain
 from splitbrain.workloads.queue import WORKLOAD as QUEUE
 from splitbrain.workloads.set import WORKLOAD as SET
 from splitbrain.workloads.txn import WORKLOAD as TXN
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle.verification import verify
 
 WORKLOADS = pytest.mark.parametrize("workload", [COUNTER, QUEUE, LOCK, APPEND, SET, TXN], ids=lambda load: load.name)
 
@@ -113,7 +113,7 @@ def check(workload, plan, events):
 
 @WORKLOADS
 @pytest.mark.parametrize("info_every", [0, 23], ids=["determinate", "indeterminate"])
-def test_a_correct_store_is_valid_and_gets_every_kind_of_operation(workload, info_every):
+def test_a_correct_store_is_valid_and_gets_every_operation_type(workload, info_every):
     plan = Plan(workload=workload.name, options=make_options(workload), seed=info_every)
     events = run_workload(workload, plan, FakeStore(info_every))
     assert {op.f for op in events} == workload.operations
@@ -140,7 +140,7 @@ def test_a_store_that_loses_writes_is_detected(workload):
     assert verdict.answer == "invalid"
     lengths = [len(anomaly.ops) for anomaly in verdict.anomalies]
     if workload.name == "txn":
-        # The weakest kind of cycle is shown first, even where another is shorter.
+        # The weakest type of cycle is shown first, even where another is shorter.
         assert min(lengths) <= 4
     else:
         assert max(lengths) <= 4
@@ -198,7 +198,7 @@ def test_a_queue_is_drained_until_it_is_empty():
     assert drain.op(context)[0].key == "k1"
     drain = drain.update(context, dequeue.fail("empty"))
     assert drain.op(context)[0].key == "k2"
-    for _ in range(PATIENCE):
+    for _ in range(FAILED_DEQUEUES_MAX):
         assert drain.op(context) is not None
         drain = drain.update(context, Op(process=0, f="dequeue", key="k2").info("timeout"))
     assert drain.op(context) is None
@@ -225,7 +225,7 @@ def test_draining_stops_once_a_queue_has_returned_more_than_was_enqueued():
     assert list_drained_keys(lambda op: op.ok(1)) == ["k1"] * 6 + ["k2"] * 6
 
 
-def test_transactions_may_write_to_registers_of_their_own():
+def test_transactions_may_write_to_their_own_registers():
     plan = Plan(workload="txn", options=make_options(TXN, writes=0.5))
     events = run_workload(TXN, plan, FakeStore())
     steps = [step for op in events for step in op.value]
@@ -236,7 +236,7 @@ def test_transactions_may_write_to_registers_of_their_own():
     assert not written & appended
 
 
-def test_transactions_have_as_many_steps_as_allowed():
+def test_transactions_have_as_many_micro_ops_as_allowed():
     plan = Plan(options=make_options(TXN, steps=3))
     lengths = Counter(len(op.value) for op in run_workload(TXN, plan, FakeStore()))
     assert set(lengths) == {1, 2, 3}

@@ -8,7 +8,7 @@ import pytest
 from splitbrain.base import registry
 from splitbrain.generator import clients, limit
 from splitbrain.generator.simulate import simulate
-from splitbrain.history.op import READS_CUT, Op
+from splitbrain.history.op import FINAL_READS_TIMED_OUT, Op
 from splitbrain.plan import Plan
 from splitbrain.workloads import read_back
 from splitbrain.workloads.read_back import FinalRead
@@ -28,7 +28,7 @@ def write_once_keys(count):
 
 
 def answer_correctly(op):
-    """Answer with the number in the key's name, which is the value that a write-once key should have."""
+    """Respond with the number in the key's name, which is the value that a write-once key should have."""
     return op.ok(int(op.key[1:]))
 
 
@@ -38,7 +38,7 @@ def ask(questions, answer, *, latency_ms=1, concurrency=2):
 
 
 def answer_only_at(node, other_answer):
-    """Return a function that answers correctly at `node`, and with `other_answer(op)` at all other nodes."""
+    """Return a function that responds correctly at `node`, and with `other_answer(op)` at all other nodes."""
 
     def answer(op):
         if op.node == node:
@@ -57,13 +57,13 @@ def test_one_client_reads_a_hot_key_from_every_node():
     assert sorted((op.key, op.node) for op in asked) == list(product(["k0", "k1"], sorted(NODES)))
 
 
-def test_write_once_keys_cost_one_read_each_and_are_shared_out_among_the_clients():
+def test_write_once_keys_cost_one_read_each_and_are_distributed_among_the_clients():
     events = ask(write_once_keys(100), answer_correctly, concurrency=10)
     assert len(invocations(events)) == 100
     assert events[-1].time <= 11 * MS
 
 
-def test_a_write_once_key_is_only_given_up_when_every_node_lacks_it():
+def test_a_write_once_key_is_abandoned_only_when_it_is_missing_on_every_node():
     events = ask(write_once_keys(1), lambda op: op.ok(None))
     assert {op.node for op in invocations(events)} >= NODES
     events = ask(write_once_keys(1), answer_only_at("n3", lambda op: op.ok(None)))
@@ -103,7 +103,7 @@ def test_the_reads_outlast_an_election():
 def test_a_dead_cluster_is_not_queried_for_every_key():
     events = ask(write_once_keys(10_000), lambda op: op.fail("refused"), concurrency=10)
     assert len({op.key for op in events}) < 30
-    assert all(op.f != READS_CUT for op in events), "the time did not run out"
+    assert all(op.f != FINAL_READS_TIMED_OUT for op in events), "the time did not run out"
 
 
 def plan_of(workload, **options):
@@ -117,7 +117,7 @@ def test_a_slow_system_is_queried_for_a_sample_of_the_whole_run_until_the_time_i
     final = simulate(
         clients(REGISTER.final_reads(plan, main)), lambda op: (answer_correctly(op), 1000 * MS), concurrency=2
     )
-    assert [op.f for op in final].count(READS_CUT) == 1
+    assert [op.f for op in final].count(FINAL_READS_TIMED_OUT) == 1
     assert final[-1].time <= (read_back.READ_BACK_S + 3) * 1000 * MS
     written = [op.value for op in invocations(main) if op.key.startswith("w")]
     read = [int(op.key[1:]) for op in invocations(final) if op.key.startswith("w")]

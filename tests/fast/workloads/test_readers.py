@@ -1,4 +1,4 @@
-"""Each node has a reader, which asks for the latest write, and reads back recent ones after every fault."""
+"""Each node has a reader, which reads the latest write, and reads back recent ones after every fault."""
 
 from splitbrain.generator import any_, nemesis, time_limit
 from splitbrain.generator.simulate import simulate
@@ -42,7 +42,7 @@ def test_a_reader_only_reads_and_stays_with_its_node_although_that_is_down():
     assert any(op.process == 7 and op.time > 2400 * MS for op in events)
 
 
-def test_readers_mostly_read_the_latest_write_and_keep_to_the_rate():
+def test_readers_mostly_read_the_latest_write_and_respect_the_rate():
     events = [op for op in run() if op.time < START_NS]
     latest = None
     hits = []
@@ -94,6 +94,6 @@ def test_few_workers_are_all_patient():
     assert not roles.readers
 
 
-def test_no_writer_gives_up_early_if_values_repeat():
+def test_no_writer_times_out_early_if_values_repeat():
     roles = REGISTER.roles(Plan(nodes=3, options=OPTIONS | {"values": 5}))
     assert roles.impatient == {7, 8, 9}

@@ -10,7 +10,7 @@ from splitbrain import Budget, Header, History, Op, run_plan
 from splitbrain.checkers.datatypes import AtLeastOnce
 from splitbrain.harness.cli import main
 from splitbrain.harness.runs.resolve import resolve
-from splitbrain.history.op import FINAL_READS, NEMESIS, READS_CUT
+from splitbrain.history.op import FINAL_READS, FINAL_READS_TIMED_OUT, NEMESIS
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 
 PUT = ("enqueue", 1)
@@ -22,7 +22,7 @@ PLAN = {"check": ["at-least-once"], "nodes": 1, "nemesis": [], "time_limit_s": 1
 def list_events(steps):
     events = []
     for f, value in steps:
-        if f in (FINAL_READS, READS_CUT):
+        if f in (FINAL_READS, FINAL_READS_TIMED_OUT):
             events.append({"process": NEMESIS, "type": "info", "f": f})
             continue
         events.append({"process": 0, "type": "invoke", "f": f, "value": value if f == "enqueue" else None})
@@ -55,8 +55,8 @@ def test_check_allows_a_redelivery_and_needs_a_drain_for_a_loss(steps, options, 
         ([PUT, EMPTY, (FINAL_READS, None)], "unknown"),
         ([PUT, EMPTY, (FINAL_READS, None), ("enqueue", 2)], "unknown"),
         ([PUT, (FINAL_READS, None), EMPTY], "invalid"),
-        ([PUT, (FINAL_READS, None), EMPTY, (READS_CUT, None)], "invalid"),
-        ([PUT, ("enqueue", 2), (FINAL_READS, None), GOT, EMPTY, (READS_CUT, None)], "unknown"),
+        ([PUT, (FINAL_READS, None), EMPTY, (FINAL_READS_TIMED_OUT, None)], "invalid"),
+        ([PUT, ("enqueue", 2), (FINAL_READS, None), GOT, EMPTY, (FINAL_READS_TIMED_OUT, None)], "unknown"),
     ],
 )
 def test_in_a_run_only_a_final_read_drains_a_queue(steps, answer):
@@ -99,7 +99,7 @@ def test_the_drain_waits_for_an_element_that_is_held_back(returns_s, outcome, lo
 
 
 class ShyQueues:
-    """Lossless queues in memory, of which only every fourth dequeue looks."""
+    """Lossless queues in memory, of which only every fourth dequeue can return an element."""
 
     def __init__(self):
         self.queues = {}

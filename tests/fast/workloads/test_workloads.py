@@ -21,12 +21,12 @@ def make_options(workload, **changed):
 
 
 def unthrottled_plan(**fields):
-    """A plan whose rate lets every operation begin as soon as it is asked for."""
+    """A plan whose rate lets every operation begin as soon as it is requested."""
     return Plan(rate=1e12, **fields)
 
 
 def generate(workload, count, plan):
-    """Return the first `count` operations. Each succeeds at once, and a read returns 0."""
+    """Return the first `count` operations. Each succeeds immediately, and a read returns 0."""
     context = ThreadContext.start(4, Streams(plan.seed).stream("generator"))
     generator = workload.generator(plan)
     ops = []
@@ -64,7 +64,7 @@ def test_the_generator_is_busy_while_no_thread_is_free(workload):
     assert generator.op(context) == (BUSY, generator)
 
 
-def test_small_values_are_drawn_from_the_given_range():
+def test_small_values_are_sampled_from_the_given_range():
     plan = Plan(options=make_options(REGISTER, values=3))
     assert {op.value for op in generate(REGISTER, 300, plan) if op.f == "write" and op.key[0] == "k"} == {0, 1, 2}
 
@@ -74,7 +74,7 @@ def test_compare_and_set_can_be_left_out():
     assert {op.f for op in generate(REGISTER, 300, plan)} == {"read", "write"}
 
 
-def test_a_compare_and_set_expects_what_was_seen_last():
+def test_a_compare_and_set_expects_the_last_seen_value():
     ops = generate(REGISTER, 300, Plan(options=make_options(REGISTER, **{"keys": 1, "write-once": 0})))
     seen = None
     for op in ops:
@@ -83,14 +83,14 @@ def test_a_compare_and_set_expects_what_was_seen_last():
         seen = 0 if op.f == "read" else written_value(op)
 
 
-def test_keys_retire_after_their_share():
+def test_keys_retire_after_their_operation_limit():
     plan = Plan(options=make_options(REGISTER, **{"keys": 2, "ops-per-key": 50, "write-once": 0}))
     per_key = Counter(op.key for op in generate(REGISTER, 1000, plan))
     assert max(per_key.values()) <= 50
     assert len(per_key) >= 20
 
 
-def test_sessions_hop_between_all_nodes():
+def test_sessions_switch_between_all_nodes():
     plan = unthrottled_plan(nodes=3, options=make_options(SESSION))
     assert {op.node for op in generate(SESSION, 200, plan) if op.f == "read"} == {"n1", "n2", "n3"}
 
@@ -142,7 +142,7 @@ def test_final_reads_cover_every_written_key_and_each_acknowledged_write_once_ke
     assert [(op.f, op.key) for op in reads] == [("read", "k9"), ("read", "w2"), ("read", "k10")]
 
 
-def test_a_final_read_that_fails_is_tried_again_but_not_for_ever():
+def test_a_final_read_that_fails_is_tried_again_but_not_forever():
     final = clients(REGISTER.final_reads(Plan(nodes=1), [Op(process=0, f="write", key="k1", value=1)]))
     ends = [op.type for op in imperfect(final, concurrency=1) if op.type != "invoke"]
     assert ends == ["fail", "info", "ok"]

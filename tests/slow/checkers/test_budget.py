@@ -1,4 +1,4 @@
-"""Every check ends soon after its budget, and keeps the violations that it has found.
+"""Every check ends soon after its time limit, and keeps the violations that it has found.
 
 Each history here needs a search of minutes or more, in the checker, in its explanation, or in the verifier.
 """
@@ -9,9 +9,9 @@ import time
 import msgspec
 import pytest
 
-from splitbrain.base.deadline import checkpoint
+from splitbrain.base.deadline import check_deadline
 from splitbrain.checkers.core.compose import run_checker
-from splitbrain.checkers.core.protocol import RECHECK_ENDS, Budget, CheckerInfo
+from splitbrain.checkers.core.protocol import VERIFICATION_HARD_LIMIT, Budget, CheckerInfo
 from splitbrain.checkers.core.recheck import TOO_LONG, recheck
 from splitbrain.checkers.datatypes import AppendOnly, LinearizableCounter
 from splitbrain.checkers.linearizability import Linearizability
@@ -20,8 +20,8 @@ from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from splitbrain.randomness.streams import Random
 from splitbrain.verdicts.verdict import Verdict
-from tests.support.oracle.rechecked import verify
 from tests.support.oracle.sequential import OBJECTS, crowded_history
+from tests.support.oracle.verification import verify
 
 BUDGET_S = 0.3
 AT_MOST_S = 10.0
@@ -42,7 +42,7 @@ def history_of(events, model, initial=None):
 
 
 def crowded(name, calls, seed):
-    """Calls that are nearly all open at once."""
+    """Calls that are nearly all concurrent."""
     spec = OBJECTS[name]
     return history_of(crowded_history(Random(seed), spec, calls, calls), name, spec.header(name).initial)
 
@@ -94,7 +94,7 @@ def blind_writes(transactions):
 
 
 def mixed_amounts():
-    """400 clients change a counter by different amounts at once. A read then returns their sum plus one."""
+    """400 clients change a counter by different amounts concurrently. A read then returns their sum plus one."""
     random = Random(1)
     adds = [(number, random.choice((3, 5, 7, 11, -2, -13))) for number in range(400)]
     events = [Op(process=process, f="increment", value=amount) for process, amount in adds]
@@ -138,7 +138,7 @@ def test_a_check_returns_soon_after_its_time_limit(name):
     began = time.process_time()
     budget = Budget(BUDGET_S)
     verdict = run_checker(history, checker, budget)
-    problem, _ = recheck(history, verdict, checker, budget.limit_s(RECHECK_ENDS))
+    problem, _ = recheck(history, verdict, checker, budget.limit_s(VERIFICATION_HARD_LIMIT))
     assert time.process_time() - began < AT_MOST_S
     assert problem == ""
 
@@ -159,7 +159,7 @@ def test_a_violation_is_reported_even_without_time_to_explain_it(checker, broken
     def endless(*_):
         calls.append(explain)
         while True:
-            checkpoint()
+            check_deadline()
 
     monkeypatch.setattr(explain, endless)
     verdict = run_checker(broken, checker, Budget(1.0))
@@ -189,7 +189,7 @@ def test_a_verifier_that_fails_refutes_nothing_either():
 
 
 class IgnoresBudget:
-    """A checker that never looks at its budget."""
+    """A checker that never checks its deadline."""
 
     info = CheckerInfo("deaf")
 

@@ -31,10 +31,10 @@ from splitbrain.checkers.staleness import Staleness
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
-from tests.support.oracle import made_structures as made
-from tests.support.oracle.made_invariants import KINDS
-from tests.support.oracle.made_objects import CASES, Maker
-from tests.support.oracle.made_transactions import made as made_transactions
+from tests.support.oracle import random_structures as made
+from tests.support.oracle.random_invariants import KINDS
+from tests.support.oracle.random_objects import CASES, Maker
+from tests.support.oracle.random_transactions import made as random_transactions
 from tests.support.oracle.replicas import Sessions as Replicas
 from tests.support.oracle.transactions import CHECKS
 
@@ -170,7 +170,7 @@ def invariant_events(fake: Any) -> Callable[[int], list[Op]]:
 
 
 def transaction_events(seed: int) -> list[Op]:
-    events, _ = made_transactions(seed)
+    events, _ = random_transactions(seed)
     return events
 
 

@@ -12,7 +12,7 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.sessions import MonotonicReads, ReadYourWrites
 from tests.support.long_histories import check_json, without_measures, write_registers
-from tests.support.made_histories import Script
+from tests.support.synthetic_histories import Script
 
 
 @pytest.fixture(scope="module")

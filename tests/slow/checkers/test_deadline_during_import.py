@@ -33,7 +33,7 @@ def now_ns():
 
 assert now_ns() == 0
 deadline.now_ns = now_ns
-with suppress(deadline.TimeIsUp), deadline.deadline_after(0.05):
+with suppress(deadline.DeadlineExceeded), deadline.deadline_after(0.05):
     Transactions().check(history, Budget(60))
 assert now_ns() > 0, "the check did not import networkx"
 print(run_checker(history, Transactions(), Budget(60)).answer)

@@ -9,8 +9,8 @@ from splitbrain.checkers.datatypes.final_set import FinalSet
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from tests.support.comparisons.invariants import compare_invariant
-from tests.support.oracle import made_structures as made
-from tests.support.oracle.made_invariants import KINDS, FakeSet
+from tests.support.oracle import random_structures as made
+from tests.support.oracle.random_invariants import KINDS, FakeSet
 from tests.support.torture import some_and_many
 
 SEEDS = some_and_many(5_000)

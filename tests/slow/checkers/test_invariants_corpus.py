@@ -1,7 +1,7 @@
 """Histories that others recorded for simple invariants, checked by checkers that are not the command's default.
 
 docs/contributing/corpus-differences.md explains each verdict. In elle-cli-comments, process 0 runs two operations
-at a time. The reader separates them; the test here gives the read a process of its own by hand.
+at a time. The reader separates them; the test here gives the read a separate process by hand.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from splitbrain.history.reader import read_history
 from splitbrain.verdicts.verdict import Verdict
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle.verification import verify
 
 pytestmark = pytest.mark.corpus
 

@@ -19,11 +19,11 @@ from splitbrain.harness.analysis.whole_history import check_by_options
 from splitbrain.harness.cli import check as command
 from splitbrain.history import History, blocks, columnar, reader
 from splitbrain.verdicts.result import Result
-from tests.support.oracle.spoiled_files import File, spoiled
+from tests.support.oracle.corrupt_files import File, corrupted
 from tests.support.torture import some_and_many
 
 Outcome = tuple[str, Any]
-"""An outcome and every answer, or "refused" and the sentence that says why."""
+"""An outcome and every result, or "refused" and the error message."""
 PARSER = command.build_parser()
 
 
@@ -32,7 +32,7 @@ def parse_options(words: list[str]) -> CheckOptions:
 
 
 def read(path: Path, text: str, options: Any) -> History | Outcome:
-    """The history that `splitbrain check` reads from a text, or the sentence that rejects it."""
+    """The history that `splitbrain check` reads from a text, or the error message."""
     path.write_text(text, encoding="utf-8")
     try:
         return load_history(path, options)
@@ -111,7 +111,7 @@ def compare_formats(file: File, path: Path, monkeypatch: pytest.MonkeyPatch) -> 
     if not was_read_plainly and check(long, options) != verdict:
         return outcome, f"long: {check(long, options)}, short: {verdict}"
 
-    divided = check(plain, dataclasses.replace(options, pool=by_key.ONE_BY_ONE))
+    divided = check(plain, dataclasses.replace(options, pool=by_key.SEQUENTIAL_POOL))
     if divided != verdict:
         return outcome, f"two jobs: {divided}, one: {verdict}"
 
@@ -134,7 +134,7 @@ def test_a_history_has_one_verdict_whatever_its_form(tmp_path, monkeypatch, seed
     monkeypatch.setattr(column_reader, "BLOCK_BYTES", 300)
     outcomes = Counter()
     for seed in seeds:
-        outcome, wrong = compare_formats(spoiled(seed), tmp_path / "history", monkeypatch)
+        outcome, wrong = compare_formats(corrupted(seed), tmp_path / "history", monkeypatch)
         assert not wrong, (seed, wrong)
         outcomes.update(outcome.split(", "))
     seeds.note(outcomes["violation"])

@@ -1,7 +1,7 @@
 """Every history that others recorded, checked as `splitbrain check FILE` does: verdict, exit code, certificates.
 
 Where our verdict differs from the known one, or none is known, docs/contributing/corpus-differences.md explains ours.
-That page names those files and no others.
+That document names those files and no others.
 """
 
 from __future__ import annotations

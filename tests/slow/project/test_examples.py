@@ -34,7 +34,7 @@ def test_a_program_runs_and_prints_the_same_each_time(path: Path, tmp_path: Path
     assert output_of(path, tmp_path) == first
 
 
-def test_the_simulated_generator_shows_what_its_docstring_guarantees(tmp_path: Path) -> None:
+def test_the_simulated_generator_shows_what_its_docstring_describes(tmp_path: Path) -> None:
     lines = output_of(ROOT / "examples" / "simulate_a_generator.py", tmp_path)
     (timed_out,) = [number for number, line in enumerate(lines) if "timeout" in line]
     assert "process 1  info    write" in lines[timed_out]

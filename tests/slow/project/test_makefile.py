@@ -70,7 +70,7 @@ def list_readme_output() -> list[str]:
     return [line.removeprefix("    ") for block in blocks for line in block.splitlines()]
 
 
-def test_the_demo_keeps_one_guarantee_and_breaks_one_as_documented(tmp_path: Path) -> None:
+def test_the_demo_satisfies_one_guarantee_and_violates_one_as_documented(tmp_path: Path) -> None:
     (command,) = [line for line in make("--dry-run", "demo").splitlines() if "bin/splitbrain" in line]
     words = [*SPLITBRAIN, *shlex.split(command)[1:]]
     environment = {**os.environ, "COLUMNS": "80"}

@@ -138,7 +138,7 @@ def test_torture_draws_fresh_histories_for_the_requested_time(tmp_path: Path) ->
     assert [row[0] for row in torture_table(tmp_path, TORTURE_S="600")] == ["10,000", "10,000", "20,000"]
 
 
-def test_torture_runs_when_it_is_asked_for(torture_session: tuple[int, str]) -> None:
+def test_torture_runs_when_it_is_requested(torture_session: tuple[int, str]) -> None:
     code, printed = torture_session
     assert code == 0
     assert "2 passed, 4 skipped" in printed

@@ -40,7 +40,7 @@ def run_python(*arguments: str | Path, cwd: Path) -> None:
 
 
 def build(kind: str, source: Path, into: Path, pattern: str) -> Path:
-    """Asks the build backend itself, in a process of its own, so that no pip is needed."""
+    """Calls the build backend directly, in a separate process, so that no pip is needed."""
     into.mkdir(exist_ok=True)
     run_python("-c", f"import sys, setuptools.build_meta as b; b.build_{kind}(sys.argv[1])", into, cwd=source)
     (archive,) = into.glob(pattern)
@@ -130,7 +130,7 @@ FROM_A_REGISTRY = re.compile(
 
 
 def test_nothing_installs_our_name_from_a_registry() -> None:
-    """The name `splitbrain` on PyPI is somebody else's to take."""
+    """The name `splitbrain` on PyPI is not ours."""
     paths = [*ROOT.glob("*.md"), ROOT / "Makefile", ROOT / "pyproject.toml"]
     for directory in (*PACKAGES, "docs", "examples", "benchmarks", ".github", ".gitlab", ".ci"):
         paths += [path for path in (ROOT / directory).rglob("*") if path.is_file() and "__pycache__" not in path.parts]
@@ -167,7 +167,7 @@ def test_the_wheel_declares_the_entry_points_of_pyproject(wheel: Path) -> None:
     assert {section: dict(parser[section]) for section in parser.sections()} == declared
 
 
-def test_every_group_of_plug_ins_is_declared() -> None:
+def test_every_group_of_plugins_is_declared() -> None:
     assert set(ENTRY_POINTS) == GROUPS | {"pytest11"}
     assert all(ENTRY_POINTS.values()), "a group without a plugin"
 

@@ -9,11 +9,11 @@ from pathlib import Path
 import splitbrain
 
 
-def test_every_public_name_is_there() -> None:
+def test_every_public_name_exists() -> None:
     assert {name for name in splitbrain.__all__ if getattr(splitbrain, name) is None} == set()
 
 
-def test_a_project_may_have_packages_called_like_ours(tmp_path: Path) -> None:
+def test_a_project_may_have_packages_with_the_same_names_as_ours(tmp_path: Path) -> None:
     for name in ("harness", "checkers", "reports", "workloads"):
         (tmp_path / name).mkdir()
         (tmp_path / name / "__init__.py").write_text("mine = True\n", encoding="utf-8")

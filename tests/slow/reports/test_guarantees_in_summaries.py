@@ -1,4 +1,4 @@
-"""A summary of many runs does not pass over a requested guarantee that was untested or violated."""
+"""A summary of many runs does not omit a requested guarantee that was untested or violated."""
 
 import pytest
 

@@ -61,7 +61,7 @@ def test_a_lock_that_expires_during_the_work_stops_only_a_fenced_write(clock, is
     assert try_increment(holder) == answer
 
 
-def test_a_write_without_a_response_is_indeterminate_for_the_client_and_ends_the_tenure(clock):
+def test_a_write_without_a_response_is_indeterminate_for_the_client_and_releases_the_lock(clock):
     def time_out(values, revisions):
         raise TimeoutError("etcd is silent")
 

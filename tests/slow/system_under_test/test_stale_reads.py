@@ -1,4 +1,4 @@
-"""Products that are asked for stale reads: only reads are stale, and changes go on as before."""
+"""Products configured for stale reads: only reads are stale, and changes continue as before."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ pytestmark = pytest.mark.real_time
 
 
 class FakeRedis(socketserver.StreamRequestHandler):
-    """Answers as Redis does: a replica has old data, and rejects to write."""
+    """Responds as Redis does: a replica has old data, and rejects writes."""
 
     replica = False
     texts: dict[str, str]

@@ -1,4 +1,4 @@
-"""Simulated runs of the object workloads: guaranteed guarantees hold, and losses under `async` are detected."""
+"""Simulated runs of the object workloads: declared guarantees hold, and losses under `async` are detected."""
 
 import json
 
@@ -32,7 +32,7 @@ def assert_valid(code, result):
 
 
 @WORKLOADS
-def test_objects_keep_their_guarantees_under_faults(workload, run_json):
+def test_objects_satisfy_their_guarantees_under_faults(workload, run_json):
     code, result = run_json("--workload", workload, "--nemesis", "partition,kill", seed=1)
     assert_valid(code, result)
 
@@ -58,7 +58,7 @@ def test_a_stored_history_is_checked_by_its_model(workload, run_json, tmp_path):
 
 @many(least=2)
 @WORKLOADS
-def test_objects_keep_their_guarantees_for_many_seeds(workload, run_json, seeds):
+def test_objects_satisfy_their_guarantees_for_many_seeds(workload, run_json, seeds):
     for seed in seeds:
         arguments = ("--workload", workload, "--nemesis", "partition,kill,pause,power")
         code, result = run_json(*arguments, seed=seed, seconds=20)

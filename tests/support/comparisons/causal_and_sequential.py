@@ -6,8 +6,8 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions import Sequential
 from splitbrain.history import Header, History
 from tests.support.oracle import guarantees as oracle
-from tests.support.oracle.rechecked import verify
 from tests.support.oracle.replicas import Sessions as Replicas
+from tests.support.oracle.verification import verify
 
 HEADER = Header(splitbrain=1, model="register")
 

@@ -8,11 +8,11 @@ from splitbrain.checkers.delivery.kafka import LogConsistency
 from splitbrain.checkers.delivery.watch import WatchConsistency
 from splitbrain.history import Header, History
 from tests.support.oracle import broker, store
-from tests.support.oracle.made_delivery import Log, Store
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle.random_delivery import Log, Store
+from tests.support.oracle.verification import verify
 
 MODELS = {"kafka": (Log, LogConsistency()), "watch": (Store, WatchConsistency())}
-"""For each model, the fake system that makes histories, and its checker."""
+"""For each model, the fake system that generates histories, and its checker."""
 FLAW_RATES = (0, 0.02, 0.05, 0.1)
 
 

@@ -11,7 +11,7 @@ from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from splitbrain.verdicts.verdict import Verdict
 from tests.support.oracle import durability as oracle
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle.verification import verify
 
 BUNDLE = 40
 """Small histories are checked together, as the keys of one history. That spreads the fixed cost of a check."""
@@ -123,7 +123,7 @@ def check(checker, history):
 
 
 def check_valid_ones(checker, history, broken_keys):
-    """Check that a bundle loses nothing once its broken keys are removed."""
+    """Check that a bundle loses nothing once its invalid keys are removed."""
     valid_events = [op for op in history.events if op.key not in broken_keys]
     renumbered = [replace(op, index=index) for index, op in enumerate(valid_events)]
     verdict = check(checker, History(history.header, renumbered))

@@ -6,7 +6,7 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.eventual.checker import Eventual
 from splitbrain.history import Header, History
 from tests.support.oracle.eventual import is_eventually_consistent, list_calls, make_history
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle.verification import verify
 
 MODELS = ("eventual-set", "eventual-counter")
 

@@ -2,9 +2,9 @@
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.history import Header, History
-from tests.support.oracle import made_structures as made
-from tests.support.oracle.made_invariants import KINDS
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle import random_structures as made
+from tests.support.oracle.random_invariants import KINDS
+from tests.support.oracle.verification import verify
 
 
 def compare_invariant(name, seeds):

@@ -10,8 +10,8 @@ from splitbrain.checkers.models import Model, model
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from splitbrain.randomness.streams import Random
-from tests.support.oracle.rechecked import verify
 from tests.support.oracle.sequential import OBJECTS, as_keys, is_linearizable, random_history
+from tests.support.oracle.verification import verify
 from tests.support.torture import Seeds
 
 KEYS = 50
@@ -25,7 +25,7 @@ def separate_by_key(declared: Model) -> Model:
 
 
 def check(header: Header, declared: Model, events: list[Op]) -> set[int]:
-    """Return the broken keys, and verify all certificates."""
+    """Return the invalid keys, and verify all certificates."""
     history = History(header, events)
     verdict = Linearizability(declared).check(history, Budget())
     assert verify(history, verdict, Linearizability(declared)) == []
@@ -36,7 +36,7 @@ def check(header: Header, declared: Model, events: list[Op]) -> set[int]:
 
 
 def compare(name: str, seed: int) -> int:
-    """Compare one batch with brute force. Return how many of its histories are broken."""
+    """Compare one batch with brute force. Return how many of its histories are invalid."""
     random = Random(seed)
     spec = OBJECTS[name]
     declared = separate_by_key(model(name))

@@ -5,8 +5,8 @@ from collections import Counter
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
-from tests.support.oracle.made_objects import CASES, Maker
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle.random_objects import CASES, Maker
+from tests.support.oracle.verification import verify
 
 BUNDLE = 40
 """Small histories are checked together, as the keys of one history. That spreads the fixed cost of a check."""
@@ -43,7 +43,7 @@ def compare_objects(case, seeds):
 
 
 def compare(case, seeds, checker, make, holds, length, may_be_undecided):
-    """Compare the checker with the oracle `holds`. The share of undecided keys must be below `may_be_undecided`."""
+    """Compare the checker with the oracle `holds`. The fraction of undecided keys must be below `may_be_undecided`."""
     header = Header(splitbrain=1, model=case)
     answers = Counter()
     for seed in seeds:
@@ -60,7 +60,7 @@ def compare(case, seeds, checker, make, holds, length, may_be_undecided):
 
 
 def find_undecided_keys(checker, header, events, broken_keys):
-    """Return the keys for which the checker answers "unknown". In the bundle's verdict, broken keys hide them."""
+    """Return the keys for which the checker returns "unknown". In the bundle's verdict, invalid keys hide them."""
 
     def is_undecided(keys):
         selected = [op for op in events if op.key in keys]

@@ -10,8 +10,8 @@ from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from splitbrain.randomness.streams import Random
 from tests.support.oracle.linearizability import linearizable
-from tests.support.oracle.rechecked import verify
 from tests.support.oracle.registers import interleaved, random_events, random_shape
+from tests.support.oracle.verification import verify
 from tests.support.torture import Seeds
 
 KEYS = 80
@@ -34,7 +34,7 @@ def make_batch(seed: int, model: str, rejections: str, initial: Any) -> list[lis
 
 
 def check(seed: int, header: Header, parts: list[list[Op]]) -> tuple[str, set[int]]:
-    """Return the answer and the broken keys, and verify all certificates."""
+    """Return the result and the invalid keys, and verify all certificates."""
     history = History(header, interleaved(Random(seed), parts))
     verdict = Linearizability().check(history, Budget())
     assert verify(history, verdict) == []
@@ -43,7 +43,7 @@ def check(seed: int, header: Header, parts: list[list[Op]]) -> tuple[str, set[in
 
 
 def compare(seed: int, header: Header) -> int:
-    """Compare one batch with brute force. Return how many of its histories are broken."""
+    """Compare one batch with brute force. Return how many of its histories are invalid."""
     parts = make_batch(seed, header.model, header.fail_cas, header.initial)
     broken = {key for key, part in enumerate(parts) if not linearizable(part, header.initial, header.fail_cas)}
     expected = "invalid" if broken else "valid"

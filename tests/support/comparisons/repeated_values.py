@@ -9,8 +9,8 @@ from splitbrain.checkers.transactions import Transactions
 from splitbrain.history import Header, History
 from tests.support.comparisons.transactions import require_both_answers
 from tests.support.oracle import repeated_values as oracle
-from tests.support.oracle.made_registers import initial_for, made
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle.random_registers import initial_for, made
+from tests.support.oracle.verification import verify
 
 
 def check(events, level, initial=None):
@@ -44,7 +44,7 @@ def with_number_keys(events, initial):
 
 
 def compare(seeds, **options):
-    """Compare each history with the oracle, cycling through the levels. Returns counts by (level, answer)."""
+    """Compare each history with the oracle, cycling through the levels. Returns counts by (level, result)."""
     answers = Counter()
     for seed in seeds:
         initial = initial_for(seed)

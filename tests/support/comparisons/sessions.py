@@ -9,8 +9,8 @@ from splitbrain.checkers.sessions.trace import build_trace
 from splitbrain.history import Header, History
 from tests.support.oracle import guarantees as oracle
 from tests.support.oracle.guarantees import SUBSETS
-from tests.support.oracle.rechecked import verify
 from tests.support.oracle.replicas import Sessions as Replicas
+from tests.support.oracle.verification import verify
 
 ORDERS = ("real-time", "real-time", "convergent", "weak")
 

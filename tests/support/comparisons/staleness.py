@@ -9,8 +9,8 @@ from splitbrain.checkers.staleness.samples import collect_samples
 from splitbrain.history import Header, History
 from tests.support.oracle import staleness as oracle
 from tests.support.oracle.guarantees import Case
-from tests.support.oracle.rechecked import verify
 from tests.support.oracle.replicas import Sessions as Replicas
+from tests.support.oracle.verification import verify
 
 VERSIONS = ("none", "global", "key")
 

@@ -8,9 +8,9 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.datatypes import FencedLock
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.history import Header, History
-from tests.support.oracle import made_structures as made
+from tests.support.oracle import random_structures as made
 from tests.support.oracle import structures as oracle
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle.verification import verify
 
 FAST_RULES = {
     name: models.model(name).fast_rule for name in ("queue", "stack", "set", "set-full", "list", "mutex", "counter")
@@ -23,7 +23,7 @@ class DataTypeCase:
     """A fake object with its oracle.
 
     Attributes:
-        fake: Makes the fake object for a seed.
+        fake: Creates the fake object for a seed.
         step: The oracle's step function.
         state: The oracle's initial state.
         searched: How many of 1,000 histories the fast path may leave to a search.

@@ -6,10 +6,10 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.history import Header, History
 from splitbrain.verdicts import guarantees as levels
-from tests.support.oracle import made_registers
+from tests.support.oracle import random_registers
 from tests.support.oracle import transactions as oracle
-from tests.support.oracle.made_transactions import made
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle.random_transactions import made
+from tests.support.oracle.verification import verify
 
 LEVELS = tuple(oracle.CHECKS)
 UNCOMMITTED = tuple(f"{prefix}read-uncommitted" for prefix in oracle.ORDERS)
@@ -23,7 +23,7 @@ def check(events, level, initial=None):
 
 
 def compare(seeds, make):
-    """Compare each history with the oracle, cycling through the levels. Return counts by (level, answer)."""
+    """Compare each history with the oracle, cycling through the levels. Return counts by (level, result)."""
     answers = Counter()
     for seed in seeds:
         events, lists = make(seed)
@@ -38,7 +38,7 @@ def compare(seeds, make):
 
 
 def by_answer(answers):
-    """Add up counts by (level, answer) to counts by answer."""
+    """Add up counts by (level, result) to counts by result."""
     total = Counter(valid=0, invalid=0, unknown=0)
     for (_, answer), count in answers.items():
         total[answer] += count
@@ -52,7 +52,7 @@ def compare_levels(seeds):
 
 
 def require_both_answers(answers, names):
-    """Both answers are common, and most levels got both. In a small sample, a weak level may never be broken."""
+    """Both results are common, and most levels got both. In a small sample, a weak level may never be violated."""
     total = by_answer(answers)
     assert min(total["valid"], total["invalid"]) > total.total() / 20, answers
     with_both = [name for name in names if answers[name, "valid"] and answers[name, "invalid"]]
@@ -62,10 +62,10 @@ def require_both_answers(answers, names):
 def compare_implications(seeds):
     """Check each history at every level. If a level holds, so do those that it implies, and no verdict denies it."""
     all_levels = (*levels.LEVELS, *levels.REPEATABLE)
-    mixed = 0  # histories that keep some levels and break others
+    mixed = 0  # histories that satisfy some levels and violate others
     for seed in seeds:
         if seed % 3 == 0:
-            events = made_registers.made(seed, ranges=seed % 2 == 0)
+            events = random_registers.made(seed, ranges=seed % 2 == 0)
         else:
             events, _ = made(seed)
         verdicts = {level: check(events, level.name) for level in all_levels}

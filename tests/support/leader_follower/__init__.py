@@ -1,1 +1,1 @@
-"""Parts of the practice store, set up for tests."""
+"""Parts of the leader-follower store, set up for tests."""

@@ -1,4 +1,4 @@
-"""The practice store's client, against scripted nodes."""
+"""The leader-follower store's client, against scripted nodes."""
 
 from splitbrain.system_under_test.leader_follower.client import StoreClient
 from tests.support import idle_time

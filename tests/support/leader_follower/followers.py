@@ -1,4 +1,4 @@
-"""A follower of the practice store that forwards requests."""
+"""A follower of the leader-follower store that forwards requests."""
 
 from splitbrain.system_under_test.leader_follower.core.messages import (
     AppendRequest,

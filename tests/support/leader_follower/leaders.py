@@ -1,4 +1,4 @@
-"""A leader of the practice store whose members can change."""
+"""A leader of the leader-follower store whose members can change."""
 
 from splitbrain.system_under_test.leader_follower.core.messages import (
     AppendResponse,

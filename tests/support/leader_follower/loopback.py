@@ -1,4 +1,4 @@
-"""Nodes of the practice store that run as tasks of this process and listen on 127.0.0.1."""
+"""Nodes of the leader-follower store that run as tasks of this process and listen on 127.0.0.1."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-"""Single nodes of the practice store, which a test drives by hand."""
+"""Single nodes of the leader-follower store, which a test drives by hand."""
 
 from splitbrain.system_under_test.leader_follower.configuration import Configuration
 from splitbrain.system_under_test.leader_follower.core.messages import (

@@ -1,4 +1,4 @@
-"""Fake nodes for testing what a client sends and how it interprets answers."""
+"""Fake nodes for testing what a client sends and how it interprets responses."""
 
 import asyncio
 import contextlib
@@ -14,7 +14,7 @@ OK = {"status": "ok", "value": 5, "version": [2, 7], "applied": [2, 9]}
 
 
 class ScriptedNodes(Cluster):
-    """Fake nodes. `answers` is one answer, a dict of answers by node, or a function of node and request.
+    """Fake nodes. `answers` is one response, a dict of responses by node, or a function of node and request.
 
     `requests` lists (node, request) in order of arrival.
     """

@@ -1,10 +1,10 @@
 """A seeded event loop for a cluster of pure nodes, which checks every safety property after each event.
 
-Messages are delayed, dropped, duplicated and cut off. Nodes pause, or crash between any two effects and lose unsynced
-data. Clients write, compare-and-set and read in all modes. There is no asyncio, socket or disk.
+Messages are delayed, dropped, duplicated and partitioned. Nodes pause, or crash between any two effects and lose
+unsynced data. Clients write, compare-and-set and read in all modes. There is no asyncio, socket or disk.
 
 It checks Raft's election safety, log matching, leader completeness and state machine safety. It also checks replies:
-acknowledged writes stay, refused ones never appear, leader reads are not stale, and session tokens are honoured.
+acknowledged writes stay, rejected ones never appear, leader reads are not stale, and session tokens are honoured.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ class Host:
 
 
 class Pump:
-    """`Pump(seed).run()` raises AssertionError if a promise is broken.
+    """`Pump(seed).run()` raises AssertionError if a safety property is violated.
 
     Args:
         drift: The error of each clock's rate, as a fraction.
@@ -97,7 +97,7 @@ class Pump:
         self.sequence = 0
         self.heap = []
 
-        # Faults. `run` draws the chances.
+        # Faults. `run` samples the probabilities.
         self.cuts: set[tuple[str, str]] = set()
         self.faults_enabled = True
         self.drop_chance = self.duplicate_chance = self.crash_chance = 0.0
@@ -109,7 +109,7 @@ class Pump:
         self.applied: dict[int, tuple[int, int]] = {}  # index -> version
         self.committed_in: dict[int, int] = {}  # index -> generation in which it was first applied
 
-        # What clients have asked and seen. A key's floor is its newest acknowledged version.
+        # Client requests and responses. A key's floor is its newest acknowledged version.
         self.next_reference = 0
         self.asked: dict[int, dict] = {}
         self.replies: list[dict] = []
@@ -179,7 +179,7 @@ class Pump:
         self.after(self.random.randrange(100, 600) * MS, self.new_cuts)
 
     def new_fault(self) -> None:
-        """Cut the power of all nodes, or pause one, which gets its messages when it resumes."""
+        """Power off all nodes, or pause one, which gets its messages when it resumes."""
         if not self.faults_enabled:
             return
         if self.crash_chance and self.random.random() < 0.2:
@@ -205,7 +205,7 @@ class Pump:
     # ── hosts ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def choose_leader(self) -> str:
-        """Choose a node that believes that it leads, or any node if none does."""
+        """Choose a node that believes that it is the leader, or any node if none does."""
         leaders = [name for name, host in self.hosts.items() if host.node and host.node.state.role == "leader"]
         return self.random.choice(leaders or self.names)
 
@@ -467,7 +467,7 @@ class Pump:
         assert len(holders) <= 1, f"{holders} both hold a lease"
 
     def check_end(self) -> None:
-        """After the calm: one leader, equal logs and states, every acknowledged write there, no refused one."""
+        """After the quiet period: one leader, equal logs and states, all acknowledged writes, no rejected one."""
         states = [host.node.state for host in self.hosts.values()]
         leaders = [state.configuration.name for state in states if state.role == "leader"]
         assert len(leaders) == 1, f"{leaders} lead"

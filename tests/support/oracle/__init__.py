@@ -1,1 +1,1 @@
-"""Brute force, straight from the definitions: slow, and too plain to be wrong. Checkers are compared with it."""
+"""Brute-force oracles for the checkers, straight from the definitions: slow, but obviously correct."""

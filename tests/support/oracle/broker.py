@@ -1,11 +1,11 @@
-"""Whether a small broker of logs can have produced a history. It knows no anomaly.
+"""Whether a small broker of logs can have produced a history. It has no notion of anomalies.
 
-A send appends its message at one moment between its two events, above the end of the log; an indeterminate one at any
-later moment, or never. A transaction appends its messages one by one, and later makes them visible at once. Readers get
-visible messages, and walk along the log. A group hands out messages up to its frontier, which reads and commits move.
-The search tries every order of these steps. Nothing is shared with checkers or verifiers.
+A send appends its message at one instant between its two events, above the end of the log; an indeterminate one at any
+later time, or never. A transaction appends its messages one by one, and later makes them visible atomically. Readers
+get visible messages, and walk along the log. A group hands out messages up to its frontier, which reads and commits
+move. The search tries every order of these steps. Nothing is shared with checkers or verifiers.
 
-Limitations: a message whose offset no answer tells takes up no offset.
+Limitations: a message whose offset no response reveals takes up no offset.
 """
 
 from functools import cache
@@ -17,7 +17,7 @@ from tests.support.oracle.calls import Call, calls
 
 
 def steps_of(call, *kinds):
-    """Return the answered steps of these kinds."""
+    """Return the completed micro-operations of these types."""
     if call.f == "drain":
         steps = [["poll", call.answer]]
     elif call.f in ("send", "poll", "txn"):
@@ -28,7 +28,7 @@ def steps_of(call, *kinds):
 
 
 def records_of(call):
-    """Return all that a call read, as (key, offset, value)."""
+    """Return the messages that a call read, as (key, offset, value)."""
     records = []
     for _, batch in steps_of(call, "poll"):
         for key in batch:
@@ -37,14 +37,14 @@ def records_of(call):
 
 
 def messages_of(call):
-    """Return all that a call sends, as (key, value)."""
+    """Return the messages that a call sends, as (key, value)."""
     if call.f not in ("send", "txn"):
         return []
     return [(step[1], step[2]) for step in call.asked if step[0] == "send"]
 
 
 def list_possible_offsets(message, sender, all_records):
-    """Return the offset in the answer to a message's send, else those at which it was read, else [None]."""
+    """Return the offset in the response to a message's send, else those at which it was read, else [None]."""
     for _, key, answer in steps_of(sender, "send"):
         if isinstance(answer, list):
             offset, value = answer
@@ -77,7 +77,7 @@ def has_execution(events, level=""):
         shown = {(key, value) for key, _, value in visible}
         return visible.issuperset(records[call]) and (call.outcome != "ok" or shown.issuperset(sent[call]))
 
-    def list_steps(call, appended, visible):
+    def list_micro_ops(call, appended, visible):
         """Yield the states that one step of a sender can lead to: it appends a message, or commits."""
         places = {(key, value): offset for key, offset, value in appended}
         is_atomic = is_isolated and call.f == "txn"
@@ -111,7 +111,7 @@ def has_execution(events, level=""):
 
     @cache
     def search(passed, appended, visible):
-        """Either pass the next moment, or let a sender take a step first."""
+        """Either pass the next event, or let a sender take a step first."""
         if passed == len(moments):
             return can_consume(visible)
         index, call = moments[passed]
@@ -119,7 +119,7 @@ def has_execution(events, level=""):
             return True
         for sender in senders:
             is_running = sender.begin < index and (sender.outcome != "ok" or sender.end >= index)
-            if is_running and any(search(passed, *state) for state in list_steps(sender, appended, visible)):
+            if is_running and any(search(passed, *state) for state in list_micro_ops(sender, appended, visible)):
                 return True
         return False
 
@@ -159,7 +159,7 @@ def find_next_offset(log, position):
 
 
 class Request(NamedTuple):
-    """What a call needs of its group: a "read" of an offset, the "first" read of a call, or a "move" to an offset."""
+    """A call's constraint on its group: a "read" of an offset, the "first" read of a call, or a "move" to an offset."""
 
     call: Call
     kind: str

@@ -86,7 +86,7 @@ def verified_writes(events: list[Op], final_from: int) -> set[int]:
 
 
 def missed_writes(events: list[Op], final_from: int) -> set[int]:
-    """Acknowledged writes that a read missed, that nobody saw afterwards, and that are not lost.
+    """Acknowledged writes that a read missed, that no later read saw, and that are not lost.
 
     The history has one key, unique values, no compare-and-set and no fault.
     """

@@ -1,7 +1,7 @@
 """Durability of appends straight from its definition, and small random histories to compare it on.
 
 An append is lost if it committed before the final reads, and none of the nodes that serve them can have it. Every
-content that a node's list can have is tried. A node that did not answer for a list can have any.
+content that a node's list can have is tried. A node that did not respond for a list can have any.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def check_appends(events: list[Op]) -> tuple[set[tuple[int, str]], bool]:
 
 
 def _collect_appends_and_final_answers(events: list[Op]) -> tuple[list[CommittedAppend], FinalResponses]:
-    """Return the appends that committed before the final reads began, and the answers of those reads."""
+    """Return the appends that committed before the final reads began, and the results of those reads."""
     final_phase_start = next(op.index for op in events if op.f == FINAL_READS)
     running = {}
     committed = []
@@ -69,7 +69,7 @@ def _collect_appends_and_final_answers(events: list[Op]) -> tuple[list[Committed
 
 
 class Cluster:
-    """A leader that forgets an append with the chance `loss`, and two followers that lag by any amount.
+    """A leader that forgets an append with probability `loss`, and two followers that lag by any amount.
 
     Before the final reads, a read returns any attempted appends in any order. That covers every isolation level.
     """
@@ -89,7 +89,7 @@ class Cluster:
             self._end_some(0.7)
         self._end_some(0.7)
         self._record(NEMESIS, "info", None, f=FINAL_READS)
-        # The leader answers at least once. Otherwise lagging followers would look like a cluster that lost data.
+        # The leader responds at least once. Otherwise lagging followers would look like a cluster that lost data.
         self._read_finally(LEADER, self.random.choice(KEYS), failure_rate=0.0)
         failure_rate = self.random.choice((0.0, 0.0, 0.4))
         questions = [(node, key) for node in NODES for key in KEYS]

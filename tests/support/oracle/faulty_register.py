@@ -17,7 +17,7 @@ class _Response(NamedTuple):
 
 
 def register_events(seed: int, most: int = 30) -> list[Op]:
-    """A register used by few clients; now and then an answer is old, or a refused operation took effect."""
+    """A register used by few clients; now and then a response is stale, or a rejected operation took effect."""
     return _FaultyRegister(seed).generate(most)
 
 
@@ -36,7 +36,7 @@ class _FaultyRegister:
         operations = self.random.choice((6, most // 2, most))
         invoked = 0
         running: dict[int, Op] = {}
-        responses: dict[int, _Response] = {}  # of the running operations that have taken effect
+        responses: dict[int, _Response] = {}  # of the pending operations that have taken effect
         while invoked < operations or running:
             candidates = self.processes if invoked < operations else list(running)
             process = self.random.choice(candidates)
@@ -95,7 +95,7 @@ class _FaultyRegister:
             if self.random.random() < self.error_rate:
                 observed = self.random.choice(self.values)
             self._emit(op.process, "fail", op.f, [*op.value, observed], error="mismatch")
-        elif self.random.random() < self.error_rate * 0.3:  # refused, although it took effect
+        elif self.random.random() < self.error_rate * 0.3:  # rejected, although it took effect
             self._emit(op.process, "fail", op.f, op.value, error="not-leader")
         else:
             self._emit(op.process, "ok", op.f, op.value)

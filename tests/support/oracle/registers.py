@@ -1,6 +1,6 @@
-"""Small random histories of a register that sometimes returns wrong answers.
+"""Small random histories of a register that sometimes returns wrong responses.
 
-They mix unique and repeated values, reads of unwritten values, indeterminate operations that take effect at once,
+They mix unique and repeated values, reads of unwritten values, indeterminate operations that take effect immediately,
 later or never, and failed compare-and-sets with and without the current value.
 """
 
@@ -17,7 +17,7 @@ from splitbrain.randomness.streams import Random
 
 @dataclass(frozen=True)
 class Shape:
-    """Parameters of a history. `lies` is the share of arbitrary answers, `doubt` that of indeterminate outcomes."""
+    """Parameters of a history. `lies` is the rate of arbitrary responses, `doubt` that of indeterminate outcomes."""
 
     operations: int
     processes: int
@@ -30,7 +30,7 @@ class Shape:
 
 
 def random_shape(random: Random, cas: bool, rejections: str) -> Shape:
-    """A shape such that about a third of the histories are broken."""
+    """A shape such that about a third of the histories are invalid."""
     return Shape(
         operations=random.choice((2, 3, 4, 5, 5, 6, 6, 7)),
         processes=random.randint(1, 4),
@@ -44,7 +44,7 @@ def random_shape(random: Random, cas: bool, rejections: str) -> Shape:
 
 
 class _RegisterSimulation:
-    """A register, and clients that call it; every step of a client is one event, or the moment it takes effect."""
+    """A register, and clients that call it; every step of a client is one event, or the instant it takes effect."""
 
     def __init__(self, random: Random, shape: Shape, initial: Any) -> None:
         self.random = random
@@ -90,7 +90,7 @@ class _RegisterSimulation:
         return op.ok()
 
     def answer(self, op: Op) -> Op:
-        """The answer to an operation that takes effect now, or is lost, or refused."""
+        """The response to an operation that takes effect now, is lost, or is rejected."""
         roll = self.random.random()
         if op.f != "read" and roll < self.shape.doubt:
             when = self.random.random()
@@ -132,7 +132,7 @@ class _RegisterSimulation:
                 else:
                     idle.append(completion.process)
         if self.events and random.random() < 0.1:
-            self.events.pop()  # cut off: something is still running
+            self.events.pop()  # truncated: an operation is still pending
         return self.events
 
 

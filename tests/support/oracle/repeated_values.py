@@ -1,9 +1,9 @@
 """Isolation levels by their definitions, for histories of a few transactions on registers whose values repeat.
 
-Everything is tried out: which indeterminate transactions took part, every order, and for the weak levels every writer
+Everything is enumerated: which indeterminate transactions took part, every order, and for the weak levels every writer
 of every read. Works on the events, and shares no code with the checkers.
 
-    serializable         an order in which each transaction reads what is there
+    serializable         an order in which each transaction reads the current state
     repeatable read      the same, but a key that a scan did not return may be missing from any earlier commit
     snapshot isolation   an interleaving of starts and commits; no two that write a common key overlap
     weak levels          an order of commits and a writer for each read: of all that the reader could see, none that
@@ -54,7 +54,7 @@ LEVELS = (*UNCOMMITTED, *WEAK, *STRONG)
 
 
 class Read(NamedTuple):
-    """What one step says of one key. `is_absence` if a scan did not return the key."""
+    """One micro-operation's constraint on one key. `is_absence` if a scan did not return the key."""
 
     step: int
     key: Any
@@ -69,7 +69,7 @@ class Txn:
         reads: Those of keys that it had not written before.
         writes: The last value that it wrote to each key.
         misses_own: Whether a read contradicts its own earlier write.
-        has_stray_row: Whether a scan returned a row that it did not ask for.
+        has_stray_row: Whether a scan returned a row outside its range.
     """
 
     def __init__(self, start, end, outcome, process, steps, all_keys):
@@ -156,7 +156,7 @@ def list_transactions(events, keys):
 
 
 def holds(events, level, initial=None):
-    """Whether a history keeps a level. `initial` is the first value of all keys, or a dict with that of each."""
+    """Whether a history satisfies a level. `initial` is the first value of all keys, or a dict with that of each."""
     keys = list_keys(events, initial)
     txns = list_transactions(events, keys)
     if any(txn.has_stray_row for txn in txns):

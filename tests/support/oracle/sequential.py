@@ -1,7 +1,7 @@
 """Sequential specifications of objects, and random histories of them: the oracle for the models.
 
 `do(state, f, argument)` gives the state after a call and its result, or None where the call has to wait. It shares no
-code with `checkers.models`. A history is a concurrent run of an object that sometimes answers wrongly.
+code with `checkers.models`. A history is a concurrent run of an object that sometimes responds wrongly.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ WITH_INITIAL_DICT = ("multi-register",)
 
 @dataclass(frozen=True)
 class Object:
-    """A specification: `ask` draws a call, `do` applies it, and `lies` draws an arbitrary result."""
+    """A specification: `ask` samples a call, `do` applies it, and `lies` samples an arbitrary result."""
 
     initial: Any
     ask: Callable[[Random, int], tuple[str, Any]]
@@ -287,9 +287,9 @@ OBJECTS: dict[str, Object] = {
 
 
 def random_history(random: Random, spec: Object, most: int = 9) -> list[Op]:
-    """Generate 2 to `most` calls by 1 to 5 processes, with wrong answers, timeouts and failures, without indices.
+    """Generate 2 to `most` calls by 1 to 5 processes, with wrong responses, timeouts and failures, without indices.
 
-    Longer histories have as many wrong answers and timeouts as those of 9 calls.
+    Longer histories have as many wrong responses and timeouts as those of 9 calls.
     """
     rarer = min(1.0, 9 / most)
     lie_rate = random.choice((0.0, 0.05, 0.2, 0.4)) * rarer
@@ -308,7 +308,7 @@ def random_history(random: Random, spec: Object, most: int = 9) -> list[Op]:
         return items.pop(random.randrange(len(items)))
 
     def take_effect(op: Op) -> Op:
-        """Apply the call to the object, and return the true answer."""
+        """Apply the call to the object, and return the correct response."""
         nonlocal state
         transition = spec.do(state, op.f, op.value)
         if transition is None:
@@ -354,7 +354,7 @@ def random_history(random: Random, spec: Object, most: int = 9) -> list[Op]:
 def crowded_history(random: Random, spec: Object, least: int, most: int) -> list[Op]:
     """Generate nearly all-concurrent calls with few distinct values, up to five indeterminate, without indices.
 
-    Each call takes effect at a random moment. In some histories, no response comes until all have taken effect.
+    Each call takes effect at a random time. In some histories, no response comes until all have taken effect.
     """
     calls = random.randint(least, most)
     lie_rate = random.choice((0.0, 0.0, 0.05, 0.15))
@@ -455,7 +455,7 @@ def _list_relevant_calls(events: Sequence[Op], spec: Object) -> list[_TimedCall]
 def states_before(events: Sequence[Op], spec: Object, moment: int) -> set[Any]:
     """Return the states that are possible just before the event `moment`.
 
-    Operations that are open at that moment are optional, but must match the results that they returned later.
+    Operations that are pending at that event are optional, but must match the results that they returned later.
     """
     calls = [call for call in _list_relevant_calls(events, spec) if call.start < moment]
     required = sum(1 << number for number, call in enumerate(calls) if call.end < moment)

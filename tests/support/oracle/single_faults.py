@@ -1,4 +1,4 @@
-"""Injects and heals faults by the names of their kinds, without a plan that lists them."""
+"""Injects and heals faults by fault type, without a plan that lists them."""
 
 from __future__ import annotations
 
@@ -41,6 +41,6 @@ class SingleFaults(FaultNemesis):
         return completion
 
     def _find_latest_active(self, kind: str) -> int:
-        """Return the index of the latest active fault of this kind; -1, which the nemesis rejects, if there is none."""
+        """Return the index of the latest active fault of this type; -1, which the nemesis rejects, if there is none."""
         active = [index for index, runner in self._runners.items() if runner.active and runner.context.kind == kind]
         return max(active, default=-1)

@@ -52,7 +52,7 @@ def _list_certain(case: Case) -> list[Operation]:
 
 
 def least_k(case: Case) -> int:
-    """Return the least k over all orders of one key's operations that respect real time."""
+    """Return the minimum k over all orders of one key's operations that respect real time."""
     least = FAR
     for order in permutations(_list_certain(case)):
         if not any(later.end < earlier.begin for earlier, later in combinations(order, 2)):

@@ -1,8 +1,8 @@
-"""Whether a small key-value store with watch streams can have produced a history. It knows no anomaly.
+"""Whether a small key-value store with watch streams can have produced a history. It has no notion of anomalies.
 
-The store begins empty. A write happens at one moment between its two events; an indeterminate one at any later moment,
+The store begins empty. A write happens at one instant between its two events; an indeterminate one at any later time,
 or never. If it changes something, it takes any revision above the current one. A stream walks along the store's log.
-The search tries every moment and every revision. Nothing is shared with checkers or verifiers.
+The search tries every instant and every revision. Nothing is shared with checkers or verifiers.
 """
 
 from functools import cache
@@ -23,18 +23,18 @@ class LogEntry(NamedTuple):
     previous: Any
 
 
-def list_steps(call):
-    """Return the steps of a write as ["put", key, value], or ["delete", key, whether it existed or None]."""
+def list_micro_ops(call):
+    """Return the micro-operations of a write as ["put", key, value], or ["delete", key, whether it existed or None]."""
     value = call.answer if call.outcome == "ok" and call.f != "put" else call.asked
     steps = value if call.f == "txn" else [[call.f, call.key, value]]
     return [step if len(step) == 3 else [*step, None] for step in steps]
 
 
 def list_changes(call, log):
-    """Return the changes (kind, key, value, previous) that a write makes; None if its answer says otherwise."""
+    """Return the changes (kind, key, value, previous) that a write makes; None if its response says otherwise."""
     state = {entry.key: entry.value for entry in log}
     changes = []
-    for kind, key, value in list_steps(call):
+    for kind, key, value in list_micro_ops(call):
         previous = state.get(key)
         exists = previous is not None
         if kind == "put":
@@ -87,7 +87,7 @@ def has_execution(events):
     highest = max(revisions_seen, default=0)
 
     def is_hopeless(applied, revision, log):
-        """A short cut: the log only grows, so it cannot get a revision any more that it has passed."""
+        """A shortcut: the log only grows, so it cannot get a revision any more that it has passed."""
         logged = {(entry.revision, entry.kind, entry.key, entry.value) for entry in log}
         if any(needed <= revision for needed, *_ in delivered - logged):
             return True
@@ -103,7 +103,7 @@ def has_execution(events):
 
     @cache
     def search(answered_count, applied, revision, log, streams):
-        """Either give the next answer, or apply a write first. `streams` has (process, watch, position) for each."""
+        """Either give the next response, or apply a write first. `streams` has (process, watch, position) for each."""
         if answered_count == len(acknowledged):
             return True
         if is_hopeless(applied, revision, log):
@@ -131,7 +131,7 @@ def has_execution(events):
 
 
 def answer(call, applied, revision, log, streams):
-    """Return the store's revision and streams after it has given a call its answer; None if it cannot."""
+    """Return the store's revision and streams after it has given a call its response; None if it cannot."""
     if call.f in WRITES:
         return (revision, streams) if call in applied else None
     if call.f == "read-at":

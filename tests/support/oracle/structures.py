@@ -62,7 +62,7 @@ def holds(events, step, state: Any) -> bool:
 def states_before(events, step, state: Any, moment: int) -> set[Any]:
     """Return the states that are possible just before the event `moment`.
 
-    Operations that are open at that moment are optional, but must match the results that they returned later.
+    Operations that are pending at that event are optional, but must match the results that they returned later.
     """
     ops = [op for op in _list_relevant(events) if op.start < moment]
     required = {op.start for op in ops if op.end < moment}
@@ -74,7 +74,7 @@ def _list_relevant(events) -> list[PairedOp]:
 
 
 def _walk_prefixes(ops, step, initial):
-    """Yield (the starts of its operations, the state after them) for every legal beginning of an order."""
+    """Yield (the starts of its operations, the state after them) for every legal prefix of an order."""
     empty_prefix = (frozenset(), initial)
     seen = {empty_prefix}
     to_visit = [empty_prefix]

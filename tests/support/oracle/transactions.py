@@ -1,6 +1,6 @@
 """Isolation levels by brute force from their definitions, for histories of a few transactions.
 
-    serializable, and with sessions or real time     some order in which each transaction reads what is there
+    serializable, and with sessions or real time     some order in which each transaction reads the current state
     snapshot isolation, likewise                     some interleaving of starts and commits: a transaction reads what
                                                      was committed at its start, and nobody changed its keys since
     parallel snapshot isolation                      some order of the versions of each key without the cycles forbidden
@@ -23,14 +23,14 @@ NO_ORDER = 0
 SESSION = 1
 REAL_TIME = 2
 ORDERS = {"": NO_ORDER, "strong-session-": SESSION, "strong-": REAL_TIME}
-"""The order that a level keeps, by the prefix of its name."""
+"""The order that a level preserves, by the prefix of its name."""
 
 
 class Txn:
     """A transaction that did not fail. Only an acknowledged one has an end, and reads.
 
     Attributes:
-        reads: What it found of other transactions, as (position of the step, key, value). A list is a tuple.
+        reads: Its external reads, as (position of the micro-operation, key, value). A list is a tuple.
         writes: The values that it wrote or appended, by key.
         misses_own: Whether a read contradicts its own earlier writes.
         shows_duplicate: Whether a list that it read has an element twice.
@@ -104,7 +104,7 @@ def list_required_pairs(txns, order):
 
 
 def holds(events, level, lists=frozenset()):
-    """Whether a history keeps a level. Keys in `lists` hold lists; all others are registers that start as None."""
+    """Whether a history satisfies a level. Keys in `lists` hold lists; all others are registers that start as None."""
     if level.endswith("read-uncommitted"):
         return keeps_uncommitted(events, lists, ORDERS[level.removesuffix("read-uncommitted")])
     txns = list_transactions(events, lists)
@@ -308,14 +308,14 @@ CHECKS = {
     "strong-session-serializable": partial(is_serializable, SESSION),
     "strict-serializable": partial(is_serializable, REAL_TIME),
 }
-"""For each level, whether the transactions that happened keep it."""
+"""For each level, whether the transactions that happened satisfy it."""
 
 
 def keeps_uncommitted(events, lists, order):
-    """Whether a history keeps read uncommitted: what is read was written once, and an order of commits fits the rest.
+    """Whether a history satisfies read uncommitted: each value read was written once, and a commit order exists.
 
     All but the acknowledged transactions are undone in the end. Without their elements, each list that was read is
-    the beginning of the final one. Whoever reads a register and then writes it follows the writer of what it read.
+    a prefix of the final one. Whoever reads a register and then writes it follows the writer of what it read.
     """
     txns = [txn for txn in list_transactions(events, lists) if txn.outcome == "ok"]
     if any(txn.shows_duplicate for txn in txns):

@@ -12,7 +12,7 @@ from splitbrain.harness import cli
 pytestmark = [pytest.mark.docker, pytest.mark.real_time]  # the start of nine programs would starve other tests
 
 
-def test_every_new_node_gets_a_pod_network_of_its_own(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_every_new_node_gets_its_own_pod_network(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     # This workload needs all three programs. Its first burst alone has enough operations, however slow the machine is.
     load = ["--workload", "pod-networks", "--concurrency", "24", "--rate", "12", "--op-timeout", "60"]
     calm = ["--nemesis", "none", "--lease", "default", "--time-limit", "10", "--quiet-period", "0"]

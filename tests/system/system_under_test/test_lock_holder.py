@@ -1,4 +1,4 @@
-"""Faults that are aimed at the lock holder hit the node that serves it when they fire, on every environment alike."""
+"""Faults that target the lock holder affect the node that serves it when they fire, on every environment alike."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ KINDS = ("kill", "pause", "partition")
 
 
 def holders_during(events: list[Op], first: int, last: int) -> set[str]:
-    """The nodes that granted the newest held lock, at any moment between two events of the history."""
+    """The nodes that granted the newest held lock, at any time between two events of the history."""
     holders = set()
     for now in range(first, last + 1):
         held: dict[str, str] = {}

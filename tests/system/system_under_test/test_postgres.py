@@ -26,7 +26,7 @@ def test_transactions_are_serializable_under_faults(tmp_path: Path, capsys: pyte
     assert result["outcome"] == "valid", result["reason"]
 
 
-def test_a_failover_loses_what_only_the_old_primary_had(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_failover_loses_unreplicated_writes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     faults = ("--nemesis", "postgres-failover", "--interval", "1.5", "--fault-duration", "4", "--time-limit", "12")
     result = run(tmp_path, capsys, "--workload", "set", *faults)
     assert result["outcome"] == "violation", result

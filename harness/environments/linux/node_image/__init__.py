@@ -8,7 +8,7 @@
     process_clocks.py, vdso.*    give the server's processes their own clocks
     faketime_clocks.py, preload.c    shift their clocks with libfaketime, on other architectures
     sync_faults.py      makes writes and syncs fail, do nothing or wait
-    file_calls.py       counts the server's file calls, and holds it at a crash point
+    file_calls.py       counts the server's file system calls, and holds it at a crash point
     traced.c starts a server once that tracer is there, and lets its other calls pass at full speed
     disk_tool.py        tests the disk, finds the files that the server uses, and damages them
     capture.py          records packets in a pcap file
@@ -44,7 +44,7 @@ FILES: Final = (
 )
 ENTRYPOINT: Final = "/opt/splitbrain/node/entrypoint.sh"
 LOG_DIRECTORY: Final = "/var/log/splitbrain"
-HEARD_DIRECTORY: Final = "/run/splitbrain/heard"
+RECEIVED_PROBES_DIRECTORY: Final = "/run/splitbrain/heard"
 HOST_KEY_FILE: Final = "/etc/ssh/ssh_host_ed25519_key.pub"
 CHAIN: Final = "SPLITBRAIN"
 """The iptables chain, called from INPUT, that holds the partition rules and the traffic counters."""
@@ -53,7 +53,7 @@ DATA_DIRECTORY: Final = "/var/lib/splitbrain"
 PYTHON: Final = ("python3", "-I", "-S")
 QUEUE: Final = 7
 """Number of the packet filter's queue that link_queue.py serves."""
-TELL_LINKS: Final = (*PYTHON, "/opt/splitbrain/node/link_queue.py", str(QUEUE), "/run/splitbrain/links.sock")
+CONFIGURE_LINKS: Final = (*PYTHON, "/opt/splitbrain/node/link_queue.py", str(QUEUE), "/run/splitbrain/links.sock")
 CLOCKS: Final = (*PYTHON, "/opt/splitbrain/node/process_clocks.py")
 FAKETIME_CLOCKS: Final = (*PYTHON, "/opt/splitbrain/node/faketime_clocks.py")
 TOOLS_DIRECTORY: Final = "/opt/splitbrain/tools"

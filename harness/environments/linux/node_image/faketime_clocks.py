@@ -26,8 +26,8 @@ from pathlib import Path
 
 PROC = Path("/proc")
 LIBRARY = "libfaketime.so.1"
-ANSWER = re.compile(r"sb(\?|[+-]\d+)\n")
-"""The name of the witness: "sb?" until it is queried, then its last reading in ms."""
+REPORTED_OFFSET = re.compile(r"sb(\?|[+-]\d+)\n")
+"""The name of the witness thread: "sb?" until it is queried, then its last reading in ms."""
 GO_MARK = b"\xff Go buildinf:"
 """Go's linker writes this into every program, also into a stripped one."""
 MILLISECOND_NS = 1_000_000
@@ -90,19 +90,19 @@ def measure_offset_ns(file: Path, pids: Sequence[int]) -> int:
 
 
 def read_witnesses(pids: Sequence[int]) -> dict[tuple[int, int], str]:
-    """The last reading of each witness, by pid and thread id. A forked process has none, but reads the same file."""
+    """Each witness's last reading, by pid and thread id. A forked process has none, but reads the same file."""
     readings = {}
     for pid in pids:
         with suppress(OSError):  # it has ended meanwhile
             for thread in (PROC / str(pid) / "task").iterdir():
                 with suppress(OSError):
-                    if match := ANSWER.fullmatch((thread / "comm").read_text(errors="replace")):
+                    if match := REPORTED_OFFSET.fullmatch((thread / "comm").read_text(errors="replace")):
                         readings[pid, int(thread.name)] = match[1]
     return readings
 
 
 def is_alive(pid: int) -> bool:
-    """Whether the process exists, and is no zombie."""
+    """Whether the process exists, and is not a zombie."""
     return bool(read_maps(pid))
 
 

@@ -126,7 +126,7 @@ def wait_until_held(path: str, wait_s: float) -> list[str]:
 
 
 def hold_next_sync(path: str) -> bool:
-    """Let no sync begin until the server is killed, for HOLD_S at most. Return whether a thread is held anywhere."""
+    """Block syncs until the server is killed, for HOLD_S at most. Return whether a thread is held anywhere."""
     with lock_state(path) as state:
         if not _is_holding(state):
             state["hold"] = {"until_s": time.monotonic() + HOLD_S, "is_met": False}
@@ -310,9 +310,9 @@ class Tracer:
         """Count a call. At a crash point, block until the harness releases the thread or kills it."""
         with lock_state(self._state) as state:
             point = record_call(state, call, when)
-            awaits_power_failure = point is None and (call.event, when) == ("sync", "before") and _is_holding(state)
-        if awaits_power_failure:
-            self._await_power_failure(thread)
+            awaits_power_loss = point is None and (call.event, when) == ("sync", "before") and _is_holding(state)
+        if awaits_power_loss:
+            self._await_power_loss(thread)
         has_main = point is not None and bool(self._main) and not _is_killed(self._main)
         while point is not None:
             time.sleep(PAUSE_S)
@@ -327,7 +327,7 @@ class Tracer:
                     state["held"].remove(point)
                     return
 
-    def _await_power_failure(self, thread: str) -> None:
+    def _await_power_loss(self, thread: str) -> None:
         while not (self._is_ending or _is_killed(thread)):
             with lock_state(self._state) as state:
                 if not _is_holding(state):

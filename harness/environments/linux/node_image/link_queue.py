@@ -83,7 +83,7 @@ LinkSettings = dict[str, Any]
 
 
 class PacketVerdict(NamedTuple):
-    """What the kernel is to do with the packet that has this number. A `payload` replaces its bytes."""
+    """The verdict for the queued packet with this number. A `payload` replaces its bytes."""
 
     number: int
     is_accepted: bool
@@ -207,7 +207,7 @@ class LinkShaper:
         if sent_ns is None:
             self.counts["lost"] += 1
             return [PacketVerdict(number, is_accepted=False)]
-        due_ns = self._draw_due_ns(address, link, sent_ns, now_ns)
+        due_ns = self._sample_due_ns(address, link, sent_ns, now_ns)
         if self._random.random() < link.get("duplicate", 0.0):
             self.counts["doubled"] += 1
             heapq.heappush(self._copies, (due_ns, self.counts["doubled"], address, packet))
@@ -228,8 +228,8 @@ class LinkShaper:
         self._busy_until_ns[address] = sent_ns
         return sent_ns
 
-    def _draw_due_ns(self, address: str, link: LinkSettings, sent_ns: int, now_ns: int) -> int:
-        """Draw when a packet arrives: not before `now_ns`, and after the earlier ones unless it is reordered."""
+    def _sample_due_ns(self, address: str, link: LinkSettings, sent_ns: int, now_ns: int) -> int:
+        """Sample a packet's arrival time: not before `now_ns`, and after the earlier ones unless it is reordered."""
         if self._random.random() < link.get("reorder", 0.0):
             self.counts["overtook"] += 1
             return now_ns

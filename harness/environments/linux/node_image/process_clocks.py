@@ -6,10 +6,10 @@
     python3 process_clocks.py monotonic 1           monotonic clocks are affected too
     python3 process_clocks.py show wall             prints the server's offset from the kernel's clock
 
-Programs read the clock through the vDSO, a small library that the kernel maps into every process. Its last page ends
-in zeroes. There we write vdso.bin (from vdso.c), and the first bytes of the clock functions are replaced by jumps to
-it. A write through /proc/PID/mem gives the process pages of its own, so other processes are not affected. Meanwhile the
-process is stopped, and none of its threads may be in the middle of these functions.
+Programs read the clock through the vDSO, a small library that the kernel maps into every process. Its last page ends in
+zeros. There we write vdso.bin (from vdso.c), and the first bytes of the clock functions are replaced by jumps to it. A
+write through /proc/PID/mem gives the process private copies of the pages, so other processes are not affected.
+Meanwhile the process is stopped, and none of its threads may be in the middle of these functions.
 
 A forked process inherits our code; one that executes a program loses it. So while a clock is skewed, a daemon
 looks for new processes and patches them, too.
@@ -112,7 +112,7 @@ class ClockError(Exception):
 
 
 def compute_reading_ns(settings: Settings, wall_ns: int) -> int:
-    """What the server's wall clock reads when the kernel's reads `wall_ns`."""
+    """The server's wall clock reading when the kernel's reads `wall_ns`."""
     if settings["frozen"]:
         return settings["frozen_at"]
     gained_ns = (wall_ns - settings["anchor"]) * settings["rate"] // 1_000_000  # the rate is in ppm
@@ -170,7 +170,7 @@ class Vdso:
         image = self.image()
         if find_our_code(image) is not None:
             return
-        offset = find_room(image, code)
+        offset = find_free_offset(image, code)
         entries = find_functions(image)
         for _ in range(TRIES):
             with stop_temporarily(self._pid, is_paused=is_paused):
@@ -313,7 +313,7 @@ def _read_section_header(image: bytes, table_offset: int, number: int) -> ElfSec
     return ElfSection(*struct.unpack_from("<4xI16xQQI", image, table_offset + number * SECTION_BYTES))
 
 
-def find_room(image: bytes, code: bytes) -> int:
+def find_free_offset(image: bytes, code: bytes) -> int:
     """The offset at which the code fits into the zeros at the vDSO's end; raises ClockError if it does not fit."""
     offset = (len(image) - len(code)) // 16 * 16  # aligned to 16 bytes
     if offset < 0 or any(image[offset:]):
@@ -372,7 +372,7 @@ def list_server_processes() -> list[int]:
 
 
 def apply(
-    settings: Settings, code: bytes, processes: ListProcesses, *, to_new: bool = False, is_paused: bool = False
+    settings: Settings, code: bytes, processes: ListProcesses, *, only_unpatched: bool = False, is_paused: bool = False
 ) -> None:
     """Apply the settings to every process of the server, ignoring those that exit meanwhile.
 
@@ -380,17 +380,18 @@ def apply(
         code: The content of vdso.bin.
         processes: Returns the server's pids.
         is_paused: Whether the processes are stopped, and must stay so.
-        to_new: Skip processes that have our code. The pid cannot tell, because exec keeps it but drops the code.
+        only_unpatched: Skip processes that have our code. The pid cannot tell, because exec keeps it but drops the
+            code.
     """
     for pid in processes():
         try:
             vdso = Vdso(pid)
-            if to_new and find_our_code(vdso.image()) is not None:
+            if only_unpatched and find_our_code(vdso.image()) is not None:
                 continue
             vdso.patch(code, is_paused=is_paused)
             vdso.write(settings)
         except (ClockError, OSError):
-            if not to_new and pid in processes():
+            if not only_unpatched and pid in processes():
                 raise
 
 
@@ -433,7 +434,7 @@ def start_patching_daemon() -> None:
             with lock_settings() as settings:
                 if not is_wrong(settings):
                     os._exit(0)
-                apply(settings, CODE.read_bytes(), list_server_processes, to_new=True)
+                apply(settings, CODE.read_bytes(), list_server_processes, only_unpatched=True)
 
 
 @contextmanager

@@ -1,7 +1,7 @@
 """Runs on a node: makes the server's writes and syncs fail, do nothing or wait, by tracing its processes.
 
     python3 sync_faults.py STATE error DATA 14 15      from now on, all syncs of these processes and their children fail
-    python3 sync_faults.py STATE write-EIO DATA 14     the next write to a file in DATA fails; see BREAKAGES for others
+    python3 sync_faults.py STATE write-EIO DATA 14     the next write to a file in DATA fails; see INJECTIONS for others
     python3 sync_faults.py STATE hold DATA 14          the next sync does not begin; returns then, or after HOLD_S
     python3 sync_faults.py STATE count                 prints how many calls were changed so far
     python3 sync_faults.py STATE off                   calls work normally again; prints the same
@@ -34,7 +34,7 @@ WAIT_S = 1.0
 HOLD_S = 0.3
 DETACH_S = 0.5
 END_S = 4.0
-PAUSE_S = 0.005
+POLL_S = 0.005
 PATHS_MAX = 500
 PF_SIGNALED = 0x400
 
@@ -47,7 +47,7 @@ class Injection(NamedTuple):
     is_single: bool = False
 
 
-BREAKAGES = {
+INJECTIONS = {
     "error": Injection(SYNCS, "error=EIO"),
     "lying-fsync": Injection(SYNCS, "retval=0"),
     "sync-EIO": Injection(SYNCS, "error=EIO", is_single=True),
@@ -66,7 +66,7 @@ class Strace:
         self._errors = directory / "sync.errors"
         self._pid_file = directory / "sync.pid"
 
-    def break_calls(self, injection: Injection, data: Path, processes: Sequence[str]) -> str:
+    def inject_errors(self, injection: Injection, data: Path, processes: Sequence[str]) -> str:
         """Trace the processes; returns the first call that was changed, or how many processes are traced."""
         options = []
         if injection.calls == WRITES:  # sockets and logs are written too
@@ -74,7 +74,7 @@ class Strace:
         tracer = self._attach(injection, processes, options)
         deadline_s = time.monotonic() + WAIT_S
         while time.monotonic() < deadline_s:
-            time.sleep(PAUSE_S)
+            time.sleep(POLL_S)
             has_ended = tracer.poll() is not None
             if changed := self.list_changed_calls():
                 if injection.is_single:
@@ -93,7 +93,7 @@ class Strace:
         while time.monotonic() < deadline_s and tracer.poll() is None:
             if b"sync(" in self._trace.read_bytes():
                 return "held"
-            time.sleep(PAUSE_S)
+            time.sleep(POLL_S)
         return "no sync"
 
     def end(self) -> None:
@@ -109,7 +109,7 @@ class Strace:
                 if waited_s > END_S:
                     sys.exit("strace does not end")
                 os.kill(pid, signal.SIGTERM if waited_s < DETACH_S else signal.SIGKILL)
-                time.sleep(PAUSE_S)
+                time.sleep(POLL_S)
         self._pid_file.unlink()
 
     def list_changed_calls(self) -> list[str]:
@@ -152,7 +152,7 @@ class Strace:
         while not self._count_attached() and tracer.poll() is None:
             if time.monotonic() > deadline_s:
                 sys.exit(f"strace attached to no process in {ATTACH_S:g} s")
-            time.sleep(PAUSE_S)
+            time.sleep(POLL_S)
         return tracer
 
     def _count_attached(self) -> int:
@@ -168,7 +168,7 @@ def _release_when_killed(tracer: int, processes: Sequence[str]) -> NoReturn:
         handle = os.pidfd_open(tracer)
         deadline_s = time.monotonic() + END_S
         while time.monotonic() < deadline_s and not _are_dying(processes):
-            time.sleep(PAUSE_S)
+            time.sleep(POLL_S)
         signal.pidfd_send_signal(handle, signal.SIGKILL)
     os._exit(0)
 
@@ -207,8 +207,8 @@ def main(state: str, verb: str, data: str = "", *pids: str) -> str:
     strace = Strace(Path(state))
     if verb == "hold":
         return strace.hold(pids)
-    if verb in BREAKAGES:
-        return strace.break_calls(BREAKAGES[verb], Path(data), pids)
+    if verb in INJECTIONS:
+        return strace.inject_errors(INJECTIONS[verb], Path(data), pids)
     if verb == "off":
         strace.end()
     return str(len(strace.list_changed_calls()))

@@ -13,8 +13,8 @@ from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from splitbrain.randomness.streams import Random
 from splitbrain.verdicts.verdict import Anomaly, Verdict
-from tests.support.oracle.rechecked import verify
 from tests.support.oracle.registers import interleaved, random_events, random_shape
+from tests.support.oracle.verification import verify
 
 
 def history_of(lines: list[tuple[int, str, str, Any]]) -> History:
@@ -66,7 +66,7 @@ def test_a_legal_order_is_confirmed_with_or_without_indeterminate_operations(ord
         ([1, 4, 0, 8, 99], "cannot have happened"),
     ],
 )
-def test_an_order_that_is_wrong_is_rejected(order: list[int] | None, problem: str) -> None:
+def test_a_wrong_order_is_rejected(order: list[int] | None, problem: str) -> None:
     [message] = verify_order(order)
     assert problem in message
 
@@ -80,7 +80,7 @@ def test_an_order_against_real_time_is_rejected() -> None:
     assert message.endswith("puts operation 2 before one that had ended at event 1.")
 
 
-def test_an_order_of_a_key_that_is_not_there_is_rejected() -> None:
+def test_an_order_of_a_missing_key_is_rejected() -> None:
     entries = [{"key": None, "order": [1, 0, 8]}, {"key": "x", "order": []}]
     [message] = verify(VALID, Verdict("linearizability", "valid", certificate={"keys": entries}))
     assert "the history has no key" in message
@@ -132,7 +132,7 @@ def test_a_search_witness_in_a_valid_history_is_rejected(since: int, until: int)
     assert len(verify(VALID, Verdict("linearizability", "invalid", anomalies=(anomaly,)))) == 1
 
 
-def test_a_verdict_that_claims_nothing_is_left_alone() -> None:
+def test_a_verdict_without_claims_is_not_verified() -> None:
     assert verify(VALID, Verdict("statistics", "valid")) == []
 
 

@@ -12,8 +12,8 @@ from splitbrain.checkers.transactions.durability import DurableAppends
 from splitbrain.history import History
 from splitbrain.history.op import FINAL_READS, NEMESIS
 from splitbrain.verdicts.verdict import flatten_verdicts
-from tests.support.made_histories import Script
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle.verification import verify
+from tests.support.synthetic_histories import Script
 
 
 def load(name, *arguments):
@@ -137,7 +137,7 @@ def check_log(plant):
 
 
 @pytest.mark.parametrize("plant", [aborted_read, precommitted_read, circular_read, torn_transaction])
-def test_what_read_uncommitted_allows_is_no_anomaly_of_a_log(plant):
+def test_a_read_that_read_uncommitted_allows_is_not_a_log_anomaly(plant):
     history, verdict = check_log(plant)
     [problem] = verify(with_header(history, level="read-uncommitted"), verdict, LogConsistency())
     assert "read-uncommitted allows" in problem
@@ -182,7 +182,7 @@ def test_an_order_shows_only_the_level_of_its_certificate():
 # ── the others ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_a_dequeue_that_found_nothing_invented_nothing():
+def test_an_empty_dequeue_is_not_an_unexpected_element():
     script = Script(model="queue")
     run(script, 0, "dequeue", None, 5)
     empty = run(script, 0, "dequeue", None, None)

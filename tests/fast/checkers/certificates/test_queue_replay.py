@@ -8,7 +8,7 @@ import pytest
 from splitbrain.checkers.certificates.objects import verify_objects
 from splitbrain.checkers.models.collections import QUEUE, STACK
 from splitbrain.verdicts.verdict import Verdict
-from tests.support.made_histories import Script
+from tests.support.synthetic_histories import Script
 
 
 def record_concurrent_calls(model, calls, initial):

@@ -41,7 +41,7 @@ def test_all_share_one_history_and_one_time_limit():
     assert [fake.seen for fake in fakes] == [[(HISTORY, budget)]] * 2
 
 
-def test_a_checker_that_raises_is_unknown_and_the_others_go_on():
+def test_a_checker_that_raises_is_unknown_and_the_others_continue():
     broken, after = check_all(
         HISTORY, [FakeChecker("broken", ValueError("two\nlines")), FakeChecker("after")], Budget(1)
     )

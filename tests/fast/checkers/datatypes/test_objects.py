@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.comparisons.objects import compare_objects
-from tests.support.oracle.made_objects import CASES
+from tests.support.oracle.random_objects import CASES
 from tests.support.torture import sample
 
 

@@ -19,7 +19,7 @@ def test_every_history_is_listed():
 
 
 @pytest.mark.parametrize(("name", "outcome", "anomaly"), CASES)
-def test_a_history_gets_its_verdict_and_a_page(name, outcome, anomaly, capsys, tmp_path):
+def test_a_history_gets_its_verdict_and_an_html_report(name, outcome, anomaly, capsys, tmp_path):
     page = tmp_path / "report.html"
     arguments = ["check", str(DIRECTORY / name), "--json", "--verify", "all"]
     if anomaly:

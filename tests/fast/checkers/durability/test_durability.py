@@ -1,14 +1,14 @@
-"""Planted lost writes: found where they are certain, and never where they are not."""
+"""Seeded lost writes: found where they are certain, and never where they are not."""
 
 import msgspec
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.durability.checker import Durability
-from splitbrain.history.op import FINAL_READS, NEMESIS, READS_CUT
+from splitbrain.history.op import FINAL_READS, FINAL_READS_TIMED_OUT, NEMESIS
 from splitbrain.verdicts.verdict import Anomaly, Verdict
-from tests.support.made_histories import Script
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle.verification import verify
+from tests.support.synthetic_histories import Script
 
 
 def check(script, truncated=""):
@@ -54,7 +54,7 @@ def test_an_acknowledged_write_that_no_final_read_shows_is_lost():
         "missed_writes": 0,
         "unread_writes": 0,
     }
-    assert verdict.summary == "1 of 2 acknowledged writes were lost; 1 was verified."
+    assert verdict.summary == "1 of 2 acknowledged writes were lost; final reads confirm 1."
 
 
 def test_a_write_is_not_lost_if_one_final_read_shows_it():
@@ -74,7 +74,7 @@ def test_an_overwritten_write_is_not_lost():
     assert find_lost_writes(script) == []
 
 
-def test_without_versions_a_write_after_what_is_shown_is_lost():
+def test_without_versions_a_write_after_the_final_value_is_lost():
     script = Script()
     script.write(1, 12)
     write = script.write(4, 17)
@@ -191,7 +191,7 @@ def test_a_lost_cas_is_a_lost_write():
     assert find_lost_writes(script) == [cas]
 
 
-def test_reads_while_writes_go_on_are_not_final():
+def test_reads_while_writes_continue_are_not_final():
     script = Script()
     script.write(1, 12)
     script.write(4, 17)
@@ -320,7 +320,7 @@ def test_the_number_of_lost_writes_is_a_lower_bound_if_a_write_was_overwritten()
     script.read(1, 2)
     verdict = check(script)
     assert verdict.counts["lost_is_lower_bound"] == 1
-    assert verdict.summary == "At least 1 of 3 acknowledged writes were lost; 1 was verified."
+    assert verdict.summary == "At least 1 of 3 acknowledged writes were lost; final reads confirm 1."
 
 
 def check_miss_by(node, *, seen_later=False, other_key_lags=False, fails_over=False, forwards=False):
@@ -409,16 +409,16 @@ def check_partial_read_back(*reads, cut):
     for value in reads:
         script.read(1, value, key="a")
     if cut:
-        script.event(NEMESIS, "info", READS_CUT)
+        script.event(NEMESIS, "info", FINAL_READS_TIMED_OUT)
     return check(script)
 
 
-def test_writes_that_there_was_no_time_to_read_back_count_as_not_verified():
+def test_writes_that_were_not_read_back_in_time_count_as_unverified():
     verdict = check_partial_read_back(1, cut=True)
     assert verdict.answer == "valid"
     assert verdict.counts["verified_writes"] == 1
     assert verdict.counts["unread_writes"] == 1
-    assert verdict.summary == "No loss found; 1 of 2 writes were verified. There was no time to read back 1."
+    assert verdict.summary == "No loss found; final reads confirm 1 of 2 writes. There was no time to read back 1."
     assert check_partial_read_back(cut=True).answer == "unknown", "nothing was verified"
     assert check_partial_read_back(1, cut=False).answer == "unknown", "nothing explains why b was not read"
 

@@ -9,7 +9,7 @@ import pytest
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.linearizability.objects import ModelObject
 from splitbrain.checkers.linearizability.search import search
-from splitbrain.checkers.linearizability.steps import ALTERED, NOWHERE, Steps
+from splitbrain.checkers.linearizability.steps import MERGED, NO_STATE, Steps
 from splitbrain.checkers.models import UNKNOWN, model
 from splitbrain.history.operations import INFO, NEVER, OK
 
@@ -54,42 +54,44 @@ def reduce_calls(name: str, *calls: Call, initial: tuple[Any, ...] = ()) -> Step
 def state_after(steps: Steps, *taken: int) -> int:
     state = steps.initial
     for step in taken:
-        state = steps.rows[state][steps.action[step]]
+        state = steps.transitions[state][steps.action[step]]
     return state
 
 
 @pytest.mark.parametrize("name", ["queue", "stack"])
-def test_concurrent_insertions_have_no_order_until_they_are_removed(name: str) -> None:
+def test_concurrent_insertions_stay_unordered_until_they_are_removed(name: str) -> None:
     steps = reduce_calls(name, put(name, 1, 0, 10), put(name, 2, 1, 11), take(name, 1, 2, 12), take(name, 2, 3, 13))
     assert state_after(steps, 0, 1) == state_after(steps, 1, 0)
-    assert state_after(steps, 0, 1, 2) != NOWHERE
-    assert state_after(steps, 0, 1, 3) != NOWHERE
-    assert steps.rows.state(state_after(steps, 0, 1)) is ALTERED
+    assert state_after(steps, 0, 1, 2) != NO_STATE
+    assert state_after(steps, 0, 1, 3) != NO_STATE
+    assert steps.transitions.state(state_after(steps, 0, 1)) is MERGED
     assert state_after(steps, 0, 1, 2, 3) == steps.initial
 
 
 def test_sequential_insertions_keep_their_order() -> None:
     for name, first in (("queue", 1), ("stack", 2)):
         steps = reduce_calls(name, put(name, 1, 0, 1), put(name, 2, 2, 3), take(name, 1, 4, 9), take(name, 2, 5, 10))
-        state = steps.rows[steps.rows.closed(state_after(steps, 0))][steps.action[1]]
+        state = steps.transitions[steps.transitions.end_interval(state_after(steps, 0))][steps.action[1]]
         step_that_takes = {1: 2, 2: 3}
-        allowed = [value for value, step in step_that_takes.items() if steps.rows[state][steps.action[step]] != NOWHERE]
+        allowed = [
+            value for value, step in step_that_takes.items() if steps.transitions[state][steps.action[step]] != NO_STATE
+        ]
         assert allowed == [first]
-        assert steps.rows.state(state) == (1, 2)
+        assert steps.transitions.state(state) == (1, 2)
 
 
 @pytest.mark.parametrize("name", ["queue", "stack"])
 def test_an_indeterminate_take_removes_an_element_that_no_other_take_returned(name: str) -> None:
     steps = reduce_calls(name, put(name, 1, 0, 10), put(name, 2, 1, 11), take(name, None, 2), take(name, 1, 3, 12))
     assert state_after(steps, 0, 1, 2, 3) == steps.initial
-    assert state_after(steps, 0, 2, 3) == NOWHERE
+    assert state_after(steps, 0, 2, 3) == NO_STATE
 
 
 def test_elements_behind_one_that_is_never_taken_are_forgotten() -> None:
     steps = reduce_calls("queue", put("queue", 9, 0, 1), put("queue", 1, 2, 8), take("queue", 1, 4, 9))
-    alone = steps.rows.closed(state_after(steps, 0))
-    assert steps.rows.closed(steps.rows[alone][steps.action[1]]) == alone
-    assert steps.rows[alone][steps.action[2]] == NOWHERE
+    alone = steps.transitions.end_interval(state_after(steps, 0))
+    assert steps.transitions.end_interval(steps.transitions[alone][steps.action[1]]) == alone
+    assert steps.transitions[alone][steps.action[2]] == NO_STATE
 
 
 @pytest.mark.parametrize(("name", "order"), [("queue", [1, 0, 2, 3]), ("stack", [0, 1, 2, 3])])

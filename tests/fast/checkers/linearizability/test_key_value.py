@@ -12,8 +12,8 @@ from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.harness.cli import main
 from splitbrain.history import Header, History
 from splitbrain.randomness.streams import Random
-from tests.support.oracle.rechecked import verify
 from tests.support.oracle.sequential import OBJECTS, Object, do_kv, is_linearizable, random_history
+from tests.support.oracle.verification import verify
 
 VALUES = ("", "a", "b", "ab")
 REFUSED = "refused"
@@ -40,7 +40,7 @@ STORE = Object(initial="", ask=ask, do=do, lies=lie, reads=("get",))
 
 
 def check(events, header):
-    """Return the verified answer. For the oracle a rejection is a result, and in a history it is a failure."""
+    """Return the verified result. For the oracle a rejection is a result, and in a history it is a failure."""
     ops = [op.fail("mismatch", value=None) if op.value == REFUSED else op for op in events]
     history = History(header, [msgspec.structs.replace(op, index=index) for index, op in enumerate(ops)])
     verdict = Linearizability().check(history, Budget(600))
@@ -86,7 +86,7 @@ def test_a_history_with_an_unknown_start_is_valid_if_some_first_value_explains_i
         ("Set", "compare-and-set", "Get", ["k", {"from": "x", "to": "y"}]),
     ],
 )
-def test_the_usual_names_and_shapes_mean_the_same(put, cas, get, change, last, code, tmp_path):
+def test_common_names_and_shapes_are_equivalent(put, cas, get, change, last, code, tmp_path):
     operations = [("delete", ["k", None]), (put, ["k", "x"]), (cas, change), (get, ["k", None])]
     events = [
         {"process": 0, "type": kind, "f": f, "value": value} for f, value in operations for kind in ("invoke", "ok")

@@ -9,14 +9,14 @@ import pytest
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.linearizability.by_register import decide_register, find_small_witness
-from splitbrain.checkers.linearizability.depth_first import Dead, _DepthFirst, search_depth_first
+from splitbrain.checkers.linearizability.depth_first import NoLinearization, _DepthFirst, search_depth_first
 from splitbrain.checkers.linearizability.frontier import StepWindow, search_frontier
 from splitbrain.checkers.linearizability.refutation import RegisterRefutation
 from splitbrain.checkers.linearizability.register import NEVER, NO_VALUE, NOT, READ, RegisterSteps, apply_step
 from splitbrain.checkers.linearizability.search import search
 from splitbrain.checkers.linearizability.stale import find_first_stale, find_possible_states
 from splitbrain.checkers.linearizability.steps import Undecided
-from splitbrain.checkers.linearizability.visits import Visits
+from splitbrain.checkers.linearizability.visits import VisitCounter
 from splitbrain.checkers.linearizability.zones import decide
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
@@ -42,10 +42,10 @@ def is_legal(register: RegisterSteps, order: list[int]) -> bool:
 
 
 def agrees(register: RegisterSteps, expected: bool, answer: Any) -> bool:
-    """Whether an engine's answer, an order or a refutation, matches what brute force expects."""
+    """Whether an engine's result, a linearization or a refutation, matches what brute force expects."""
     if isinstance(answer, list):
         return expected and is_legal(register, answer)
-    return not expected and isinstance(answer, Dead | RegisterRefutation)
+    return not expected and isinstance(answer, NoLinearization | RegisterRefutation)
 
 
 @pytest.mark.parametrize("rejections", REJECTIONS)
@@ -109,14 +109,14 @@ def test_a_search_that_counts_visits_agrees_with_the_frontier_on_longer_historie
     for seed in range(7_000, 7_150):
         for register in draw_longer_registers(seed):
             expected = run_to_end(search_frontier(register.steps))
-            violations += isinstance(expected, Dead)
+            violations += isinstance(expected, NoLinearization)
             actual = run_to_end(search_depth_first(register.steps))
             assert actual == expected or (isinstance(expected, list) and is_legal(register, actual)), seed
     assert violations > 5
     assert prunings.count(True) > 100
 
 
-def test_a_search_that_restarts_at_once_fails_where_the_frontier_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_search_that_restarts_immediately_fails_where_the_frontier_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     restarts = []
     restart = _DepthFirst._restart
 
@@ -124,13 +124,13 @@ def test_a_search_that_restarts_at_once_fails_where_the_frontier_fails(monkeypat
         restarts.append(search.furthest)
         return restart(search)
 
-    monkeypatch.setattr("splitbrain.checkers.linearizability.depth_first.RESTART", 1)
+    monkeypatch.setattr("splitbrain.checkers.linearizability.depth_first.FAILURES_BEFORE_RESTART", 1)
     monkeypatch.setattr(_DepthFirst, "_restart", count_and_restart)
     violations = 0
     for seed in range(8_000, 8_150):
         for register in draw_longer_registers(seed):
             expected = run_to_end(search_frontier(register.steps))
-            violations += isinstance(expected, Dead)
+            violations += isinstance(expected, NoLinearization)
             actual = run_to_end(search_depth_first(register.steps))
             assert actual == expected or (isinstance(expected, list) and is_legal(register, actual)), seed
             heuristic = run_to_end(search_depth_first(register.steps, heuristic=True))
@@ -140,16 +140,16 @@ def test_a_search_that_restarts_at_once_fails_where_the_frontier_fails(monkeypat
 
 
 def count_visits_from_the_start(monkeypatch: pytest.MonkeyPatch) -> list[bool]:
-    """Count visits even in easy searches. Returns a list that collects the results of `Visits.lacking`."""
+    """Count visits even in easy searches. Returns a list that collects the results of `VisitCounter.is_infeasible`."""
     prunings: list[bool] = []
-    lacking = Visits.lacking
+    is_infeasible = VisitCounter.is_infeasible
 
     def record(*configuration: Any) -> bool:
-        prunings.append(lacking(*configuration))
+        prunings.append(is_infeasible(*configuration))
         return prunings[-1]
 
-    monkeypatch.setattr("splitbrain.checkers.linearizability.depth_first.EASY", 0)
-    monkeypatch.setattr(Visits, "lacking", record)
+    monkeypatch.setattr("splitbrain.checkers.linearizability.depth_first.FAILURES_BEFORE_PRUNING", 0)
+    monkeypatch.setattr(VisitCounter, "is_infeasible", record)
     return prunings
 
 
@@ -208,8 +208,8 @@ def proves_violation(refutation: RegisterRefutation, steps: tuple[int, ...]) -> 
         if is_in_window and (step in steps or not is_read_only):
             scope.append(step)
     states = find_possible_states(register, refutation.since)
-    window = StepWindow(states=states, steps=scope, must=frozenset(steps), until=refutation.until)
-    return isinstance(run_to_end(search_frontier(register.steps, window)), Dead)
+    window = StepWindow(states=states, steps=scope, required=frozenset(steps), until=refutation.until)
+    return isinstance(run_to_end(search_frontier(register.steps, window)), NoLinearization)
 
 
 def test_a_witness_found_by_search_is_minimal() -> None:
@@ -230,7 +230,7 @@ def test_a_witness_found_by_search_is_minimal() -> None:
 def make_long_history(timeout_rate: float) -> RegisterSteps:
     """A valid history of 300 operations by 8 clients on three values."""
     random = Random(3)
-    random_shape(random, True, "drop")  # Only its draws matter: they decide which history follows.
+    random_shape(random, True, "drop")  # Only its use of the RNG matters: they decide which history follows.
     shape = Shape(
         operations=300, processes=8, values=3, cas=0.3, lies=0.0, doubt=timeout_rate, rejections="drop", initial=None
     )
@@ -242,7 +242,7 @@ def make_long_history(timeout_rate: float) -> RegisterSteps:
 
 
 @pytest.mark.parametrize("timeout_rate", [0.0, 0.1])
-def test_long_histories_get_orders_from_every_search(timeout_rate: float) -> None:
+def test_long_histories_get_linearizations_from_every_search(timeout_rate: float) -> None:
     register = make_long_history(timeout_rate)
     assert is_legal(register, run_to_end(search_depth_first(register.steps)))
     assert is_legal(register, run_to_end(search_frontier(register.steps, beam=2)))

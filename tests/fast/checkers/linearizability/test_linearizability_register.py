@@ -12,7 +12,7 @@ from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from splitbrain.verdicts.verdict import Anomaly, Verdict
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle.verification import verify
 
 Line = tuple[Any, ...]
 
@@ -65,7 +65,7 @@ def test_an_empty_history_is_valid() -> None:
     assert check([]).answer == "valid"
 
 
-def test_a_read_of_the_initial_value_is_right() -> None:
+def test_a_read_of_the_initial_value_is_valid() -> None:
     assert check(operation(0, "read", None)).answer == "valid"
     assert check(operation(0, "read", 7), initial=7).answer == "valid"
     assert check(operation(0, "read", None), initial=7).answer == "invalid"
@@ -88,7 +88,7 @@ def test_an_unfinished_operation_counts_as_indeterminate() -> None:
     assert check(lines).answer == "valid"
 
 
-def test_an_unanswered_read_is_ignored() -> None:
+def test_a_read_without_a_response_is_ignored() -> None:
     lines = operation(0, "write", 1) + operation(1, "read", 5, "info") + operation(2, "read", 6, "fail")
     assert check(lines).answer == "valid"
 
@@ -113,7 +113,7 @@ def test_values_are_compared_as_json_values() -> None:
 # ── violations and their explanations ────────────────────────────────────────────────────────────────────────────────
 
 
-def test_a_stale_read_is_named_with_the_write_that_it_missed() -> None:
+def test_a_stale_read_is_reported_with_the_write_that_it_missed() -> None:
     anomaly = only_anomaly(operation(0, "write", 1) + operation(1, "write", 2) + operation(2, "read", 1))
     assert anomaly.name == "stale-read"
     assert anomaly.ops == (0, 2, 4)
@@ -124,7 +124,7 @@ def test_a_stale_read_is_named_with_the_write_that_it_missed() -> None:
 
 
 def test_a_write_that_reappears_may_be_the_retry_of_a_client() -> None:
-    """If somebody sees the newer value afterwards, the write was not applied again: then the read was stale."""
+    """If a read sees the newer value afterwards, the write was not applied again: then the read was stale."""
     retried = (
         "Either that read was stale, or the write of 1 was applied again, for example by a client's automatic retry."
     )
@@ -167,7 +167,7 @@ def test_a_read_of_an_unwritten_value_or_of_a_failed_write_is_explained() -> Non
     assert changed.sentence == "p1 read 9, although p0's change to 9 had failed."
 
 
-def test_a_lost_update_is_two_changes_of_the_same_value() -> None:
+def test_a_lost_update_is_two_updates_of_the_same_value() -> None:
     anomaly = only_anomaly(operation(0, "write", 1) + operation(1, "cas", [1, 2]) + operation(2, "cas", [1, 3]))
     assert anomaly.name == "lost-update"
     assert anomaly.rule == "double-cas"
@@ -175,7 +175,7 @@ def test_a_lost_update_is_two_changes_of_the_same_value() -> None:
     assert anomaly.sentence.startswith("p1 changed 1 to 2 and p2 changed 1 to 3. The value was 1 only once")
 
 
-def test_changes_that_need_each_other() -> None:
+def test_mutually_dependent_updates() -> None:
     lines = [(0, "invoke", "cas", [1, 2]), (1, "invoke", "cas", [2, 1]), (0, "ok", "cas", [1, 2])]
     assert only_anomaly([*lines, (1, "ok", "cas", [2, 1])]).rule == "cas-cycle"
 
@@ -208,7 +208,7 @@ def test_repeated_values_are_checked_by_search() -> None:
     assert anomaly.sentence.startswith("p1 read 1 after p0 had written 2, and nothing wrote 1 in between. Either ")
 
 
-def test_a_proof_by_search_holds_only_what_it_needs() -> None:
+def test_a_proof_by_search_is_minimal() -> None:
     lines: list[Line] = []
     for value in (3, 4, 3, 4):  # irrelevant to the violation
         lines += operation(0, "write", value) + operation(0, "read", value)
@@ -253,14 +253,14 @@ def test_a_rejection_that_returns_the_expected_state_is_a_violation() -> None:
 # ── other models, and what is not a register ─────────────────────────────────────────────────────────────────────────
 
 
-def test_a_mutex_is_held_by_one_at_a_time() -> None:
+def test_a_mutex_is_held_by_one_process_at_a_time() -> None:
     right = operation(0, "acquire", None) + operation(0, "release", None) + operation(1, "acquire", None)
     assert check(right, model="mutex").answer == "valid"
     anomaly = only_anomaly(operation(0, "acquire", None) + operation(1, "acquire", None), model="mutex")
     assert anomaly.sentence.startswith("p0 and p1 both acquired the lock")
 
 
-def test_an_operation_that_the_model_lacks_is_rejected() -> None:
+def test_an_operation_unknown_to_the_model_is_rejected() -> None:
     with pytest.raises(HistoryError, match="Event 0 calls 'append'; the model register has read, write, cas"):
         check(operation(0, "append", 1), model="register")
     with pytest.raises(HistoryError, match=r"Event 0: a cas needs \[old, new\], found 3"):
@@ -276,7 +276,7 @@ def test_the_verdict_is_unknown_for_an_unknown_model() -> None:
     assert verdict.reason.endswith("; the history's model is bird.")
 
 
-def test_the_model_given_wins_over_the_header() -> None:
+def test_an_explicit_model_overrides_the_header() -> None:
     history = history_of(operation(0, "acquire", None), model="")
     assert Linearizability("mutex").check(history, Budget()).answer == "valid"
 
@@ -298,7 +298,7 @@ def test_after_a_timeout_the_checker_reports_what_it_did_not_decide() -> None:
 
 
 def test_a_violation_counts_even_if_another_key_times_out() -> None:
-    ticks = iter([0, *[1] * 4, *[10**15] * 100])  # the budget is spent after five readings of the clock
+    ticks = iter([0, *[1] * 4, *[10**15] * 100])  # the time limit expires after five readings of the clock
     lines = on_key("bad", operation(0, "read", 9))
     for key in "abc":
         lines += on_key(key, operation(0, "write", 1) + operation(0, "write", 1))

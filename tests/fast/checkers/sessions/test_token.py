@@ -7,8 +7,8 @@ import msgspec
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions import Token
 from splitbrain.verdicts.verdict import Anomaly, Verdict
-from tests.support.made_histories import Script
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle.verification import verify
+from tests.support.synthetic_histories import Script
 
 
 def check(script):
@@ -135,7 +135,7 @@ def test_the_verifier_rejects_false_claims():
     assert "before its node had reached the token" in verify(script.history(), both)[0]
 
 
-def test_a_read_of_true_is_no_read_of_the_initial_value_1():
+def test_a_read_of_true_is_not_a_read_of_the_initial_value_1():
     script = Script()
     read(script, True, (1, 7), (1, 7))
     read(script, 1, (0, 0), (1, 9), token=(1, 7))
@@ -146,7 +146,7 @@ def test_a_read_of_true_is_no_read_of_the_initial_value_1():
     assert verify(history, verdict) == []
 
 
-def test_a_node_is_not_reported_if_it_lacks_what_another_one_served_in_an_earlier_generation():
+def test_a_node_is_not_reported_for_missing_a_value_that_another_served_in_an_earlier_generation():
     script = Script()
     script.write(1, 5, (1, 4))
     script.write(1, 6, (1, 7))

@@ -75,7 +75,7 @@ def make_chain_of_arcs(length):
     return Formula(conditions=[[number] for number in arcs], arcs=arcs, known=[])
 
 
-def test_search_looks_at_the_clock_even_if_it_meets_no_conflict():
+def test_search_checks_the_deadline_even_without_a_conflict():
     with pytest.raises(OutOfTimeError):
         ClauseSearch(make_chain_of_arcs(300), bool).solve(lambda: 0.0)
 

@@ -40,16 +40,16 @@ def write_history(tmp_path, text):
     return path
 
 
-def list_steps(table):
-    """Return (transaction, f, key, value) for every step."""
+def list_micro_ops(table):
+    """Return (transaction, f, key, value) for every micro-operation."""
     steps = []
-    for step in range(len(table.step_f)):
-        if table.step_len[step] > 0:
+    for step in range(len(table.micro_op_f)):
+        if table.micro_op_len[step] > 0:
             value = table.list_at(step)
         else:
-            value = table.decode(int(table.step_value[step]))
-        key = table.keys[table.step_key[step]]
-        steps.append((int(table.step_txn[step]), int(table.step_f[step]), key, value))
+            value = table.decode(int(table.micro_op_value[step]))
+        key = table.keys[table.micro_op_key[step]]
+        steps.append((int(table.micro_op_txn[step]), int(table.micro_op_f[step]), key, value))
     return steps
 
 
@@ -62,18 +62,18 @@ def test_a_plain_file_gives_the_same_table_as_the_general_reader(tmp_path):
     assert history.header.model == "list-append"
     for name in ("invoke", "response", "status"):
         assert np.array_equal(getattr(table, name), getattr(general, name)), name
-    assert list_steps(table) == list_steps(general)
+    assert list_micro_ops(table) == list_micro_ops(general)
     verdict = Transactions().check(history, Budget(10))
     assert verdict == Transactions().check(read_history(path), Budget(10))
     assert verdict.answer == "valid"
 
 
-def test_a_truncated_file_is_read_up_to_its_last_whole_line(tmp_path):
+def test_a_truncated_file_is_read_up_to_its_last_complete_line(tmp_path):
     for head, last_line in ((HEADER_LINE, 12), ("", 11)):
         path = write_history(tmp_path, head + EVENTS + '{"process":9,"ty')
         history = read_transactions(path)
         assert history.truncated == read_history(path).truncated != ""
-        assert f"inside line {last_line};" in history.truncated
+        assert f"in line {last_line};" in history.truncated
         assert len(history.events) == 10
 
 

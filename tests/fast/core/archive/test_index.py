@@ -83,11 +83,11 @@ def test_only_regular_files_are_read_and_written(tmp_path: Path) -> None:
     assert index.read_run(tmp_path) == []
 
 
-def test_settings_are_named_as_a_user_types_them() -> None:
+def test_settings_are_named_as_on_the_command_line() -> None:
     assert STORE.key == "store / register on sim, read follower, share 0.5, cas true"
 
 
-def test_known_findings_are_added_to_what_a_user_wrote_and_only_once(tmp_path: Path) -> None:
+def test_known_findings_are_appended_to_the_users_file_only_once(tmp_path: Path) -> None:
     path = tmp_path / known_findings.KNOWN
     path.write_text("# ours\n", encoding="utf-8")
     mark = known_findings.KnownFinding(

@@ -56,7 +56,7 @@ def test_a_batch_that_is_repeated_on_one_date_is_another_nightly(tmp_path: Path)
     assert triage(index.read(store)).nightlies == ("2026-12-01", "2026-12-01T030000")
 
 
-def test_an_artefact_reaches_nothing_outside_of_the_store(tmp_path: Path) -> None:
+def test_an_artefact_cannot_escape_the_store(tmp_path: Path) -> None:
     source = make_job(tmp_path / "jobs" / "a", "01T01", "kill")
     [record] = index.read(source)
     (tmp_path / "secret").write_text("secret")

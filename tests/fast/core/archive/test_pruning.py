@@ -1,4 +1,4 @@
-"""`--keep`: the oldest runs go, and nothing else."""
+"""`--keep`: the oldest runs are removed, and nothing else."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def test_the_oldest_runs_beyond_the_limit_are_removed(limit: str, left: list[int
     assert list(prune(store, parse_limit(limit), ())) == []
 
 
-def test_a_size_keeps_the_newest_runs_that_fit(store: Path) -> None:
+def test_a_size_limit_keeps_the_newest_runs_that_fit(store: Path) -> None:
     for day in (1, 2, 3):
         make_run(store, day, size=40_000)
     assert len(list(prune(store, Retention(100_000, "bytes"), ()))) == 1
@@ -52,7 +52,7 @@ def test_a_size_keeps_the_newest_runs_that_fit(store: Path) -> None:
 
 
 def test_protected_runs_and_foreign_directories_are_kept(store: Path) -> None:
-    """A run that goes on, the newest evidence of a known finding, a spared run, and directories of others."""
+    """A run in progress, the newest evidence of a known finding, a spared run, and directories of others."""
     make_run(store, 1, "stale-read")
     make_run(store, 2, "stale-read")
     spared = make_run(store, 3)

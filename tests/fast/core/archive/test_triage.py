@@ -45,17 +45,17 @@ def test_twenty_regressions_in_thirty_nightlies_are_each_new_once_then_open_then
     rng = random.Random(20)
     kinds = ("partition", "kill", "pause", "clock")
     configurations = [RunConfiguration("store", "register", "sim", {"read": f"r{number}"}) for number in range(5)]
-    planted = []
+    seeded = []
     for configuration in configurations:
         for fault in kinds:
             begin = rng.randint(1, 12)
-            planted.append((configuration, fault, range(begin, begin + rng.randint(2, 7))))
+            seeded.append((configuration, fault, range(begin, begin + rng.randint(2, 7))))
 
     unguaranteed = RunConfiguration("store", "register", "sim", {"replication": "async"})
     records: list[Record] = []
     states_by_finding: dict[str, list[str]] = {}
     for tonight in range(30):
-        for configuration, fault, broken_nightlies in planted:
+        for configuration, fault, broken_nightlies in seeded:
             broken = ("lost-write",) if tonight in broken_nightlies else ()
             for seed in (1, 2, 3):
                 records.append(run(tonight, *broken, fault=fault, seed=seed, configuration=configuration))
@@ -73,7 +73,7 @@ def test_twenty_regressions_in_thirty_nightlies_are_each_new_once_then_open_then
         assert {"open", "resolved"} <= set(timeline)
 
 
-def test_a_failure_that_some_seeds_show_is_flaky_with_its_share() -> None:
+def test_a_failure_on_some_seeds_is_flaky_with_its_failure_rate() -> None:
     records = []
     for number in range(4):
         records += [run(number, seed=1), run(number, seed=2), run(number, "stale-read", seed=3)]
@@ -161,7 +161,7 @@ def test_a_new_finding_names_the_last_run_that_passed() -> None:
     assert finding.example == run(2, "lost-write")
 
 
-def test_an_allowed_failure_does_not_hide_a_broken_guarantee() -> None:
+def test_an_allowed_failure_does_not_hide_a_violated_guarantee() -> None:
     broken = run(1, "lost-write", seed=2)
     for records in (
         [broken, run(1, "lost-write", seed=3, guaranteed=False)],
@@ -172,7 +172,7 @@ def test_an_allowed_failure_does_not_hide_a_broken_guarantee() -> None:
         assert (finding.state, finding.example) == ("new", broken)
 
 
-def test_one_load_or_version_is_no_evidence_for_another() -> None:
+def test_one_load_or_version_is_not_evidence_for_another() -> None:
     usual = [run(0, seed=seed, variant={"system": "store@2"}) for seed in (1, 2, 3)]
     untested = run(0, outcome="untested", decided=0, reason="Too few.", variant={"system": "store@1", "rate": 1.0})
     [finding] = triage([*usual, untested]).findings

@@ -1,4 +1,4 @@
-"""A time limit ends a computation at its checkpoints, and nowhere else."""
+"""A time limit ends a computation at its deadline checks, and nowhere else."""
 
 import threading
 
@@ -6,11 +6,11 @@ import pytest
 
 from splitbrain.base import deadline
 from splitbrain.base.deadline import (
-    ITEMS_PER_CHECKPOINT,
-    TimeIsUp,
-    checkpoint,
+    ITEMS_PER_CHECK,
+    DeadlineExceeded,
+    check_deadline,
     deadline_after,
-    with_checkpoints,
+    with_deadline_checks,
 )
 
 
@@ -29,51 +29,51 @@ def clock(monkeypatch):
     return clock
 
 
-def test_a_checkpoint_raises_once_the_time_is_up_and_only_inside_the_block(clock):
+def test_a_deadline_check_raises_once_the_time_is_up_and_only_inside_the_block(clock):
     with deadline_after(5):
         clock.seconds = 4
-        checkpoint()
+        check_deadline()
         clock.seconds = 5
-        with pytest.raises(TimeIsUp):
-            checkpoint()
-    checkpoint()
+        with pytest.raises(DeadlineExceeded):
+            check_deadline()
+    check_deadline()
 
 
 @pytest.mark.parametrize("inner", [60, None])
 def test_an_inner_limit_does_not_extend_an_outer_one(clock, inner):
     with deadline_after(1), deadline_after(inner):
         clock.seconds = 2
-        with pytest.raises(TimeIsUp):
-            checkpoint()
+        with pytest.raises(DeadlineExceeded):
+            check_deadline()
 
 
-def test_work_goes_on_after_an_inner_limit(clock):
+def test_work_continues_after_an_inner_limit(clock):
     with deadline_after(60):
-        with pytest.raises(TimeIsUp), deadline_after(0):
-            checkpoint()
-        checkpoint()
+        with pytest.raises(DeadlineExceeded), deadline_after(0):
+            check_deadline()
+        check_deadline()
 
 
 def test_a_limit_does_not_reach_another_thread(clock):
     passed = []
     with deadline_after(0):
-        thread = threading.Thread(target=lambda: passed.append(checkpoint()))
+        thread = threading.Thread(target=lambda: passed.append(check_deadline()))
         thread.start()
         thread.join()
     assert passed == [None]
 
 
-def test_a_loop_with_checkpoints_gets_every_item_until_the_time_is_up(clock):
-    items = range(3 * ITEMS_PER_CHECKPOINT + 1)
+def test_a_loop_with_deadline_checks_gets_every_item_until_the_time_is_up(clock):
+    items = range(3 * ITEMS_PER_CHECK + 1)
     seen = []
 
     def work():
-        for item in with_checkpoints(items):
+        for item in with_deadline_checks(items):
             seen.append(item)
             clock.seconds = 2
 
     with deadline_after(1):
-        assert list(with_checkpoints(items)) == list(items)
-        with pytest.raises(TimeIsUp):
+        assert list(with_deadline_checks(items)) == list(items)
+        with pytest.raises(DeadlineExceeded):
             work()
-    assert len(seen) == ITEMS_PER_CHECKPOINT
+    assert len(seen) == ITEMS_PER_CHECK

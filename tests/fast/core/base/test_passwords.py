@@ -74,7 +74,7 @@ def test_a_password_is_masked_and_the_rest_stays(command: str, password: str) ->
         """sh -c "db --password '$DB_PASSWORD'" """,
     ],
 )
-def test_what_is_no_password_stays(command: str) -> None:
+def test_text_other_than_passwords_is_unchanged(command: str) -> None:
     assert mask(command) == command
 
 
@@ -101,7 +101,7 @@ def test_an_unusual_password_is_masked(command: str, password: str) -> None:
     assert mask(command.replace("<>", password)) == command.replace("<>", "***")
 
 
-def test_a_log_loses_a_password_that_is_also_a_bare_argument_but_not_a_name() -> None:
+def test_a_password_is_redacted_from_logs_as_a_bare_argument_but_not_as_a_name() -> None:
     options = {"server": "db --password hunter2", "client": "ask hunter2 db://orders:orders@h"}
     resolve({"nemesis": (), "options": options})
     assert redact("orders got hunter2 for orders:orders@h") == "orders got *** for orders:***@h"
@@ -137,17 +137,17 @@ def test_a_stored_plan_says_how_to_supply_its_password() -> None:
         "GET /{key}?key=<> -> value",
     ],
 )
-def test_a_request_loses_its_password_but_not_its_variable(text: str) -> None:
+def test_redacting_a_request_removes_its_password_but_not_its_variable(text: str) -> None:
     assert mask(text.replace("<>", "S3cret-123")) == text.replace("<>", "***")
     assert mask(text.replace("<>", "${A}")) == text.replace("<>", "${A}")
 
 
 @pytest.mark.parametrize("password", ["two words", "it's", 'a"b'])
-def test_a_url_loses_a_password_that_a_shell_would_split(password: str) -> None:
+def test_a_password_that_a_shell_would_split_is_redacted_from_a_url(password: str) -> None:
     assert mask(f"db://app:{password}@host:1/shop") == "db://app:***@host:1/shop"
 
 
-def test_a_log_loses_the_passwords_in_variables(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_passwords_in_variables_are_redacted_from_logs(monkeypatch: pytest.MonkeyPatch) -> None:
     for name, value in {"A": "hunter2", "MY_TOKEN": "hunter3", "MODE": "fast1"}.items():
         monkeypatch.setenv(name, value)
     options = {"server": "db $MY_TOKEN $MODE", "client": "ask db://app:${A}@h"}

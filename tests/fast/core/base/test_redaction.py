@@ -47,7 +47,7 @@ def test_a_secret_that_was_truncated_is_removed_but_not_a_word_that_it_begins_wi
 
 
 @pytest.mark.parametrize("secret", ["1", "postgres"])
-def test_a_common_value_is_removed_only_where_a_credential_stands(secret):
+def test_a_common_value_is_removed_only_in_the_position_of_a_credential(secret):
     redaction.add(secret, "X-Tenant")
     line = "n1: user {0} in term {0}: db://{0}:{1}@db/{0} password={1} {{'X-Tenant': '{1}'}} Authorization: Bearer {1}"
     assert redact(line.format(secret, secret)) == line.format(secret, "***")

@@ -17,7 +17,7 @@ def test_a_misspelled_name_gets_a_suggestion():
         registry.load("workloads", "regster")
 
 
-def test_a_plugin_that_cannot_be_imported_is_one_sentence(monkeypatch):
+def test_a_plugin_that_cannot_be_imported_gives_a_one_line_error(monkeypatch):
     class BrokenEntryPoint:
         value = "nowhere:THING"
 

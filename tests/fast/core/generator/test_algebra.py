@@ -161,17 +161,17 @@ def test_any_exhausts_all_of_its_generators():
     assert Counter(names(quick(any_(limit(3, repeat(A)), limit(4, repeat(B)))))) == {"a": 3, "b": 4}
 
 
-def test_any_is_fair_at_the_same_moment():
+def test_any_is_fair_at_the_same_time():
     counts = Counter(names(quick(limit(3000, any_(repeat(A), repeat(B), repeat(C))))))
     assert all(850 < counts[f] < 1150 for f in "abc"), counts
 
 
-def test_any_prefers_what_can_go_now():
+def test_any_prefers_an_operation_that_is_ready_now():
     later = Op(f="later", time=50)
     assert names(quick(any_(later, A, B), concurrency=1))[-1] == "later"
 
 
-def test_mix_draws_evenly_and_ends_with_the_last():
+def test_mix_samples_uniformly_and_ends_with_the_last():
     counts = Counter(names(quick(mix(limit(1000, repeat(A)), limit(1000, repeat(B))))))
     assert counts == {"a": 1000, "b": 1000}
     assert 430 < Counter(names(quick(limit(1000, mix(repeat(A), repeat(B))))))["a"] < 570
@@ -210,7 +210,7 @@ def test_on_threads_gets_only_the_updates_of_its_own_threads():
 # ── context ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_free_threads_rotate_so_that_nobody_is_favoured():
+def test_free_threads_rotate_so_that_none_is_favoured():
     history = perfect(clients(limit(300, repeat(A))), concurrency=3)
     counts = Counter(op.process for op in invocations(history))
     assert set(counts.values()) == {100}
@@ -240,6 +240,6 @@ def test_pending_has_a_name_and_an_op_without_a_free_thread_is_busy():
     assert lift(A).op(make_context(1).restrict(frozenset()))[0] is BUSY
 
 
-def test_a_generator_that_can_never_go_on_is_reported():
+def test_a_generator_that_can_never_continue_is_reported():
     with pytest.raises(SplitbrainError, match="no operation is running"):
         quick(on_threads(frozenset({77}), A))

@@ -61,7 +61,7 @@ def test_a_sleeping_alternative_wakes_up_though_others_are_busy():
     assert [f for f, _ in faults_begun] == ["start", "stop"]
 
 
-def test_a_sleep_made_anew_by_a_function_is_drawn_once_per_round():
+def test_a_sleep_recreated_by_a_function_is_sampled_once_per_iteration():
     """A schedule is polled many times before it is due. Polling must not restart its sleep."""
     drawn = []
 
@@ -92,7 +92,7 @@ def test_time_limit_ends_a_sleeping_generator():
 
 
 @pytest.mark.parametrize(("injection_ns", "rush_ns"), [(50 * MS, 50 * MS), (500 * MS, RUSH_NS_MAX)])
-def test_clients_rush_while_a_fault_is_injected_and_then_keep_their_rate(injection_ns, rush_ns):
+def test_clients_speed_up_during_an_injection_and_then_return_to_their_rate(injection_ns, rush_ns):
     def complete(op):
         latency_ns = 0 if op.f == "read" else injection_ns
         return op.ok(), latency_ns

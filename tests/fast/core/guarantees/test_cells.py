@@ -3,13 +3,13 @@
 from itertools import combinations, product
 
 from splitbrain.guarantees.cells import Cell, choose_cells
-from splitbrain.guarantees.table import Break, GuaranteeTable
+from splitbrain.guarantees.table import AllowedViolation, GuaranteeTable
 
 DIMENSIONS = {"copies": ("all", "one"), "sync": (True, False), "colour": ("red", "green", "blue")}
 GUARANTEES = GuaranteeTable(
     DIMENSIONS,
-    Break("linearizability durability read-your-writes", "not synced", faults="power", sync=[False]),
-    Break("durability", "only one copy", faults="kill", copies=["one"]),
+    AllowedViolation("linearizability durability read-your-writes", "not synced", faults="power", sync=[False]),
+    AllowedViolation("durability", "only one copy", faults="kill", copies=["one"]),
     faults=["kill+power"],
     guarantees=("linearizability", "durability", "read-your-writes"),
     possible=lambda options: (options["copies"], options["colour"]) != ("one", "blue"),
@@ -70,7 +70,7 @@ def test_the_rows_are_few_and_always_the_same() -> None:
     assert not any(cell.configuration["copies"] == "one" and cell.configuration["colour"] == "blue" for cell in cells)
 
 
-def test_guarantees_narrow_to_what_exists() -> None:
+def test_guarantees_are_restricted_to_the_existing_ones() -> None:
     narrowed = GUARANTEES.narrow(DIMENSIONS | {"colour": ("red",)}, {"kill"})
     assert narrowed.dimensions == {"copies": ("all", "one"), "sync": (True, False), "colour": ("red",)}
     assert list(narrowed.faults) == [frozenset(), frozenset({"kill"})]

@@ -138,12 +138,12 @@ def test_in_any_other_file_a_completion_without_an_invocation_is_rejected(tmp_pa
 # ── several operations of a process at once ──────────────────────────────────────────────────────────────────────────
 
 
-def test_each_operation_gets_a_process_of_its_own(tmp_path):
+def test_each_operation_gets_its_own_process(tmp_path):
     rows = read(tmp_path, event(0, "invoke"), *WRITE, event(0, "ok", value=1))
     assert list_processes(rows) == [0, 1, 1, 0]
 
 
-def test_values_tell_operations_of_one_function_apart():
+def test_values_distinguish_operations_of_one_function():
     events = [
         WrittenEvent(process=0, type="invoke", f="write", value=1),
         WrittenEvent(process=0, type="invoke", f="write", value=2),

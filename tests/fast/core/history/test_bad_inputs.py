@@ -1,4 +1,4 @@
-"""A dozen broken files of each format: one sentence, with the line and what is wrong there; never a stack trace."""
+"""A dozen broken files of each format: a one-line error with the line number; never a stack trace."""
 
 import pytest
 
@@ -136,7 +136,7 @@ ALL = {"history.jsonl": JSON_LINES, "history.edn": EDN, "register.log": LOGS, "h
 @pytest.mark.parametrize(
     ("name", "text", "message"), [(name, text, message) for name, cases in ALL.items() for text, message in cases]
 )
-def test_each_error_is_one_sentence_with_its_line(name, text, message, tmp_path, capsys):
+def test_each_error_gives_a_one_line_error_with_its_line(name, text, message, tmp_path, capsys):
     path = tmp_path / name
     path.write_text(text, encoding="utf-8")
     model = "transactions" if name == "history.json" else "register"

@@ -1,4 +1,4 @@
-"""Whom a fault hit, in which role, and in which phase of the cluster."""
+"""Which nodes a fault affected, in which role, and in which phase of the cluster."""
 
 from __future__ import annotations
 
@@ -61,6 +61,6 @@ def test_a_fault_counts_once_for_each_role_and_only_with_proof() -> None:
     counts = count_hits(fault_windows(events))
     assert counts == {("kill", "leader", "steady"): 1, ("kill", "follower", "steady"): 2}
     missing = [circumstance for circumstance in list_circumstances(["kill"]) if circumstance not in counts]
-    assert len(missing) == len(ROLES) * len(PHASES) - 1 - 2  # one combination is impossible, and two were hit
+    assert len(missing) == len(ROLES) * len(PHASES) - 1 - 2  # one combination is impossible, and two were covered
     assert ("kill", "leader", "electing") not in list_circumstances(["kill"])
     assert ("kill", "old-leader", "electing") in missing

@@ -47,7 +47,7 @@ NODES: dict[int, list[str | None]] = {1: [None, "n1"], 2: ["n1", "n22", "n"], 3:
 def random_events(
     random: Random, values: list[Any], keys: list[Any], count: int, with_faults: bool = False
 ) -> list[Op]:
-    """Random invocations and completions. The last operations may still be running."""
+    """Random invocations and completions. The last operations may still be pending."""
     ops: list[Op] = []
     running: dict[int, Op] = {}
     for _ in range(count):
@@ -165,7 +165,9 @@ BROKEN = [
 
 
 @pytest.mark.parametrize(("line", "problem"), BROKEN)
-def test_a_broken_line_of_a_long_file_is_rejected_in_the_same_words(tmp_path: Path, line: str, problem: str) -> None:
+def test_a_broken_line_of_a_long_file_is_rejected_with_the_same_message(
+    tmp_path: Path, line: str, problem: str
+) -> None:
     good = '{"index":0,"process":1,"type":"invoke","f":"read","value":null}'
     path = tmp_path / "history.jsonl"
     path.write_text("\n".join(['{"splitbrain":1,"model":"register"}', good, line, ""]))
@@ -174,7 +176,7 @@ def test_a_broken_line_of_a_long_file_is_rejected_in_the_same_words(tmp_path: Pa
     assert problem in str(caught.value)
 
 
-def test_numbers_that_are_written_in_other_ways_are_read_all_the_same(tmp_path: Path) -> None:
+def test_numbers_that_are_written_in_other_ways_are_still_read(tmp_path: Path) -> None:
     lines = [
         '{"splitbrain":1}',
         '{"index":0, "process": 1, "type":"invoke","f":"write","value":-0}',

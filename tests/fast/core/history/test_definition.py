@@ -72,7 +72,7 @@ MALFORMED_EVENTS = [
 
 
 @pytest.mark.parametrize(("model", "events", "problem"), MALFORMED_EVENTS)
-def test_an_event_that_lacks_what_its_operation_needs_is_rejected_with_its_line(tmp_path, model, events, problem):
+def test_an_event_without_a_required_field_is_rejected_with_its_line(tmp_path, model, events, problem):
     with pytest.raises(HistoryError) as caught:
         read(tmp_path, *events, model=model)
     assert f"history.jsonl, line {1 + len(events)}: " in str(caught.value)
@@ -98,7 +98,7 @@ def test_one_known_level_of_several_is_enough(tmp_path):
     assert read(tmp_path, model="transactions", level=["PL-3", "serializable"]).header.level == ("PL-3", "serializable")
 
 
-def test_an_event_with_a_model_field_is_not_taken_for_a_header(tmp_path):
+def test_an_event_with_a_model_field_is_not_mistaken_for_a_header(tmp_path):
     path = tmp_path / "history.jsonl"
     path.write_text(json.dumps(event("invoke", "write", 1, source="a client", model=7)) + "\n")
     assert [op.f for op in read_history(path).events] == ["write"]

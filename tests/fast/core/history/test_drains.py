@@ -14,7 +14,7 @@ from splitbrain.history import Header, History
 from splitbrain.history.drains import expand_drains
 from splitbrain.history.op import Op
 from splitbrain.randomness.streams import Random
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle.verification import verify
 
 
 def check_queue(*lines: tuple[int, str, str, Any]) -> str:
@@ -54,13 +54,13 @@ def test_a_drain_without_a_list_is_rejected() -> None:
             check_queue(*ENQUEUE, (1, "invoke", "drain", None), (1, "ok", "drain", value))
 
 
-def test_raw_drains_are_not_passed_over() -> None:
+def test_raw_drains_are_not_skipped() -> None:
     events = [Op(0, process=0, f="drain"), Op(1, process=0, type="ok", f="drain", value=[])]
     assert ExactlyOnce().check(History(Header(), events), Budget()).answer == "unknown"
 
 
 def draw_drained(random: Random, elements: list[int]) -> list[int]:
-    """Draw what comes out of a queue that sometimes duplicates, invents or loses an element."""
+    """Generate the dequeued elements of a queue that sometimes duplicates, invents or loses an element."""
     never_enqueued = 9
     replacements = (*elements, *elements, never_enqueued)
     drained = []
@@ -72,8 +72,8 @@ def draw_drained(random: Random, elements: list[int]) -> list[int]:
     return [element for element in drained if random.random() < 0.9]
 
 
-def test_drains_at_the_end_are_checked_by_what_came_out() -> None:
-    """Valid exactly if each element came out once. A drain with an unknown outcome excuses missing elements."""
+def test_drains_at_the_end_are_checked_by_their_dequeued_elements() -> None:
+    """Valid exactly if each element came out once. A drain with an unknown outcome exempts missing elements."""
     answers = Counter[str]()
     for seed in range(300):
         random = Random(seed)

@@ -48,7 +48,7 @@ def test_a_fault_that_was_never_healed_stays_open():
     assert not window.overlaps(-5, -1)
 
 
-def test_an_injection_whose_end_is_unknown_counts_as_in_force_and_unproven():
+def test_an_injection_whose_end_is_unknown_counts_as_active_and_unverified():
     (window,) = fault_windows(events(START_AND_STOP[0]))
     assert window.start_index == 0
     assert window.stop_index is None
@@ -57,7 +57,7 @@ def test_an_injection_whose_end_is_unknown_counts_as_in_force_and_unproven():
     assert (window.injected_proven, window.evidence) == (False, ("start-partition: timeout",))
 
 
-def test_an_injection_that_did_not_happen_is_no_fault():
+def test_an_injection_that_did_not_happen_is_not_a_fault():
     assert fault_windows(events(START_AND_STOP[0], ("start-partition", "fail", None, "refused"))) == []
     for error in ("no-target: nobody is leader now", "nothing-to-cut: ", "unknown-fault: start-partition"):
         assert fault_windows(events(START_AND_STOP[0], ("start-partition", "info", None, error))) == []
@@ -83,7 +83,7 @@ def test_an_indeterminate_healing_leaves_the_window_open_for_the_next_attempt():
     assert (window.stop_index, window.healed_proven) == (5, True)
 
 
-def test_faults_of_two_kinds_may_overlap():
+def test_faults_of_two_types_may_overlap():
     kill = {**fault_value("kill-1"), "kind": "kill"}
     windows = fault_windows(
         events(
@@ -105,11 +105,11 @@ def test_a_healing_without_a_fault_is_ignored():
     assert fault_windows(events(*START_AND_STOP[2:])) == []
 
 
-def test_client_events_are_no_faults():
+def test_client_events_are_not_faults():
     assert fault_windows([Op(index=0, time=0, process=3, type="invoke", f="start-up")]) == []
 
 
-def test_a_healing_that_did_not_happen_leaves_the_fault_in_force():
+def test_a_healing_that_did_not_happen_leaves_the_fault_active():
     early = (("stop-partition", "invoke"), ("stop-partition", "fail", None, "not-now: no power"))
     (window,) = fault_windows(events(*START_AND_STOP[:2], *early, *START_AND_STOP[2:]))
     assert (window.stop_index, window.healed_proven) == (5, True)

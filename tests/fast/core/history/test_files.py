@@ -38,7 +38,7 @@ def run(tmp_path: Path) -> Run:
     return run
 
 
-def test_a_packed_history_takes_the_place_of_the_recorded_one_and_holds_the_same(run: Run) -> None:
+def test_a_compressed_history_replaces_the_recorded_one_with_the_same_events(run: Run) -> None:
     recorded = run.history_path.read_bytes()
     events = read_history(run.path).events
     digest = files.digest_of(run.history_path)
@@ -53,7 +53,7 @@ def test_a_packed_history_takes_the_place_of_the_recorded_one_and_holds_the_same
     assert run.history_path.is_file(), "packing twice loses nothing"
 
 
-def test_every_reader_takes_a_packed_history(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_every_reader_accepts_a_compressed_history(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     events = list(read_history(run.path).events)
     run.pack_history()
     monkeypatch.setattr(reader, "LONG", 1)
@@ -63,7 +63,7 @@ def test_every_reader_takes_a_packed_history(run: Run, monkeypatch: pytest.Monke
     assert long_history.events[301] == events[301]
 
 
-def test_long_transactions_are_read_packed(tmp_path: Path) -> None:
+def test_long_transactions_are_read_compressed(tmp_path: Path) -> None:
     step = {"process": 0, "f": "txn", "value": [["append", "x", 1]]}
     ops = [{"time": 1, "type": "invoke", **step}, {"time": 2, "type": "ok", **step}]
     text = "".join(json.dumps(op) + "\n" for op in ops)
@@ -74,14 +74,14 @@ def test_long_transactions_are_read_packed(tmp_path: Path) -> None:
     assert [op.type for op in history.events] == ["invoke", "ok"]
 
 
-def test_events_stay_readable_after_their_file_was_packed(run: Run) -> None:
+def test_events_stay_readable_after_their_file_was_compressed(run: Run) -> None:
     history = read_columns(run.history_path, len(HEADER), Header(1, "register"))
     assert history is not None
     run.pack_history()
     assert history.events[-1].value == 149
 
 
-def test_a_harness_killed_while_it_packs_loses_nothing(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_harness_killed_while_it_compresses_loses_nothing(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     def interrupt(_path: Path) -> None:
         raise KeyboardInterrupt
 
@@ -102,7 +102,7 @@ def test_a_full_disk_leaves_the_recorded_history(run: Run, monkeypatch: pytest.M
 
 
 @pytest.mark.parametrize("name", ["history.edn.gz", "anything"])
-def test_files_of_others_may_be_compressed(name: str, tmp_path: Path) -> None:
+def test_foreign_files_may_be_compressed(name: str, tmp_path: Path) -> None:
     path = tmp_path / name
     text = b"{:type :invoke, :process 0, :f :read}\n{:type :ok, :process 0, :f :read, :value 1}\n"
     path.write_bytes(gzip.compress(text))
@@ -111,7 +111,7 @@ def test_files_of_others_may_be_compressed(name: str, tmp_path: Path) -> None:
         assert len(read_history(tmp_path).events) == 2
 
 
-def test_damaged_data_is_rejected_in_one_sentence(run: Run) -> None:
+def test_damaged_data_is_rejected_in_one_line(run: Run) -> None:
     run.pack_history()
     content = run.history_path.read_bytes()
     run.history_path.write_bytes(content[: len(content) // 2])

@@ -1,4 +1,4 @@
-"""Reading histories: ours, JSON arrays and Jepsen's EDN; and one sentence for everything that is wrong."""
+"""Reading histories: ours, JSON arrays and Jepsen's EDN; and a one-line error for each invalid input."""
 
 import msgspec
 import pytest
@@ -32,7 +32,7 @@ def error_for(tmp_path, content, name="history.jsonl"):
     return message.removeprefix(str(tmp_path) + "/")
 
 
-def test_our_history_comes_back_as_it_was_written(tmp_path):
+def test_our_history_round_trips(tmp_path):
     history = read_history(write_file(tmp_path, HEADER + encode_line(READ) + encode_line(DONE)))
     assert history.header == Header(1, "register", workload="session")
     assert list(history.events) == [READ, DONE]
@@ -48,13 +48,13 @@ def test_a_history_without_header_is_foreign(tmp_path):
     assert read_history(write_file(tmp_path, encode_line(READ) + encode_line(DONE))).header.splitbrain == 0
 
 
-def test_a_truncated_history_is_read_up_to_its_last_whole_line(tmp_path):
+def test_a_truncated_history_is_read_up_to_its_last_complete_line(tmp_path):
     history = read_history(write_file(tmp_path, HEADER + encode_line(READ) + encode_line(DONE)[:-9]))
     assert list(history.events) == [READ]
     assert history.truncated == "history.jsonl is truncated in line 3; events kept: the 1 before it."
 
 
-def test_a_last_line_without_newline_is_whole_if_it_is_json(tmp_path):
+def test_a_last_line_without_newline_is_complete_if_it_is_json(tmp_path):
     history = read_history(write_file(tmp_path, HEADER + encode_line(READ) + encode_line(DONE).rstrip()))
     assert len(history.events) == 2
     assert history.truncated == ""
@@ -116,7 +116,7 @@ def test_a_json_array_that_is_truncated_is_rejected_with_its_line(tmp_path):
     )
 
 
-def test_an_element_that_is_no_operation_is_named_by_its_line(tmp_path):
+def test_an_element_that_is_not_an_operation_is_named_by_its_line(tmp_path):
     assert "line 2: the f must be a name, not 7." in error_for(tmp_path, b'[{"f":"read","process":0},\n{"f":7}]')
 
 
@@ -155,7 +155,7 @@ def test_jepsens_independent_keys_are_split_from_values(tmp_path):
     assert [(op.key, op.value) for op in events] == [(7, None), (7, 3), (7, [3, 4]), (7, [3, 4])]
 
 
-def test_a_truncated_edn_history_keeps_its_whole_operations(tmp_path):
+def test_a_truncated_edn_history_keeps_its_complete_operations(tmp_path):
     text = '[{:type :invoke, :f :read, :process 0}\n{:type :ok, :f :read, :process 0, :error "tim'
     history = read_history(write_file(tmp_path, text.encode(), "history.edn"))
     assert len(history.events) == 1

@@ -18,7 +18,7 @@ def acquired(process: int, key: str, node: str | None = None) -> Op:
 
 
 def released(process: int, key: str, type_: str = "ok") -> Op:
-    return Op(process=process, type=type_, f="release", key=key, value=1, node="n1")  # type: ignore[arg-type]  # a name of few
+    return Op(process=process, type=type_, f="release", key=key, value=1, node="n1")  # type: ignore[arg-type]  # one of few names
 
 
 def test_the_node_of_a_holder_is_the_one_that_responded_or_else_its_home() -> None:

@@ -37,7 +37,7 @@ def read_lines(recorder):
     return recorder._path.read_bytes().splitlines()
 
 
-def test_the_header_is_there_at_once(recorder):
+def test_the_header_is_written_immediately(recorder):
     assert json.loads(read_lines(recorder)[0]) == {"splitbrain": 1, "model": "register"}
 
 
@@ -85,7 +85,7 @@ def test_a_result_that_cannot_be_encoded_is_recorded_as_info(recorder):
     assert json.loads(read_lines(recorder)[2])["value"] == "<class 'object'>"
 
 
-def test_listeners_hear_every_event_as_recorded(recorder):
+def test_listeners_receive_every_event_as_recorded(recorder):
     notified = []
     recorder.listeners.append(notified.append)
     recorder.record(Op(process=0, f="read"))
@@ -93,12 +93,12 @@ def test_listeners_hear_every_event_as_recorded(recorder):
     assert notified[0].index == 0
 
 
-def test_a_history_is_never_written_over(recorder, tmp_path, clock):
+def test_a_history_is_never_overwritten(recorder, tmp_path, clock):
     with pytest.raises(StoreError, match="cannot be created: File exists"):
         Recorder(tmp_path / "history.jsonl", Header(), clock)
 
 
-def test_a_full_disk_is_one_sentence(recorder):
+def test_a_full_disk_gives_a_one_line_error(recorder):
     class FileOnFullDisk:
         def write(self, data):
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))

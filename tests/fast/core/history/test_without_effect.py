@@ -18,7 +18,7 @@ from splitbrain.plan.plan import CustomFault
 
 
 def fault(kind: str, number: int, between: list[Op], **healed: Any) -> list[Op]:
-    """A proven fault of n1, with events between its injection and its healing."""
+    """A verified fault of n1, with events between its injection and its healing."""
     value = {"fault": f"{kind}-{number}", "kind": kind, "nodes": ["n1"], "proven": True, "evidence": "seen"}
     start = Op(process=NEMESIS, f=f"start-{kind}")
     stop = Op(process=NEMESIS, f=f"stop-{kind}")
@@ -56,7 +56,7 @@ def test_a_node_that_responds_while_it_is_silenced_refutes_the_fault(kind: str) 
     assert window.evidence[-1] == window.refutation
 
 
-def test_several_refuted_faults_of_a_kind_share_one_sentence() -> None:
+def test_several_refuted_faults_of_one_type_share_one_message() -> None:
     [reason] = list_reasons(*fault("pause", 1, operation()), *fault("pause", 2, operation()))
     assert reason.endswith("The same holds for 1 more fault.")
 
@@ -78,7 +78,7 @@ def test_a_server_that_only_restarts_or_is_partitioned_may_respond() -> None:
         assert list_reasons(*fault(kind, 1, operation())) == []
 
 
-def test_a_kind_of_fault_is_ineffective_only_if_none_reached_the_servers() -> None:
+def test_a_fault_type_is_ineffective_only_if_none_reached_the_servers() -> None:
     missed = {"reached": False, "evidence": ["all pass again", "no packet met it"]}
     [reason] = list_reasons(*fault("port", 1, [], **missed), *fault("port", 2, [], **missed), *fault("kill", 3, []))
     assert reason == "No port fault reached the servers: no packet met it."
@@ -100,14 +100,14 @@ def test_a_crash_during_a_stop_ends_when_the_stop_is_healed() -> None:
     assert list_reasons(stop, cut_short, kill, killed, *operation(), start, started, heal, healed) != []
 
 
-def test_a_fault_of_which_nothing_is_known_does_not_exempt_those_that_missed() -> None:
+def test_a_fault_of_unknown_effect_does_not_exempt_ineffective_ones() -> None:
     missed = {"reached": False, "evidence": ["no packet met it"]}
     reason, _ = list_reasons(*fault("port", 1, [], **missed), *fault("port", 2, []))
     assert reason == "No port fault reached the servers: no packet met it."
     assert list_reasons(*fault("port", 1, []), *fault("port", 2, [])) == []
 
 
-def test_short_cuts_that_nothing_met_are_no_test_if_there_was_no_other_fault() -> None:
+def test_brief_partitions_without_traffic_leave_a_run_untested_if_there_was_no_other_fault() -> None:
     unmet = fault("partition", 1, [], unmet=True)
     assert list_reasons(*unmet) == [
         "The only faults were network faults, and they affected no traffic between the servers."

@@ -27,17 +27,17 @@ def round_trip(tmp_path, write, name, history=HISTORY):
     return read_history(path)
 
 
-def test_json_lines_come_back_whole(tmp_path):
+def test_json_lines_round_trip(tmp_path):
     loaded = round_trip(tmp_path, write_jsonl, "history.jsonl")
     assert loaded.header == HISTORY.header
     assert tuple(loaded.events) == EVENTS
 
 
-def test_edn_comes_back_whole_but_for_the_header(tmp_path):
+def test_edn_round_trips_except_for_the_header(tmp_path):
     assert tuple(round_trip(tmp_path, write_edn, "history.edn").events) == EVENTS
 
 
-def test_keys_of_a_history_of_writes_come_back(tmp_path):
+def test_keys_of_a_history_of_writes_round_trip(tmp_path):
     events = (
         Op(index=0, process=0, type="invoke", f="write", key="a", value=1),
         Op(index=1, process=0, type="ok", f="write", key="a", value=1),
@@ -53,12 +53,12 @@ def test_keyed_reads_are_written_as_jepsen_tuples():
     assert b':value ["k" nil]' in stream.getvalue()
 
 
-def test_steps_of_transactions_begin_with_keywords():
+def test_micro_ops_begin_with_keywords():
     steps = [["append", "x", 1], ["r", "y", [1, 2]], ["r", "append", None]]
-    assert format_edn(steps, steps=True) == '[[:append "x" 1] [:r "y" [1 2]] [:r "append" nil]]'
+    assert format_edn(steps, micro_ops=True) == '[[:append "x" 1] [:r "y" [1 2]] [:r "append" nil]]'
 
 
-def test_transactions_come_back_as_they_were(tmp_path):
+def test_transactions_round_trip(tmp_path):
     steps = [["append", 4, 1], ["r", 5, [1.5, True]]]
     invocation = Op(index=0, process=0, type="invoke", f="txn", value=steps)
     completion = Op(index=1, process=0, type="ok", f="txn", value=steps)

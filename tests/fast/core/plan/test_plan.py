@@ -31,13 +31,13 @@ def test_a_plan_comes_from_toml_or_json(tmp_path):
         ("nodes = ", "this is not a plan: "),
     ],
 )
-def test_a_wrong_plan_is_one_sentence_with_file_and_field(tmp_path, text, message):
+def test_a_wrong_plan_gives_a_one_line_error_with_file_and_field(tmp_path, text, message):
     path = tmp_path / "plan.toml"
     path.write_text(text)
     with pytest.raises(PlanError, match=rf"plan\.toml: {re.escape(message)}"):
         read_plan(path)
 
 
-def test_a_missing_plan_is_one_sentence(tmp_path):
+def test_a_missing_plan_gives_a_one_line_error(tmp_path):
     with pytest.raises(PlanError, match="No such file"):
         read_plan(tmp_path / "none.toml")

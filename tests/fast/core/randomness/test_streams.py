@@ -3,7 +3,7 @@
 from splitbrain.randomness.streams import Streams
 
 
-def test_a_stream_is_decided_by_seed_and_name_alone():
+def test_a_stream_is_determined_by_seed_and_name_alone():
     first = Streams(5)
     second = Streams(5)
     second.stream("other").random()

@@ -91,7 +91,7 @@ def test_draws_after_a_skip_are_those_of_the_later_time():
         assert number == later.random(), at
 
 
-def test_skips_move_with_the_time_that_is_taken_out_before_them():
+def test_skips_move_with_the_time_removed_before_them():
     assert with_skip([], 50, 50) == [(0, 50)]
     assert with_skip([(900, 5)], 500, 300) == [(200, 300), (600, 5)]
     assert with_skip([(400, 5)], 500, 300) == [(200, 5), (200, 300)]

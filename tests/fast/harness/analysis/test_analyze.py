@@ -5,7 +5,7 @@ from dataclasses import dataclass
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.checkers.core.advisory import Extra
+from splitbrain.checkers.core.advisory import Advisory
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.datatypes import SetFull
 from splitbrain.checkers.sessions import Sessions
@@ -18,7 +18,7 @@ from splitbrain.history.op import NEMESIS, Op
 from splitbrain.plan import Plan
 from splitbrain.plan.script import PlannedFault, Trigger
 from splitbrain.verdicts.verdict import Anomaly, Verdict
-from tests.support.made_servers import make_servers
+from tests.support.synthetic_servers import make_servers
 
 
 @dataclass
@@ -125,7 +125,7 @@ def test_a_history_without_a_success_proves_nothing():
     assert analyze(history_of(*events), [INVALID], Budget(10), title="a file").outcome == "violation"
 
 
-def test_an_element_that_nobody_read_afterwards_may_be_lost():
+def test_an_element_that_was_never_read_may_be_lost():
     events = [
         Op(index=0, time=1, process=0, type="invoke", f="add", key="k", value=1),
         Op(index=1, time=2, process=0, type="ok", f="add", key="k", value=1),
@@ -143,7 +143,7 @@ def test_an_element_that_nobody_read_afterwards_may_be_lost():
     assert analyze(history_of(*events[:4]), [SetFull()], Budget(10), title="a file").outcome == "valid"
 
 
-def test_the_headline_names_what_was_broken():
+def test_the_headline_names_the_violated_guarantee():
     assert check_busy_history(INVALID).headline == "Linearizability was violated."
     assert check_busy_history(INVALID, OTHER_INVALID).headline == "Linearizability and durability were violated."
     assert check_busy_history(VALID).headline == "Says held."
@@ -231,7 +231,7 @@ def test_a_log_that_could_not_be_read_leaves_a_run_untested():
     assert result.reason == "The log of n2 could not be read. Rerun the test and let it finish."
 
 
-def test_operations_are_counted_by_how_they_ended():
+def test_operations_are_counted_by_completion_type():
     events = [
         Op(index=0, time=0, process=0, type="invoke", f="read", key="k"),
         Op(index=1, time=1, process=0, type="ok", f="read", key="k", value=1),
@@ -282,18 +282,18 @@ def test_an_interrupted_run_says_so():
 
 
 def test_an_undecided_extra_checker_does_not_change_the_outcome():
-    result = check_busy_history(VALID, Extra(UNKNOWN))
+    result = check_busy_history(VALID, Advisory(UNKNOWN))
     assert result.outcome == "valid"
     assert result.exit_code == 0
     assert result.headline == "Says held."
     assert [verdict.answer for verdict in result.verdicts[:2]] == ["valid", "unknown"]
-    assert check_busy_history(VALID, Extra(INVALID)).outcome == "violation"
-    alone = check_busy_history(Extra(UNKNOWN))
+    assert check_busy_history(VALID, Advisory(INVALID)).outcome == "violation"
+    alone = check_busy_history(Advisory(UNKNOWN))
     assert alone.outcome == "untested"
     assert alone.headline == "No guarantee was checked."
 
 
-def test_staleness_is_a_measure_until_a_bound_is_asked_for():
+def test_staleness_is_a_measure_unless_a_bound_is_set():
     assert check_busy_history(VALID, Staleness()).headline == "Says held."
     assert check_busy_history(VALID, Staleness(k_max=9)).headline == "Says and staleness held."
 

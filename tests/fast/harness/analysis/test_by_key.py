@@ -1,4 +1,4 @@
-"""A check that is divided by key gives the same answer, counts and anomalies as a check of the whole history."""
+"""A check that is divided by key gives the same result, counts and anomalies as a check of the whole history."""
 
 from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from concurrent.futures.process import BrokenProcessPool
@@ -11,7 +11,7 @@ from splitbrain.base.errors import StoreError
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.harness.analysis.analyze import analyze
-from splitbrain.harness.analysis.by_key import ONE_BY_ONE, Divided, Pool, can_divide, merge_verdicts
+from splitbrain.harness.analysis.by_key import SEQUENTIAL_POOL, Divided, Pool, can_divide, merge_verdicts
 from splitbrain.harness.analysis.checker_selection import choose_checkers
 from splitbrain.harness.analysis.options import CheckOptions
 from splitbrain.harness.analysis.outcome import REFUTED
@@ -22,11 +22,11 @@ from splitbrain.history.parts import Parts
 from splitbrain.randomness.streams import Random
 from splitbrain.verdicts.verdict import Verdict
 from tests.support.long_histories import build_registers
-from tests.support.oracle.rechecked import verify
 from tests.support.oracle.sequential import OBJECTS, as_keys, is_linearizable, random_history
+from tests.support.oracle.verification import verify
 
 
-def check_divided(history, checker, pool=ONE_BY_ONE, budget=None):
+def check_divided(history, checker, pool=SEQUENTIAL_POOL, budget=None):
     return analyze(history, [Divided(checker, pool)], budget or Budget(60))
 
 
@@ -92,7 +92,7 @@ def test_the_checkers_of_each_model_give_the_same_result_with_parts(name):
     for chosen in (objects, valid_objects):
         whole = History(spec.header(name), as_keys(random, chosen))
         results = []
-        for pool in (None, ONE_BY_ONE):
+        for pool in (None, SEQUENTIAL_POOL):
             checkers = choose_checkers(whole, CheckOptions(Path(), pool=pool))
             result = analyze(whole, checkers, Budget(60))
             verdicts = [msgspec.structs.replace(verdict, certificate={}, reason="") for verdict in result.verdicts]
@@ -145,7 +145,7 @@ class SlowOnKeyZero(Linearizability):
         return super().check(history, budget)
 
 
-def test_a_hard_key_gets_its_share_of_the_time_first_and_the_rest_last(monkeypatch):
+def test_a_hard_key_gets_its_time_slice_first_and_the_remaining_time_last(monkeypatch):
     monkeypatch.setattr("splitbrain.base.deadline.now_ns", lambda: SlowOnKeyZero.clock_ns)
     whole = build_registers(5)  # the part with the keys 0 and 4 is the largest, so it is the first
     budget = Budget(60)

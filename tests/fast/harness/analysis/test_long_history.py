@@ -51,7 +51,7 @@ def test_a_valid_history_is_verified_and_a_response_in_one_part_refutes_its_faul
 
 
 @pytest.mark.parametrize("broken", [{77}, {3, 150, 199}])
-def test_a_violation_is_found_and_told(path, broken, capsys):
+def test_a_violation_is_found_and_reported(path, broken, capsys):
     result = compare(capsys, write_registers(path, broken=broken))
     assert {anomaly["key"] for anomaly in result["verdicts"][0]["anomalies"]} == broken
     assert result["counterexample"]["moments"]
@@ -68,7 +68,7 @@ def test_a_compressed_file_is_divided(path, capsys):
     assert compare(capsys, path)["outcome"] == "valid"
 
 
-def test_a_file_that_was_truncated_is_checked_up_to_its_last_whole_line(path, capsys):
+def test_a_file_that_was_truncated_is_checked_up_to_its_last_complete_line(path, capsys):
     path.write_bytes(path.read_bytes()[:-420])
     assert "is truncated in line" in compare(capsys, path)["truncated"]
 
@@ -98,7 +98,7 @@ def test_verify_none_is_obeyed(path, capsys):
         ('{"index":900}', "names neither its process"),
     ],
 )
-def test_a_malformed_line_is_rejected_in_the_same_sentence(path, line, message, capsys):
+def test_a_malformed_line_is_rejected_with_the_same_message(path, line, message, capsys):
     change_lines(path, lambda lines: lines.insert(901, f"\n{line}"))
     assert main(["check", str(path), *SMALL]) == 254
     sentence = capsys.readouterr().err

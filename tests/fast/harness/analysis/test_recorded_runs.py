@@ -1,4 +1,4 @@
-"""What was learned about correct and broken servers, as one table: `tests/support/recordings/table.txt`."""
+"""Recorded runs of correct and buggy servers, with the outcomes in: `tests/support/recordings/table.txt`."""
 
 import gzip
 import re

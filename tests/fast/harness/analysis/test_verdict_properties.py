@@ -1,4 +1,4 @@
-"""Properties of the way from verdicts to an outcome, on the recorded runs and on seeded histories."""
+"""Properties of deriving an outcome from verdicts, on the recorded runs and on seeded histories."""
 
 import dataclasses
 import json
@@ -15,7 +15,7 @@ from splitbrain.harness.analysis import exemptions
 from splitbrain.harness.analysis.analyze import analyze
 from splitbrain.harness.analysis.run_facts import RunFacts
 from splitbrain.harness.campaigns.hunt.hunt_run import HuntRun
-from splitbrain.harness.campaigns.hunt.instruments import InstrumentCheck
+from splitbrain.harness.campaigns.hunt.instrumentation import InstrumentationCheck
 from splitbrain.harness.campaigns.nightly.campaign import ConfigurationRun
 from splitbrain.harness.campaigns.planned_runs import WorkerContext
 from splitbrain.harness.cli import main
@@ -66,7 +66,7 @@ def check_events(events):
 
 
 @pytest.mark.parametrize("seed", range(30))
-def test_exactly_what_was_proven_before_an_exemption_began_counts(seed, monkeypatch):
+def test_exactly_the_anomalies_proven_before_an_exemption_count(seed, monkeypatch):
     rng = random.Random(seed)
     events = sample_events(rng)
     start_ns = rng.randrange(10, len(events))
@@ -149,7 +149,7 @@ def remove_fault_proofs(run):
 
 
 def remove_tail(run):
-    """Cut the history before its last read, which is the only one to show some of the anomalies."""
+    """Truncate the history before its last read, which is the only one to show some of the anomalies."""
     lines = run.history_path.read_text().splitlines(keepends=True)
     reads = [number for number, line in enumerate(lines) if json.loads(line).get("f") == "read"]
     run.history_path.write_text("".join(lines[: reads[-2] if reads else 1]))
@@ -187,20 +187,20 @@ def test_run_check_hunt_and_nightly_agree_on_the_findings_of_one_run(options, gu
     assert run.result().findings == result.findings
 
     hunted = make_here(HuntRun(name="hunt", plan=run.plan()))
-    assert {broken.anomaly for broken in hunted.facts.broken} == bugs
+    assert {broken.anomaly for broken in hunted.facts.violations} == bugs
     assert hunted.outcome == result.for_campaigns.outcome
 
     nightly = make_here(ConfigurationRun(name="nightly", plan=run.plan()), tmp_path)
     assert nightly.run.result().findings == result.findings
-    assert nightly.is_surprising == bool(bugs)
+    assert nightly.is_unexpected == bool(bugs)
 
 
-def test_check_agrees_with_a_hunt_that_blames_its_own_tracer(tmp_path, monkeypatch):
-    blame = InstrumentCheck(sentence="It fails only when traced.", is_caused_by_tracer=True)
-    monkeypatch.setattr("splitbrain.harness.campaigns.hunt.hunt_run.check_instruments", lambda *_: blame)
+def test_check_agrees_with_a_hunt_that_attributes_a_failure_to_its_tracer(tmp_path, monkeypatch):
+    blame = InstrumentationCheck(sentence="It fails only when traced.", is_caused_by_tracer=True)
+    monkeypatch.setattr("splitbrain.harness.campaigns.hunt.hunt_run.check_instrumentation", lambda *_: blame)
     options = {"bug": "cas-outside-log", "keys": 1}
     plan = resolve({"nodes": 3, "time_limit_s": 0.3, "rate": 1000, "nemesis": [], "seed": 1, "options": options}).plan
     run = create_run(tmp_path, plan)
     hunted = HuntRun(name="hunt", plan=plan).make(WorkerContext(run, Observer()))
-    assert (hunted.outcome, hunted.reason, hunted.facts.broken) == ("untested", blame.sentence, ())
+    assert (hunted.outcome, hunted.reason, hunted.facts.violations) == ("untested", blame.sentence, ())
     assert main(["check", str(run.path)]) == 2

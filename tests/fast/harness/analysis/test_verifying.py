@@ -37,7 +37,7 @@ class SlowVerifier:
         pytest.param(0, 2.0, "quick", True, NOT_RECHECKED, id="key by key"),
     ],
 )
-def test_a_verifier_of_all_or_nothing_starts_only_if_it_can_finish_and_may_then_overrun(
+def test_an_all_or_nothing_verifier_starts_only_if_it_can_finish_and_may_then_overrun(
     monkeypatch, events_per_s, needs_s, verify, is_started, missing
 ):
     checker = SlowVerifier(events_per_s, needs_s)

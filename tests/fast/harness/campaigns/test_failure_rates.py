@@ -1,4 +1,4 @@
-"""The confidence bounds of the share of runs that fail."""
+"""The confidence bounds of the failure rate."""
 
 import pytest
 

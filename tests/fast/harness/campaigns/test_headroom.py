@@ -9,12 +9,12 @@ PLENTY = 16 << 30
 
 
 def count_jobs(monkeypatch, busy_shares, *, available_bytes=PLENTY, may_grow=True):
-    """Return the number of jobs after each ten seconds, in which the cores were busy for these shares."""
+    """Return the number of jobs after each ten seconds, in which the cores had these utilizations."""
     now_s = 0
     load = Load(idle_ticks=0, all_ticks=0, available_bytes=available_bytes)
     monkeypatch.setattr(headroom.clock, "monotonic_ns", lambda: now_s * 10**9)
     monkeypatch.setattr(headroom, "read_load", lambda: load)
-    room = Headroom(JobRange(least=1, most=3))
+    room = Headroom(JobRange(minimum=1, maximum=3))
     room.may_grow = may_grow
     counts = []
     for share in busy_shares:

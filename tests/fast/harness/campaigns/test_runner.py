@@ -28,14 +28,14 @@ def planned_run(name="a", seed=0):
 
 
 def make_result(outcome, *, is_allowed=False, **fields):
-    is_surprising = outcome == "violation" and not is_allowed
+    is_unexpected = outcome == "violation" and not is_allowed
     return WorkerResult(
-        outcome=outcome, is_surprising=is_surprising, is_decided=outcome in ("valid", "violation"), **fields
+        outcome=outcome, is_unexpected=is_unexpected, is_decided=outcome in ("valid", "violation"), **fields
     )
 
 
 def run_outcomes(outcomes, store, **fields):
-    """Run a run for each outcome."""
+    """Execute one run for each outcome."""
     planned_runs = [planned_run(seed=seed) for seed in range(len(outcomes))]
     workers = workers_here(lambda planned_run, _store: make_result(outcomes[planned_run.plan.seed], **fields))
     return run_campaign(Listed(planned_runs), workers, store)
@@ -57,7 +57,7 @@ def test_the_exit_code_follows_from_the_outcomes(outcomes, is_allowed, code, tmp
     assert run_outcomes(outcomes, tmp_path, is_allowed=is_allowed).finish() == code
 
 
-def test_each_configuration_of_a_nightly_needs_a_decided_run_of_its_own(tmp_path):
+def test_each_configuration_of_a_nightly_needs_its_own_decided_run(tmp_path):
     outcomes = {"a": "valid", "b": "untested"}
     nightly = Nightly([NightlyConfiguration(ConfigurationRun(name=name, plan=Plan()), runs=1) for name in outcomes])
     run_campaign(nightly, workers_here(lambda planned_run, _store: make_result(outcomes[planned_run.name])), tmp_path)
@@ -71,7 +71,7 @@ def test_untested_runs_are_shown_and_do_not_tighten_the_bound(tmp_path):
 
 
 @pytest.mark.parametrize("is_in_order", [False, True])
-def test_a_slow_run_holds_up_no_other(is_in_order, tmp_path):
+def test_a_slow_run_blocks_no_other(is_in_order, tmp_path):
     last_has_begun = threading.Event()
 
     def execute_in_worker(planned_run, _store):
@@ -131,7 +131,7 @@ def test_a_run_that_the_executor_loses_is_retried_but_not_forever(tmp_path, caps
 
 
 @pytest.mark.parametrize(("cut_short", "counted", "code"), [("untested", 2, 130), ("violation", 3, 1)])
-def test_ctrl_c_keeps_what_has_finished_and_a_violation_that_was_interrupted(
+def test_ctrl_c_keeps_finished_runs_and_a_violation_that_was_interrupted(
     cut_short, counted, code, tmp_path, monkeypatch
 ):
     monkeypatch.setattr(shutdown, "exit_code", 130)
@@ -143,7 +143,7 @@ def test_ctrl_c_keeps_what_has_finished_and_a_violation_that_was_interrupted(
         signal.raise_signal(signal.SIGINT)
         return make_result(cut_short, is_interrupted=True)
 
-    workers = replace(workers_here(execute_in_worker), dismiss=lambda: dismissed.append(True))
+    workers = replace(workers_here(execute_in_worker), shut_down=lambda: dismissed.append(True))
     result = run_campaign(Listed(planned_run(seed=seed) for seed in range(100)), workers, tmp_path)
     assert result.total.runs == counted
     assert dismissed
@@ -152,9 +152,9 @@ def test_ctrl_c_keeps_what_has_finished_and_a_violation_that_was_interrupted(
     assert shutdown.exit_code == result.final_exit_code() == code
 
 
-def test_a_store_that_cannot_be_written_ends_the_campaign_with_a_sentence(tmp_path):
+def test_a_store_that_cannot_be_written_ends_the_campaign_with_an_error_message(tmp_path):
     (tmp_path / "file").touch()
-    workers = workers_here(lambda _run, _store: make_result("valid", is_worth_keeping=True))
+    workers = workers_here(lambda _run, _store: make_result("valid", should_store=True))
     result = run_campaign(Listed(planned_run(seed=seed) for seed in range(100)), workers, tmp_path / "file")
     assert result.final_exit_code() == 255
     with pytest.raises(StoreError, match="cannot be made"):
@@ -166,7 +166,7 @@ def test_no_name_from_another_machine_leads_out_of_the_run_directory(run_id, tmp
     store = tmp_path / "deep" / "store"
     hostile = ["../x", "../../../x", str(tmp_path / "x"), "nodes/../../x", "", ".", "a//b", "a\0b", "a/" * 50 + "b"]
     files = dict.fromkeys([*hostile, "plan.json", "record.jsonl", "nodes/n1/server.log"], b"theirs")
-    result = make_result("harness", is_worth_keeping=True, run_id=run_id, files=files, run=Run(tmp_path / "elsewhere"))
+    result = make_result("harness", should_store=True, run_id=run_id, files=files, run=Run(tmp_path / "elsewhere"))
     campaign = Listed([planned_run(seed=7)])
     run_campaign(campaign, replace(workers_here(lambda _run, _store: result), shares_store=False), store)
     run = campaign.by_name()["a"].run
@@ -179,7 +179,7 @@ def test_no_name_from_another_machine_leads_out_of_the_run_directory(run_id, tmp
 
 
 def test_a_worker_cannot_overwrite_a_run_by_repeating_its_name(tmp_path):
-    result = make_result("harness", is_worth_keeping=True, run_id="20260101T000000-abcdef")
+    result = make_result("harness", should_store=True, run_id="20260101T000000-abcdef")
     run_campaign(
         Listed([planned_run(seed=1), planned_run(seed=2)]), workers_here(lambda _run, _store: result), tmp_path
     )

@@ -1,4 +1,4 @@
-"""The command line: exit codes, one sentence per mistake, results on standard output."""
+"""The command line: exit codes, one-line errors, results on standard output."""
 
 import dataclasses
 import json
@@ -82,7 +82,7 @@ def test_the_initial_value_can_be_given(tmp_path):
         (["hunt", "--jobs", "257"], "can be at most 256 processes, not '257'"),
     ],
 )
-def test_errors_exit_254_with_one_sentence(argv, complaint, capsys):
+def test_errors_exit_254_with_a_one_line_error(argv, complaint, capsys):
     assert main(argv) == 254
     output = capsys.readouterr()
     assert output.out == ""
@@ -105,7 +105,7 @@ def test_a_missing_model_is_inferred_from_the_operations(tmp_path, capsys):
     assert "linearizability" in capsys.readouterr().out
 
 
-def test_a_model_that_cannot_be_inferred_is_asked_for(tmp_path, capsys):
+def test_a_model_that_cannot_be_inferred_must_be_specified(tmp_path, capsys):
     ambiguous = GOOD.replace('"model":"register"', '"model":""').replace('"write"', '"dance"')
     assert main(["check", save(tmp_path, ambiguous)]) == 254
     assert "--model" in capsys.readouterr().err
@@ -129,7 +129,7 @@ def test_a_dry_run_prints_the_plan_and_starts_nothing(tmp_path, capsys):
 
 
 @pytest.mark.parametrize("group", [group for group in GROUPS if group != "runs"])
-def test_list_describes_everything_registered_in_a_line_of_words(group, capsys):
+def test_list_describes_everything_registered_in_one_line(group, capsys):
     assert main(["list", group]) == 0
     lines = capsys.readouterr().out.splitlines()
     first_fact = {"checkers": "role: ", "models": "checkers: "}
@@ -156,7 +156,7 @@ def test_list_names_the_versions_and_workloads_of_a_system(capsys):
     assert "watch" not in rows["workloads"]
 
 
-def test_list_shows_plugins_that_say_nothing_or_cannot_be_loaded(monkeypatch, capsys):
+def test_list_shows_plugins_that_have_no_description_or_cannot_be_loaded(monkeypatch, capsys):
     @dataclasses.dataclass
     class SilentPlugin:
         name: str = "silent"
@@ -212,7 +212,7 @@ def test_every_checker_and_model_has_a_bound_and_a_source():
         assert row["source"], row["name"]
 
 
-def test_every_checker_and_model_is_described_in_words_of_its_own():
+def test_every_checker_and_model_has_its_own_description():
     rows = suites.describe_all()
     for row in [*rows["checkers"], *rows["models"]]:
         summary = row["summary"]
@@ -223,7 +223,7 @@ def test_every_checker_and_model_is_described_in_words_of_its_own():
 
 
 @pytest.mark.parametrize("model", MODELS)
-def test_an_operation_that_the_model_lacks_is_rejected(model, tmp_path, capsys):
+def test_an_operation_unknown_to_the_model_is_rejected(model, tmp_path, capsys):
     operations = """{"process":0,"type":"invoke","f":"frobnicate","value":1}
 {"process":0,"type":"ok","f":"frobnicate","value":1}
 """
@@ -277,7 +277,7 @@ def test_the_definition_of_session_guarantees_is_an_option_and_appears_in_the_ve
 
 
 @pytest.mark.parametrize("options", ["odd", "weak,convergent", "per-key,real-time,weak"])
-def test_a_definition_of_session_guarantees_that_makes_no_sense_is_rejected(options, tmp_path, capsys):
+def test_a_definition_of_session_guarantees_that_is_invalid_is_rejected(options, tmp_path, capsys):
     assert main(["check", str(save(tmp_path, GOOD)), "--sessions", options]) == 254
     assert "--sessions must be one of real-time, convergent, weak, and per-key" in capsys.readouterr().err
 
@@ -338,7 +338,7 @@ def test_fields_of_a_value_have_no_order(model, write, read, tmp_path):
         ("table.csv", "process,type\n0,invoke\n", "line 1: found process,type 0,invoke"),
     ],
 )
-def test_a_malformed_file_is_rejected_in_one_sentence(name, text, message, tmp_path, capsys):
+def test_a_malformed_file_is_rejected_in_one_line(name, text, message, tmp_path, capsys):
     file = tmp_path / name
     file.write_bytes(text.encode("latin-1"))
     assert main(["check", str(file), "--model", "register"]) == 254
@@ -365,7 +365,7 @@ def test_a_checker_that_has_nothing_to_check_says_so(checker, tmp_path, capsys):
     assert "no operation is a" in " ".join(capsys.readouterr().out.split())
 
 
-def test_a_value_that_is_nested_too_deeply_is_one_sentence(tmp_path, capsys):
+def test_a_value_that_is_nested_too_deeply_gives_a_one_line_error(tmp_path, capsys):
     value = '{"a":' * 940 + "1" + "}" * 940
     text = "".join(f'{{"process":0,"type":"{type_}","f":"enqueue","value":{value}}}\n' for type_ in ("invoke", "ok"))
     assert main(["check", save(tmp_path, text), "--model", "queue"]) in (2, 254)
@@ -394,7 +394,7 @@ def test_convert_replaces_regular_files_only(tmp_path, capsys):
     assert stat.S_ISFIFO(pipe.stat().st_mode)
 
 
-def test_convert_writes_to_where_a_link_leads(tmp_path):
+def test_convert_writes_to_the_target_of_a_symlink(tmp_path):
     link = tmp_path / "link.edn"
     target = tmp_path / "target.edn"
     link.symlink_to(target)

@@ -55,7 +55,7 @@ def test_every_command_has_a_help_under_its_own_name_that_fits_80_columns(
         ("check x.jsonl --convert-to x.edn --html x.html", "does not check the history: remove --html"),
     ],
 )
-def test_a_wrong_command_gets_one_sentence_of_advice(words: str, advice: str, capsys: Output) -> None:
+def test_a_wrong_command_gets_a_one_line_hint(words: str, advice: str, capsys: Output) -> None:
     assert main(words.split()) == 254
     (complaint,) = capsys.readouterr().err.splitlines()
     assert advice in complaint

@@ -58,7 +58,7 @@ def test_each_owner_gets_its_own_value(parse_plan: Any) -> None:
     assert unprefix_options(plan.options, "docker")["port"] == "peer"
 
 
-def test_the_repeat_command_prefixes_ambiguous_options(parse_plan: Any) -> None:
+def test_the_reproduce_command_prefixes_ambiguous_options(parse_plan: Any) -> None:
     plan = parse_plan("--seed 3 --nemesis port --etcd-read serializable --docker-port peer")
     command_line = repeat_command(plan)
     assert {"--etcd-read", "serializable", "--docker-port", "peer"} <= set(shlex.split(command_line))

@@ -22,7 +22,7 @@ PLAN = Path("plan.toml")
 def empty_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """An empty directory, in which every Compose project seems to have three containers."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(ComposeEnvironment, "refused", lambda _self, _options: None)
+    monkeypatch.setattr(ComposeEnvironment, "explain_unusable", lambda _self, _options: None)
     monkeypatch.setattr(ComposeEnvironment, "register_secrets", lambda _self, _options: None)
     monkeypatch.setattr(ComposeEnvironment, "count", lambda _self, _options: 3)
     monkeypatch.setattr(ComposeEnvironment, "list_services", lambda _self, _options: ())
@@ -82,7 +82,7 @@ def test_a_password_from_a_variable_stays_out_of_the_plan(monkeypatch: pytest.Mo
     assert "Export DB_SECRET" in capsys.readouterr().out
 
 
-def test_tools_and_jobs_beside_a_database_are_no_nodes() -> None:
+def test_tools_and_jobs_beside_a_database_are_not_nodes() -> None:
     options = init("""
   a: {image: redis, depends_on: {prepare: {condition: service_completed_successfully}}}
   b: {image: redis}
@@ -95,7 +95,7 @@ def test_tools_and_jobs_beside_a_database_are_no_nodes() -> None:
     assert options["service"] == "a:6379,b:6379"
 
 
-def test_clients_call_a_web_service_and_faults_hit_its_databases() -> None:
+def test_clients_call_a_web_service_and_faults_target_its_databases() -> None:
     options = init("""
   docs: {image: nginx, ports: ['80:80']}
   app: {build: ., ports: ['80:4321'], depends_on: [db]}
@@ -106,7 +106,7 @@ def test_clients_call_a_web_service_and_faults_hit_its_databases() -> None:
     assert options["client"] == "http://{host}:{port}"
 
 
-def test_caches_and_dependencies_are_hit_and_the_others_are_named(capsys: Output) -> None:
+def test_caches_and_dependencies_are_fault_targets_and_the_others_are_listed(capsys: Output) -> None:
     options = init("""
   app: {build: ., ports: [3000], depends_on: {prices: {condition: service_started}}}
   prices: {image: ours}
@@ -128,7 +128,7 @@ def test_a_run_of_the_plan_for_a_service_soon_kills_its_database(monkeypatch: py
 
 
 @pytest.mark.parametrize("line", ['check = ["durability"]', "rate = 5"])
-def test_a_field_at_the_end_of_the_plan_is_sent_to_its_place(line: str) -> None:
+def test_a_field_at_the_end_of_the_plan_gets_a_hint_where_it_belongs(line: str) -> None:
     PLAN.write_text(f"[options]\n{line}\n")
     with pytest.raises(PlanError, match=r"move its line above \[options\]"):
         resolve(read_fields(PLAN))
@@ -185,7 +185,7 @@ def test_a_rejection_changes_no_file(file: str, text: str, words: list[str], mes
         ("build: {target: other}, command: serve n1", False),
     ],
 )
-def test_only_services_that_run_the_same_program_are_called_together(second: str, is_twin: bool) -> None:
+def test_only_services_that_run_the_same_program_are_client_facing_together(second: str, is_twin: bool) -> None:
     first = "build: ., command: serve n1"
     options = init(f"  app: {{{first}, ports: [80]}}\n  second: {{{second}, ports: [80]}}\n  db: {{image: redis}}")
     assert ("second" in options["call"]) == is_twin
@@ -215,7 +215,7 @@ def test_no_part_of_a_variable_gets_into_the_plan(written: str, planned: str, mo
 @pytest.mark.parametrize(
     "field", ["environment: {D: 0000-00-00}", "command: [a, =, b]", "ports: !reset []", "ports: !override ['1:2']"]
 )
-def test_what_compose_reads_is_read(field: str) -> None:
+def test_compose_files_are_read_as_compose_reads_them(field: str) -> None:
     assert init(f"  db:\n    image: redis\n    {field}")["service"] == "db:6379"
 
 

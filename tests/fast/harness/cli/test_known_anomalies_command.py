@@ -1,4 +1,4 @@
-"""`splitbrain demo anomalies`: what counts as found and as valid, and which runs it makes."""
+"""`splitbrain demo anomalies`: what counts as found and as valid, and which runs it executes."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from splitbrain.plan import Plan
 from splitbrain.verdicts.anomalies import find_kind
 from splitbrain.verdicts.result import Counts, Finding, Result
 from tests.support.campaigns import execute_runs_here
-from tests.support.made_entries import ENTRY, write_entry
+from tests.support.synthetic_entries import ENTRY, write_entry
 
 FOUND = "read-your-writes"  # the anomaly that the entry expects
 OTHER = "log-line"  # an anomaly that it does not expect
@@ -42,7 +42,7 @@ def plan_command(command: str, **_: bool) -> Plan:
 
 
 def end_as(step: str, case: ConfigurationRun, store: Path) -> WorkerResult[None]:
-    """Make a case whose run has this outcome, or shows this anomaly."""
+    """Return a planned run that has this outcome, or shows this anomaly."""
     result = Result(step, "", "", Counts(0, 0, 0, 0), ())
     if step in (FOUND, OTHER):
         finding = Finding(kind=find_kind(step), count=3, checker="c", guarantees=(), guaranteed=True)
@@ -52,8 +52,8 @@ def end_as(step: str, case: ConfigurationRun, store: Path) -> WorkerResult[None]
     concluded = WorkerResult(
         outcome=result.outcome,
         is_decided=result.outcome in DECIDED,
-        is_surprising=bool(result.findings),
-        is_worth_keeping=True,
+        is_unexpected=bool(result.findings),
+        should_store=True,
         run=run,
     )
     return case.compare(result, concluded)
@@ -61,7 +61,7 @@ def end_as(step: str, case: ConfigurationRun, store: Path) -> WorkerResult[None]
 
 @pytest.fixture
 def play(monkeypatch: pytest.MonkeyPatch) -> Play:
-    """Call the command with runs that end as scripted. Returns the exit code and the runs that were made."""
+    """Call the command with runs that end as scripted. Returns the exit code and the runs that were executed."""
 
     def call(script: list[str], *options: str) -> tuple[int, list[str]]:
         runs = []
@@ -105,7 +105,7 @@ def test_attempts_and_controls_count_their_seeds_from_1(play: Play) -> None:
     assert play(["valid", FOUND, "valid"], "--controls", "1") == (0, ["shows 1", "shows 2", "holds 1"])
 
 
-def test_a_shard_makes_all_attempts_or_none(play: Play) -> None:
+def test_a_shard_runs_all_attempts_or_none(play: Play) -> None:
     assert play(["valid", FOUND], "--shard", "1/2") == (0, ["shows 1", "shows 2"])
     assert play(["valid", "valid"], "--shard", "2/2") == (0, ["holds 1", "holds 2"])
 

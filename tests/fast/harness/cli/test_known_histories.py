@@ -1,4 +1,4 @@
-"""Small histories with known answers, as somebody would write them by hand; each stands for a class of mistakes."""
+"""Small histories with known verdicts, written by hand; each stands for a class of errors."""
 
 import json
 
@@ -35,7 +35,7 @@ MAPS = """{:process 0 :type :invoke :f :cas :value [nil {:a 2}]}
 LATE_READ = [*read(1, None), *operation(0, "write", 1)]
 # Each case has a history (as text or as events), its exit code, and a part of its report.
 KNOWN = {
-    "values are maps": (MAPS, 0, "Linearizability held"),
+    "values are maps": (MAPS, 0, "✓ linearizability"),
     "null is what was there": ([*operation(0, "write", 1), *read(1, None)], 1, "add --nil-reads unknown"),
     "ours means null": (
         [{"splitbrain": 1, "model": "register"}, *operation(0, "write", 1), *read(1, None)],
@@ -61,7 +61,7 @@ KNOWN = {
     "an element is appended twice": (
         [{"splitbrain": 1, "model": "list"}, *operation(0, "append", 1), *operation(0, "append", 1), *read(1, [1, 1])],
         0,
-        "Append only held",
+        "✓ append-only",
     ),
     "one of two equal elements is lost": (
         [{"splitbrain": 1, "model": "list"}, *operation(0, "append", 1), *operation(0, "append", 1), *read(1, [1])],
@@ -87,12 +87,12 @@ KNOWN = {
     "completions alone": (
         [{"type": "ok", "value": [["r", "x", [1]]]}, {"type": "ok", "value": [["append", "x", 1]]}],
         0,
-        "Serializable transactions held",
+        "✓ serializable",
     ),
     "removing what is not there": (
         [*operation(0, "remove", "a"), *operation(0, "add", "b")],
         0,
-        "Linearizability held",
+        "✓ linearizability",
     ),
     "it says that it was there": (
         [*operation(0, "remove", "a")[:1], *operation(0, "remove", True)[1:], *operation(0, "add", 1)],

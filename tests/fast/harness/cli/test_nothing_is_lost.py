@@ -1,4 +1,4 @@
-"""No later check, full disk or odd input costs a violation, or changes what a history means."""
+"""No later check, full disk or odd input loses a violation, or changes what a history means."""
 
 from __future__ import annotations
 

@@ -24,11 +24,11 @@ Output = pytest.CaptureFixture[str]
 
 @pytest.fixture(autouse=True)
 def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """An empty directory, on a machine whose Docker engine answers and which needs no namespace."""
+    """An empty directory, on a machine whose Docker engine responds and which needs no namespace."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("COLUMNS", "80")
     pretend_docker_works(monkeypatch)
-    monkeypatch.setattr(LocalEnvironment, "lacking", lambda _self, _options: {})
+    monkeypatch.setattr(LocalEnvironment, "find_unavailable", lambda _self, _options: {})
     monkeypatch.setattr(LocalEnvironment, "preflight", lambda *_: None)
     monkeypatch.setattr(run, "enter_namespace", lambda _on: None)
 
@@ -61,7 +61,7 @@ def test_a_system_may_be_named_anywhere_and_means_the_same_as_the_option(words: 
     assert run_dry(capsys, f"{words} --seed 1") == run_dry(capsys, f"etcd@3.5 --nodes 5 --seed 1 {combine}")
 
 
-def test_the_value_of_an_option_is_not_taken_for_a_system(capsys: Output) -> None:
+def test_the_value_of_an_option_is_not_mistaken_for_a_system(capsys: Output) -> None:
     plan = run_dry(capsys, "--store etcd --seed -1")
     assert (plan["system"], plan["seed"]) == ("leader-follower", -1)
 
@@ -87,7 +87,7 @@ def test_faults_means_nemesis(capsys: Output) -> None:
     assert run_dry(capsys, "--nemesis kill,pause")["nemesis"] == ["kill", "pause"]
 
 
-def test_the_repeat_command_names_the_system_first() -> None:
+def test_the_reproduce_command_names_the_system_first() -> None:
     plan = plan_arguments.parse(["etcd", "--seed", "1", "--read", "serializable"])[1].plan
     assert repeat_command(plan) == "splitbrain run etcd --on docker --seed 1 --nodes 3 --read serializable"
 
@@ -117,8 +117,12 @@ def test_the_repeat_command_names_the_system_first() -> None:
         ("--upgrade-to 2", "needs a product with versions"),
         ("--steps 3", "but of --workload "),
         ("--jobs 2", "add --runs N"),
-        ("--runs 2 --twice", "leave out --runs"),
-        ("etcd --twice", "--twice needs the simulation"),
+        ("--twice", "`splitbrain replay` reruns a simulated run"),
+        ("--system etcd", "Pass the system as a positional argument"),
+        ("--promises durability", "Did you mean '--check'?"),
+        ("--level serializable", "Did you mean '--check'?"),
+        ("--duration 3", "Did you mean '--fault-duration'?"),
+        ("--faults kill", "Did you mean '--nemesis'?"),
         ("etcd --on sim", "cannot run in the simulation"),
         ("etcd --matrix --on sim", "cannot run in the simulation"),
         ("--nemesis kil", "Did you mean 'kill'?"),
@@ -126,7 +130,7 @@ def test_the_repeat_command_names_the_system_first() -> None:
         ("--store plan.toml/store", "Cannot store runs in plan.toml/store"),
     ],
 )
-def test_a_dry_run_rejects_what_a_run_rejects_in_the_same_sentence(words: str, advice: str, capsys: Output) -> None:
+def test_a_dry_run_rejects_what_a_run_rejects_with_the_same_message(words: str, advice: str, capsys: Output) -> None:
     for name in ("my_store.py", "plan.toml", "counterexample.txt"):
         Path(name).touch()
     code = main(["run", *words.split()])
@@ -167,7 +171,7 @@ def test_a_mistyped_placeholder_is_rejected(option: str, command: str, meant: st
         "curl -w %{hostname} {{hosts}} '{date}.log'",
     ],
 )
-def test_other_braces_are_left_alone(command: str, capsys: Output) -> None:
+def test_other_braces_are_not_touched(command: str, capsys: Output) -> None:
     assert run_dry(capsys, f"--server {shlex.quote(command)} --client c --nemesis kill")["options"]["server"] == command
 
 
@@ -207,23 +211,6 @@ def test_a_dry_run_without_an_engine_prints_the_plan_and_fails(capsys: Output, m
     assert "No engine. This works here: --on sim" in printed.err
 
 
-@pytest.mark.parametrize(
-    ("words", "is_hinted"),
-    [
-        ("--fault-duration 5m", True),
-        ("--fault-duration 30", True),
-        ("--fault-duration 10 --nemesis none", True),
-        ("--fault-duration 10", False),
-        ("--fault-duration 5m --time-limit 1h", False),
-        ("--time-limit 1", False),
-    ],
-)
-def test_a_duration_that_cannot_be_meant_for_a_fault_gets_a_hint(words: str, is_hinted: bool, capsys: Output) -> None:
-    assert main(["run", *words.split(), "--dry-run"]) == 0
-    hint = capsys.readouterr().err
-    assert ("--fault-duration is the length of one fault" in hint and "--time-limit" in hint) == is_hinted
-
-
 @pytest.mark.parametrize("system", registry.names("systems"))
 def test_the_help_is_short_and_states_the_defaults_that_a_dry_run_prints(system: str, capsys: Output) -> None:
     short = read_help(capsys, f"{system} --help")
@@ -237,7 +224,7 @@ def test_the_help_is_short_and_states_the_defaults_that_a_dry_run_prints(system:
     words = "custom --server s --client c --nemesis kill" if system == "custom" else system
     plan = run_dry(capsys, words)
     fields = {
-        "--system": "system", "--on": "on", "--nodes": "nodes", "--workload": "workload", "--target": "target",
+        "--on": "on", "--nodes": "nodes", "--workload": "workload", "--target": "target",
         "--time-limit": "time_limit_s", "--concurrency": "concurrency", "--rate": "rate", "--interval": "interval_s",
         "--fault-duration": "duration_s", "--op-timeout": "op_timeout_s", "--quiet-period": "quiet_s",
         "--check-timeout": "check_timeout_s", "--partition": "partition",
@@ -293,7 +280,7 @@ def test_a_dry_run_names_the_image_and_rejects_what_cannot_work(
     words: str, code: int, message: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(DockerEnvironment, "preflight", lambda *_: None)
-    monkeypatch.setattr(DockerEnvironment, "lacking", lambda *_: {})
+    monkeypatch.setattr(DockerEnvironment, "find_unavailable", lambda *_: {})
     assert main(["run", *words.split(), "--dry-run"]) == code
     assert message in capsys.readouterr().err
 

@@ -124,7 +124,7 @@ def test_a_valid_run_does_not_pass_without_its_reports(name, tmp_path, monkeypat
     assert (tmp_path / "latest" / name).is_file()
 
 
-def test_a_run_keeps_an_index_page_that_is_not_ours(tmp_path, capsys):
+def test_a_run_keeps_a_foreign_index_page(tmp_path, capsys):
     (tmp_path / "index.html").write_text("mine")
     assert main([*SHORT_RUN, "--store", str(tmp_path)]) == 0
     assert (tmp_path / "index.html").read_text() == "mine"

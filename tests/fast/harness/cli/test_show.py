@@ -46,8 +46,8 @@ def test_a_replay_is_the_same_in_whatever_order_the_world_was_typed(capsys: Outp
 def test_show_and_replay_take_the_latest_run(capsys: Output) -> None:
     first = make_run(capsys, 1)
     second = make_run(capsys, 2)
-    assert "seed 2 " in output_of(capsys, "show")
-    assert "seed 1 " in output_of(capsys, "show", str(first))
+    assert "seed 2," in output_of(capsys, "show")
+    assert "seed 1," in output_of(capsys, "show", str(first))
     assert output_of(capsys, "replay") == output_of(capsys, "replay", str(second))
     assert output_of(capsys, "replay") != output_of(capsys, "replay", str(first))
 
@@ -84,6 +84,6 @@ def test_a_history_file_is_shown_like_a_run_and_leaves_no_file(capsys: Output, t
     file = str(ROOT / "examples" / "histories" / "stale-read.jsonl")
     assert "VIOLATION" in output_of(capsys, "show", file)
     assert json.loads(output_of(capsys, "show", file, "--format", "json"))["outcome"] == "violation"
-    assert "missed" in output_of(capsys, "show", file, "--format", "markdown")
+    assert "Stale read" in output_of(capsys, "show", file, "--format", "markdown")
     assert "<failure" in output_of(capsys, "show", file, "--format", "junit")
     assert not list(tmp_path.iterdir())

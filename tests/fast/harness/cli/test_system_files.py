@@ -143,7 +143,7 @@ CLASSES = "from store_beside_it import MyStore\nfrom splitbrain.harness.products
         (CLASSES + "    options = (Option('rate', 1, ''),)\n", "The option --rate of bad is taken"),
     ],
 )
-def test_an_error_in_the_file_gets_one_sentence(source: str, sentence: str, capsys: Output) -> None:
+def test_an_error_in_the_file_gets_a_one_line_error(source: str, sentence: str, capsys: Output) -> None:
     Path("mine/bad.py").write_text(source)
     Path("mine/broken_beside_it.py").write_text("1 / 0\n")
     assert main(["run", "mine/bad.py"]) == 254
@@ -168,19 +168,19 @@ def test_init_prints_a_command_that_loads_the_file_that_it_wrote(capsys: Output)
 
 
 @pytest.mark.parametrize(("method", "code"), [("wait_ready", 255), ("client", 2)])
-def test_an_exit_in_the_file_is_no_verdict(method: str, code: int, capsys: Output) -> None:
+def test_an_exit_in_the_file_is_not_a_verdict(method: str, code: int, capsys: Output) -> None:
     Path("mine/bad.py").write_text(f"{CLASSES}    def {method}(self, *_):\n        raise SystemExit(0)\n")
     assert main(["run", "mine/bad.py", *SHORT]) == code
     assert "line 5: SystemExit: 0." in " ".join(capsys.readouterr().out.split())
 
 
-def test_an_exit_before_the_run_is_no_verdict(capsys: Output) -> None:
+def test_an_exit_before_the_run_is_not_a_verdict(capsys: Output) -> None:
     Path("mine/bad.py").write_text(f"{CLASSES}    def check_plan(self, plan):\n        raise SystemExit(0)\n")
     assert main(["run", "mine/bad.py", "--dry-run"]) == 254
     assert "line 5: SystemExit: 0." in capsys.readouterr().err
 
 
-def test_only_the_file_can_import_what_lies_beside_it(directory: Path) -> None:
+def test_only_the_file_can_import_the_modules_beside_it(directory: Path) -> None:
     Path("mine/planted.py").touch()
     assert main(["run", "mine/honest.py", "--dry-run"]) == 0
     assert importlib.util.find_spec("planted") is None
@@ -194,7 +194,7 @@ def test_a_file_that_fails_to_load_is_not_remembered() -> None:
     assert Path("me/splitbrain/system-files").read_text() == f"{Path('mine/honest.py').resolve()}\n"
 
 
-def test_what_the_file_prints_is_not_part_of_the_result(capsys: Output) -> None:
+def test_the_output_of_the_file_is_not_part_of_the_result(capsys: Output) -> None:
     Path("mine/loud.py").write_text(f"{HONEST}print('hello')\n")
     assert main(["run", "mine/loud.py", "--dry-run"]) == 0
     printed = capsys.readouterr()
@@ -217,7 +217,7 @@ def test_what_the_file_prints_is_not_part_of_the_result(capsys: Output) -> None:
         "run --dry-run --on local --nemesis kill --server true --client true --server-files LONG",
     ],
 )
-def test_absurd_input_is_a_usage_error(words: str, capsys: Output) -> None:
+def test_invalid_input_is_a_usage_error(words: str, capsys: Output) -> None:
     Path("deep.toml").write_text("a=" + "[" * 5000)
     Path("deep.json").write_text('{"a":' + "[" * 5000)
     Path("long.toml").write_text("seed=" + "9" * 5000)

@@ -73,13 +73,13 @@ def test_huge_files_are_rejected(run, capsys):
     assert "limit of 128 MiB" in capsys.readouterr().err
 
 
-def test_output_is_not_written_through_a_planted_link(run, tmp_path):
+def test_output_is_not_written_through_a_malicious_symlink(run, tmp_path):
     (run.path / "page.html").symlink_to(tmp_path / "victim")
     assert main(["check", str(run.path), "--html", str(run.path / "page.html")]) == 254
     assert not (tmp_path / "victim").exists()
 
 
-def test_a_bomb_is_rejected_but_never_our_own_compression(tmp_path, monkeypatch):
+def test_a_decompression_bomb_is_rejected_but_never_our_own_compression(tmp_path, monkeypatch):
     monkeypatch.setattr(files, "EXPANSION_FREE_BYTES", 0)
     path = tmp_path / "history"
     content = b"\n" * (4 << 20)
@@ -105,7 +105,7 @@ def test_only_an_array_may_have_a_very_long_line(tmp_path, monkeypatch):
 def test_the_size_that_gzip_claims_does_not_bypass_the_memory_limit(tmp_path):
     path = tmp_path / "history"
     path.write_bytes(gzip.compress(b"\n" * (1 << 20)) + gzip.compress(b"\n"))
-    assert not CheckOptions(path, memory=10).fits_into_memory()
+    assert not CheckOptions(path, memory=10).fits_in_memory()
 
 
 def test_impossible_paths_are_usage_errors(capsys):

@@ -1,4 +1,4 @@
-"""Choices such as `{choose:20,5000}` in a server's command: how they are drawn, recorded and refused."""
+"""Choices such as `{choose:20,5000}` in a server's command: how they are sampled, recorded and rejected."""
 
 from itertools import product
 
@@ -23,13 +23,13 @@ def format_command(plan):
     return fill_in(plan.options["server"], "n1", ADDRESSES)
 
 
-def test_each_choice_is_sampled_by_itself_and_inserted_as_it_was_typed():
+def test_each_choice_is_sampled_independently_and_inserted_as_it_was_typed():
     commands = {format_command(make_plan(SERVER, seed)) for seed in range(20)}
     pairs = product((20, 5000), repeat=2)
     assert commands == {f"""CONF='{{"every":{every}}}' db 80 --retry={retry}""" for every, retry in pairs}
 
 
-def test_a_plan_holds_what_was_sampled_whatever_its_next_seed():
+def test_a_plan_records_the_sampled_values_whatever_its_next_seed():
     plan = make_plan(SERVER)
     assert {format_command(make_plan(plan.options["server"], seed)) for seed in range(10)} == {format_command(plan)}
 
@@ -40,7 +40,7 @@ def test_many_runs_of_one_plan_sample_new_values():
     assert len({format_command(case.plan) for case in iter(campaign.next_run, None)}) == 4
 
 
-def test_the_value_that_was_sampled_makes_no_new_finding():
+def test_a_different_sampled_value_is_not_a_new_finding():
     assert len({configuration_of(make_plan(SERVER, seed)).key for seed in range(10)}) == 1
 
 

@@ -1,4 +1,4 @@
-"""`--client URL`: what a URL means for a plan, and which errors of Redis's cluster mode leave a write open."""
+"""`--client URL`: what a URL means for a plan, and which errors of Redis's cluster mode leave a write indeterminate."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from redis import exceptions
 
 from splitbrain.base import registry
 from splitbrain.base.errors import PlanError, PluginImportError, SetupError, UndoError
-from splitbrain.base.ledger import Ledger, list_leftovers
+from splitbrain.base.undo_log import UndoLog, list_leftovers
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.cli.plan_arguments import parse
 from splitbrain.harness.clients import urls
@@ -26,7 +26,7 @@ from splitbrain.history.op import Op
 from splitbrain.plan import Plan
 from splitbrain.system_under_test import redis
 from splitbrain.system_under_test.by_url.etcd import rename_keys
-from splitbrain.system_under_test.by_url.sql import OwnTable
+from splitbrain.system_under_test.by_url.sql import PerRunTable
 from splitbrain.system_under_test.mongodb import Mongodb
 from tests.support.clusters import ClusterAt
 
@@ -86,7 +86,7 @@ def test_a_missing_driver_names_the_extra(monkeypatch) -> None:
 
 
 @pytest.mark.parametrize("scheme", ["postgresql", "mysql", "valkey", "mongodb", "etcd", "zookeeper", "nats", "kafka"])
-def test_a_fixed_host_is_a_running_cluster_whose_command_repeats_the_plan(scheme: str) -> None:
+def test_a_fixed_host_is_a_running_cluster_whose_command_reproduces_the_plan(scheme: str) -> None:
     faults = ["--nemesis", "none"] if scheme == "kafka" else []  # its clients bypass the proxy, so no fault is left
     plan = parse(["--client", f"{scheme}://db1:1,db2:2", "--seed", "1", *faults])[1].plan
     assert (plan.on, plan.nodes, plan.options["addresses"]) == ("running", 2, "db1:1,db2:2")
@@ -97,7 +97,7 @@ def test_a_fixed_host_is_a_running_cluster_whose_command_repeats_the_plan(scheme
     ("scheme", "isolation", "level"),
     [("postgresql", "repeatable-read", "snapshot-isolation"), ("mysql", "repeatable-read", "read-committed")],
 )
-def test_transactions_are_checked_by_the_level_that_they_ask_for(scheme: str, isolation: str, level: str) -> None:
+def test_transactions_are_checked_by_the_requested_level(scheme: str, isolation: str, level: str) -> None:
     options = {"client": f"{scheme}://db", "isolation": isolation}
     assert resolve({"workload": "txn", "options": options}).plan.level == level
 
@@ -143,7 +143,7 @@ def test_a_write_is_sent_again_only_after_a_redirection(monkeypatch, error, outc
 
 def test_statements_and_ranges_stay_within_the_data_of_the_run() -> None:
     connection = MagicMock()
-    OwnTable(connection, "ours").execute("UPDATE splitbrain SET n = splitbrain.n", ["splitbrain"])
+    PerRunTable(connection, "ours").execute("UPDATE splitbrain SET n = splitbrain.n", ["splitbrain"])
     connection.execute.assert_called_once_with("UPDATE ours SET n = ours.n", ["splitbrain"])
 
     def build_request(prefix: bytes) -> dict:
@@ -165,8 +165,8 @@ def test_client_faults_are_rejected_if_tls_would_verify_the_name_of_the_proxy(ur
         resolve({**settings, "nemesis": ["nothing", "lost-answer"]})
 
 
-def test_a_refused_login_that_passes_does_not_shorten_the_start_limit(monkeypatch) -> None:
-    monkeypatch.setattr(urls, "NOT_ALLOWED_S", 0.01)
+def test_a_transient_login_failure_does_not_shorten_the_start_limit(monkeypatch) -> None:
+    monkeypatch.setattr(urls, "PERMANENT_ERROR_GRACE_S", 0.01)
     monkeypatch.setattr(urls, "RETRY_S", 0.02)
     clients = find_url_clients({"client": "redis://{host}:{port}"})
     clients.prepare = AsyncMock(side_effect=[OSError("database does not exist"), ConnectionRefusedError(), None])
@@ -175,7 +175,7 @@ def test_a_refused_login_that_passes_does_not_shorten_the_start_limit(monkeypatc
     assert clients.prepare.call_count == 3
 
 
-def test_what_a_failed_start_has_created_is_removed_through_a_node_that_responds() -> None:
+def test_data_created_by_a_failed_start_is_removed_through_a_node_that_responds() -> None:
     asked = []
 
     async def remove(members) -> None:
@@ -218,7 +218,7 @@ def test_the_drivers_of_a_product_are_closed_although_other_clients_ran(monkeypa
         ("mysql", "repeatable-read", False),
     ],
 )
-def test_a_hunt_expects_snapshots_only_if_the_clients_ask_for_them(scheme: str, isolation: str, is_drawn: bool) -> None:
+def test_a_hunt_expects_snapshots_only_if_the_clients_request_them(scheme: str, isolation: str, is_drawn: bool) -> None:
     swarm = Swarm({"options": {"client": f"{scheme}://127.0.0.1:1/db", "isolation": isolation}})
     workloads = swarm._setups.tests
     assert "txn" in workloads
@@ -232,13 +232,15 @@ def test_other_clients_hide_no_method_of_the_system(client: str) -> None:
 
 
 @pytest.mark.parametrize(("error", "is_kept"), [(TimeoutError(), True), (OSError("permission denied"), False)])
-def test_data_stays_in_the_ledger_unless_its_creation_definitely_failed(error, is_kept, monkeypatch, tmp_path) -> None:
+def test_data_stays_in_the_undo_log_unless_its_creation_definitely_failed(
+    error, is_kept, monkeypatch, tmp_path
+) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
     monkeypatch.setattr(urls, "REMOVE_S", 0)
     clients = find_url_clients({"client": "redis://{host}:{port}"})
     clients.prepare = clients.remove = AsyncMock(side_effect=error)
-    with suppress(UndoError), Ledger("r1", ["db"]) as ledger:
-        monkeypatch.setattr(CLUSTER, "ledger", ledger)
+    with suppress(UndoError), UndoLog("r1", ["db"]) as undo_log:
+        monkeypatch.setattr(CLUSTER, "undo_log", undo_log)
         with pytest.raises(SetupError):
             asyncio.run(clients.begin_run(CLUSTER, {}, deadline_s=0))
         asyncio.run(clients.end_run(removes=True))

@@ -1,4 +1,4 @@
-"""On a cluster that ran before, every run has keys of its own, and the history does not show it."""
+"""On a cluster that ran before, every run has its own keys, and the history does not show it."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def test_scans_find_only_the_keys_of_their_run() -> None:
     ("server", "workload", "is_fresh"),
     [("db fixed/{node}", "register", True), ("db {data}", "register", False), ("db fixed/{node}", "watch", False)],
 )
-def test_a_server_with_a_directory_of_its_own_gets_other_keys_in_each_run(
+def test_a_server_with_its_own_directory_gets_other_keys_in_each_run(
     server: str, workload: str, is_fresh: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     test = resolve({"workload": workload, "nemesis": (), "options": {"server": server, "client": "ask"}})

@@ -1,4 +1,4 @@
-"""A plan's HTTP requests are read as their page says, and a mistake in one is rejected before anything starts."""
+"""A plan's HTTP requests are parsed as documented, and an invalid one is rejected before anything starts."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def test_the_value_is_found(answer: Any, place: str, value: Any) -> None:
     assert repr(find_value(answer, place)) == repr(value)
 
 
-def test_a_missing_value_is_not_taken_for_an_absent_key() -> None:
+def test_a_missing_value_is_not_mistaken_for_an_absent_key() -> None:
     with pytest.raises(ResponseShapeError, match="no `value`"):
         find_value({"error": "try again"}, "value")
 

@@ -1,4 +1,4 @@
-"""Which method shifts clocks, and what becomes of a run whose servers libfaketime cannot reach."""
+"""Which method shifts clocks, and what happens to a run whose servers libfaketime cannot reach."""
 
 from pathlib import Path
 
@@ -37,13 +37,13 @@ def missed_servers(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("splitbrain.harness.environments.simulation.cluster.SimClocks", MissingClocks)
 
 
-def test_libfaketime_is_for_other_processors_unless_it_is_forced() -> None:
+def test_libfaketime_is_for_other_architectures_unless_it_is_forced() -> None:
     assert uses_faketime({}, "aarch64")
     assert not uses_faketime({}, "x86_64")
     assert uses_faketime({"clock_method": "libfaketime"}, "x86_64")
 
 
-def test_each_method_lacks_what_it_cannot_do() -> None:
+def test_each_method_omits_its_unsupported_capabilities() -> None:
     assert find_unsupported_clocks({}, "x86_64", System()) == {}
     assert set(find_unsupported_clocks({}, "aarch64", System())) == {"rates"}
     assert set(find_unsupported_clocks({"clock_method": "vdso"}, "aarch64", System())) == {"clocks"}
@@ -51,7 +51,7 @@ def test_each_method_lacks_what_it_cannot_do() -> None:
 
 
 @pytest.mark.usefixtures("arm_engine")
-def test_a_product_in_go_is_rejected_clock_faults_and_its_default_run_says_that_it_has_none() -> None:
+def test_clock_faults_are_rejected_for_a_go_product_and_its_default_run_says_that_it_has_none() -> None:
     with pytest.raises(PlanError, match="cannot inject clock-skew: libfaketime cannot reach the server, because etcd"):
         resolve({"system": "etcd", "nemesis": ("clock-skew",)})
     test = resolve({"system": "etcd"})
@@ -60,7 +60,7 @@ def test_a_product_in_go_is_rejected_clock_faults_and_its_default_run_says_that_
 
 
 @pytest.mark.usefixtures("missed_servers")
-def test_a_default_run_leaves_out_the_clock_faults_that_would_miss_its_servers(
+def test_a_default_run_leaves_out_the_clock_faults_that_would_not_affect_its_servers(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     test = resolve({"seed": 1, "time_limit_s": 6.0, "rate": 20.0})
@@ -75,6 +75,6 @@ def test_a_default_run_leaves_out_the_clock_faults_that_would_miss_its_servers(
 
 @pytest.mark.usefixtures("missed_servers")
 @pytest.mark.parametrize("scenarios", [(), ("clock-in-partition", "partition-leader")])
-def test_clock_faults_that_were_asked_for_are_rejected_if_they_would_miss(scenarios: tuple, tmp_path: Path) -> None:
+def test_requested_clock_faults_are_rejected_if_they_would_have_no_effect(scenarios: tuple, tmp_path: Path) -> None:
     with pytest.raises(PlanError, match=f"cannot inject clock faults: {REASON}"):
         execute(resolve({"nemesis": ("clock-skew", "partition"), "scenarios": scenarios}), tmp_path)

@@ -32,7 +32,7 @@ def test_appended_data_is_read_back(disk):
     assert disk.list() == ["log"]
 
 
-def test_appending_nothing_makes_the_file(disk):
+def test_an_empty_append_creates_the_file(disk):
     disk.append("log", b"")
     assert disk.read("log") == b""
 
@@ -43,7 +43,7 @@ def test_write_replaces_the_content(disk):
     assert disk.read("state") == b"short"
 
 
-def test_truncate_cuts_the_end_off(disk):
+def test_truncate_removes_the_tail(disk):
     disk.append("log", b"abcdef")
     disk.truncate("log", 6)
     disk.truncate("log", 2)
@@ -77,7 +77,7 @@ def test_rename_to_itself_changes_nothing(disk):
     assert disk.read("state") == b"x"
 
 
-def test_a_removed_file_is_gone_and_can_be_made_again(disk):
+def test_a_removed_file_is_gone_and_can_be_recreated(disk):
     disk.append("log", b"abc")
     disk.remove("log")
     assert disk.list() == []
@@ -87,7 +87,7 @@ def test_a_removed_file_is_gone_and_can_be_made_again(disk):
     assert disk.read("log") == b"z"
 
 
-def test_directories_are_made_as_needed_and_are_no_files(disk):
+def test_directories_are_created_as_needed_and_are_not_files(disk):
     disk.write("snapshots/1/data", b"s")
     disk.append("log", b"l")
     disk.sync("snapshots/1/data")
@@ -102,7 +102,7 @@ def test_files_are_listed_in_order(disk):
     assert disk.list() == sorted(["b", "a", "c/1", "B", "a-1"])
 
 
-def test_sync_is_allowed_at_any_time_and_changes_nothing_seen(disk):
+def test_sync_is_allowed_at_any_time_and_has_no_visible_effect(disk):
     disk.append("log", b"abc")
     disk.sync("log")
     disk.sync("log")

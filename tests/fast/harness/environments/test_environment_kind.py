@@ -49,7 +49,7 @@ def clean_cloud(request: CleanupRequest) -> list[str]:
     return [f"removed the machine of {request.run_id}"]
 
 
-def test_cleanup_and_matrix_accept_a_plug_in(
+def test_cleanup_and_matrix_accept_a_plugin(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     kinds = all_environments() | {"cloud": EnvironmentKind("", "builtins:object", clean=f"{__name__}:clean_cloud")}
@@ -61,7 +61,7 @@ def test_cleanup_and_matrix_accept_a_plug_in(
 
 
 @pytest.mark.parametrize("broken", [print, EnvironmentKind("", "absent:Cloud", clean="absent:clean", is_remote=True)])
-def test_a_broken_plug_in_does_not_affect_other_environments(broken: object, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_broken_plugin_does_not_affect_other_environments(broken: object, monkeypatch: pytest.MonkeyPatch) -> None:
     kinds = {**all_environments(), "cloud": broken}
     monkeypatch.setattr(registry, "names", lambda group: list(kinds))
     monkeypatch.setattr(registry, "load", lambda group, name: kinds[name])

@@ -6,7 +6,7 @@ import time
 from splitbrain.harness.environments.local.threads import run_to_completion
 
 
-def test_a_cancelled_call_finishes_before_its_caller_goes_on():
+def test_a_cancelled_call_finishes_before_its_caller_continues():
     created = []
 
     def create(name):

@@ -1,4 +1,4 @@
-"""What the harness decides about the programs of a node, on a node that exists only in memory."""
+"""How the harness supervises the programs of a node, on a node that exists only in memory."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class FakeNode(SupervisedNode):
 
     async def _write_to_log(self, program, line): ...
 
-    async def _run_to_end(self, program, start, command, timeout_s):
+    async def _run_to_completion(self, program, start, command, timeout_s):
         self.ran.append(command[0])
 
     async def _launch(self, program, start):
@@ -87,7 +87,7 @@ def test_programs_start_in_the_declared_order_each_after_its_own_commands():
     assert node.ran == ["store", "format", "help"]
 
 
-def test_a_program_that_keeps_exiting_is_given_up():
+def test_a_program_that_keeps_exiting_is_abandoned():
     node = FakeNode(TwoPrograms(), failing={"helper"})
 
     async def work():
@@ -174,7 +174,7 @@ def test_a_start_for_other_programs_than_the_declared_ones_is_rejected():
         supervise(FakeNode(Forgetful()), let_supervisor_run)
 
 
-def test_nodes_do_not_wait_for_a_founder_that_has_exited(monkeypatch):
+def test_nodes_do_not_wait_for_a_bootstrap_node_that_has_exited(monkeypatch):
     class Founded(System):
         async def start(self, node, cluster, options):
             if node is not cluster.nodes[0]:
@@ -191,7 +191,7 @@ def test_nodes_do_not_wait_for_a_founder_that_has_exited(monkeypatch):
 
 
 @pytest.mark.parametrize("is_full", [False, True])
-def test_a_full_disk_of_the_host_excuses_an_exit_and_fails_the_run(is_full, tmp_path, monkeypatch):
+def test_a_full_disk_of_the_host_exempts_an_exit_and_fails_the_run(is_full, tmp_path, monkeypatch):
     usage = SimpleNamespace(total=1 << 30, free=1 << 29)
     monkeypatch.setattr("shutil.disk_usage", lambda _directory: usage)
     node = FakeNode(TwoPrograms())

@@ -1,4 +1,4 @@
-"""A remote node is asked about its crash points only when there is news, and no held thread is missed."""
+"""A remote node is queried for its crash points only after a change, and no held thread is missed."""
 
 import asyncio
 import json
@@ -14,7 +14,7 @@ SYNC = Trigger(event="sync")
 
 
 class Node:
-    """Answers as `file_calls.py` does, from a real state file."""
+    """Responds as `file_calls.py` does, from a real state file."""
 
     def __init__(self, state):
         self.state = str(state)
@@ -54,7 +54,7 @@ def test_unchanged_crash_points_are_sent_once_and_a_held_thread_is_reported_and_
     assert json.loads(file_calls.handle_request("wait", node.state, b"0")) == []
 
 
-def test_a_node_that_was_unreachable_is_told_its_crash_points_again(node):
+def test_a_node_that_was_unreachable_gets_its_crash_points_resent(node):
     async def watch():
         files = RemoteTracedFiles(node.ask, wait_s=0.5)
         await files.watch("n1", {3: SYNC})

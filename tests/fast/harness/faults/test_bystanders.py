@@ -1,4 +1,4 @@
-"""A service that is neither called nor hit is not cut off at random, and its packets are told from the others'."""
+"""A service that is neither client-facing nor a target is not partitioned, and its packets count separately."""
 
 from types import SimpleNamespace
 
@@ -20,7 +20,7 @@ ADDRESSES = {"n1": "10.0.0.31", "n2": "10.0.0.2", "n3": "10.0.0.3"}
 
 
 @pytest.mark.parametrize("shape", ["auto", "isolate", "random-halves", "one-way"])
-def test_a_random_partition_targets_the_services_that_are_hit(shape):
+def test_a_random_partition_targets_the_target_services(shape):
     for seed in range(20):
         context = FaultContext(
             kind="partition",
@@ -36,7 +36,7 @@ def test_a_random_partition_targets_the_services_that_are_hit(shape):
 @pytest.mark.parametrize(
     ("source", "destination", "only_bystanders"), [("n1", "n2", False), ("n3", "n2", True), ("n2", "n3", True)]
 )
-def test_the_healing_says_if_only_a_bystander_met_the_partition(source, destination, only_bystanders):
+def test_the_healing_says_if_the_partition_affected_only_a_bystander(source, destination, only_bystanders):
     dropped = {"packets": 5}
 
     async def check(node, command, **_):

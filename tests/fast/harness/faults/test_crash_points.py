@@ -41,7 +41,7 @@ AT_RENAME_LATER = PlannedFault(kind="kill", at_s=2.0, target="there", after=Trig
 
 
 class FakeFileWatcher:
-    """Servers that reach every armed crash point at once, unless they are `absent`."""
+    """Servers that reach every armed crash point immediately, unless they are `absent`."""
 
     def __init__(self):
         self.held = {}
@@ -82,7 +82,7 @@ def start(points, index):
     return op
 
 
-def test_a_server_is_held_until_its_fault_has_struck_and_the_point_fires_once():
+def test_a_server_is_held_until_its_fault_is_injected_and_the_point_fires_once():
     async def nemesis(points, files):
         await asyncio.sleep(1.1)
         op = start(points, 0)
@@ -95,7 +95,7 @@ def test_a_server_is_held_until_its_fault_has_struck_and_the_point_fires_once():
 
 
 @pytest.mark.parametrize(("is_served", "second_s"), [(True, 3.1 + REST_S), (False, 1.1 + REST_S_MAX)])
-def test_after_a_crash_the_next_waits_until_the_cluster_has_served_for_a_moment(is_served, second_s):
+def test_after_a_crash_the_next_waits_until_the_cluster_has_served_briefly(is_served, second_s):
     async def nemesis(points, files):
         await asyncio.sleep(1.1)
         points.on_event(start(points, 0).ok())
@@ -109,7 +109,7 @@ def test_after_a_crash_the_next_waits_until_the_cluster_has_served_for_a_moment(
 
 
 @pytest.mark.parametrize(("second_s", "fired_s"), [(1.1, 1.1), (9.0, 1.0 + GATHER_S)])
-def test_before_all_nodes_crash_the_first_waits_a_moment_for_the_others(second_s, fired_s):
+def test_before_all_nodes_crash_the_first_waits_briefly_for_the_others(second_s, fired_s):
     async def nemesis(points, files):
         files.absent = {"n2"}
         await asyncio.sleep(second_s)
@@ -146,7 +146,7 @@ def test_no_server_is_held_while_the_nemesis_waits_for_a_long_operation():
     assert run_with_nemesis(nemesis)[0] == (5.0, TRIGGERED, "n1")
 
 
-def test_a_busy_nemesis_loses_the_server_and_gets_a_later_call():
+def test_a_busy_nemesis_releases_the_server_and_gets_a_later_call():
     async def nemesis(points, files):
         await asyncio.sleep(1.7)
         assert not any(files.held.values())
@@ -190,7 +190,7 @@ def test_the_filter_in_containers_reports_the_calls_that_the_tracer_follows():
     assert sorted(reported) == sorted([*EVENTS, *THREAD_STARTS])
 
 
-def test_interleaved_reports_of_strace_are_told_apart(monkeypatch):
+def test_interleaved_reports_of_strace_are_distinguished(monkeypatch):
     monkeypatch.setattr("os.readlink", lambda _cwd_in_proc: "/")
     reports = StraceParser("/data", NUMBERS)
     renamed = FileCall("rename", "wal/#.log")
@@ -205,7 +205,7 @@ def test_interleaved_reports_of_strace_are_told_apart(monkeypatch):
     ]
 
 
-def test_a_simulated_run_counts_its_file_calls_and_fires_at_one_of_them():
+def test_a_simulated_run_counts_its_file_system_calls_and_fires_at_one_of_them():
     fields = {"nodes": 3, "time_limit_s": 1.5, "quiet_s": 0.2, "rate": 40.0, "seed": 1}
     without_faults = execute_in_scratch(resolve(fields | {"nemesis": (), "watch_files": True}))
     counts = [operation.count for operation in without_faults.file_operations]
@@ -335,14 +335,14 @@ class FakeEnvironment(Environment):
     name = "laptop"
     faults = frozenset({"net", "processes", "disks", CRASH_POINTS})
 
-    def refused(self, options):
+    def explain_unusable(self, options):
         return None
 
-    def lacking(self, options):
+    def find_unavailable(self, options):
         return {} if options else {"power off": "no disks; run as root"}
 
 
-def test_the_bugs_that_cannot_show_are_named_with_a_remedy():
+def test_undetectable_bugs_are_listed_with_a_remedy():
     power, clock = list_not_tested(FakeEnvironment(), {})
     assert power == "A missing fsync cannot be found here: no disks; run as root."
     assert "clock skew" in clock

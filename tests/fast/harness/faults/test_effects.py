@@ -1,4 +1,4 @@
-"""All general faults on fake machines: what they do, and that none is proven without evidence."""
+"""All general faults on fake machines: what they do, and that none is verified without evidence."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from splitbrain.harness.faults.catalogue import find_fault, general_faults, syst
 from splitbrain.harness.faults.clock import DriftSample
 from splitbrain.harness.faults.disk import nodes_to_damage
 from splitbrain.harness.faults.fault import Evidence, FaultKind, NotNow, cancel_repeating_faults
-from splitbrain.harness.faults.links import is_calm, links_of, matches_shape
+from splitbrain.harness.faults.links import is_undisturbed, links_of, matches_shape
 from splitbrain.harness.faults.membership import Membership
 from splitbrain.harness.faults.nemesis import healing_order
 from splitbrain.harness.faults.runner import FaultRunner
@@ -32,7 +32,7 @@ from tests.support.oracle.single_faults import SingleFaults
 
 
 class FakeStore:
-    """A system whose members are a list. With an `answer`, it rejects to remove a node and gives that reason."""
+    """A system whose members are a list. With an `answer`, it refuses to remove a node and gives that reason."""
 
     def __init__(self, answer: str | None = None) -> None:
         self.current = list(NODES)
@@ -56,7 +56,7 @@ def run_faults(
 ) -> Any:
     """Run these fault operations, waiting after each. Returns their completions and the pending stop operations.
 
-    `leaders` has the successive answers to the question who leads. The last one is repeated.
+    `leaders` has the successive results of the leader query. The last one is repeated.
     """
     next_leaders = list(leaders)
 
@@ -78,7 +78,7 @@ def run_faults(
     return run_virtual(main()), [op.f for op in nemesis.healing_ops()]
 
 
-# If all nodes are on one side, they are cut off from nobody.
+# If all nodes are on one side, no link is blocked.
 IMPOSSIBLE = {("partition", "all"), ("reset", "all"), ("port", "all")}
 ALL_KINDS = [
     (kind, target)
@@ -89,7 +89,7 @@ ALL_KINDS = [
 
 
 @pytest.mark.parametrize(("kind", "target"), ALL_KINDS)
-def test_a_fault_is_proven_when_it_holds_and_when_it_is_healed(kind: str, target: str) -> None:
+def test_injection_and_healing_of_a_fault_are_both_verified(kind: str, target: str) -> None:
     harmed = nodes_to_damage(NODES, 0)[0] if kind == "corrupt" else target
     (start, stop), to_heal = run_faults(FakeMachines(), f"start-{kind}", f"stop-{kind}", target=harmed)
     assert start.type == stop.type == "ok"
@@ -227,7 +227,7 @@ def test_nodes_are_clogged_one_after_another_and_released_in_another_order() -> 
     assert machines.clogged == set()
 
 
-def test_damage_never_falls_on_more_than_a_minority_of_a_run() -> None:
+def test_corruption_never_affects_more_than_a_minority_of_a_run() -> None:
     machines = FakeMachines()
     run_faults(machines, *["start-corrupt", "stop-corrupt"] * 20, target="random", seed=4)
     assert machines.damaged
@@ -244,7 +244,7 @@ def test_damage_never_falls_on_more_than_a_minority_of_a_run() -> None:
     assert start.value["nodes"] == [harmed]
 
 
-def test_a_server_that_rejects_its_damaged_files_does_not_void_the_fault() -> None:
+def test_a_server_that_rejects_its_damaged_files_does_not_invalidate_the_fault() -> None:
     class RejectingMachines(FakeMachines):
         async def start(self, node: str) -> None:
             await super().start(node)
@@ -268,7 +268,7 @@ def test_a_clock_that_drifts_with_all_others_is_not_verified() -> None:
     assert "all other clocks moved alike" in start.value["evidence"]
 
 
-def test_members_are_taken_out_and_added_again() -> None:
+def test_members_are_removed_and_added_again() -> None:
     store = FakeStore()
     fault = Membership(FakeMachines(), store)
     gone = run_virtual(fault.inject(["n3"]))
@@ -311,16 +311,16 @@ def test_the_old_leader_is_the_leader_at_the_time_of_an_earlier_fault() -> None:
         (LinkShape(corrupt=1.0), [None] * 9, True),
     ],
 )
-def test_a_link_shape_is_proven_only_if_round_trips_show_it(
+def test_a_link_shape_is_verified_only_if_round_trips_show_it(
     shape: LinkShape, round_trips_ms: Any, is_proven: bool
 ) -> None:
     assert matches_shape(shape, [0.1] * 9, round_trips_ms) is is_proven
 
 
-def test_a_link_is_calm_when_nothing_is_lost_and_nothing_is_late() -> None:
-    assert is_calm([0.1] * 3, [0.2] * 3)
-    assert not is_calm([0.1] * 3, [20.0] * 3)
-    assert not is_calm([0.1] * 3, [0.1, None, 0.1])
+def test_a_link_is_healthy_without_loss_or_delay() -> None:
+    assert is_undisturbed([0.1] * 3, [0.2] * 3)
+    assert not is_undisturbed([0.1] * 3, [20.0] * 3)
+    assert not is_undisturbed([0.1] * 3, [0.1, None, 0.1])
     assert links_of(["n1", "n2"], NODES)[:4] == [("n1", "n2"), ("n2", "n1"), ("n1", "n3"), ("n3", "n1")]
 
 
@@ -340,7 +340,7 @@ def test_a_link_is_calm_when_nothing_is_lost_and_nothing_is_late() -> None:
             {"clocks": "no compiler; get one"},
             "The docker environment cannot inject clock-skew: no compiler; get one",
         ),
-        ("disk-full", {"disks", "processes", "breakages"}, {"disk full": "no loop"}, "inject disk-full: no loop"),
+        ("disk-full", {"disks", "processes", "disk-failures"}, {"disk full": "no loop"}, "inject disk-full: no loop"),
         ("power", {"disks", "processes"}, {"power off": "no loop"}, "inject power: no loop"),
         ("packet", set(), {}, "cannot inject packet, because it does not control net"),
     ],
@@ -375,7 +375,7 @@ def test_faults_that_change_the_same_link_setting_exclude_each_other() -> None:
     assert [op.error for op in completions] == [None, *["in-force: partition-1 is not healed yet"] * 3]
 
 
-def test_latency_is_neither_injected_nor_healed_on_cut_links() -> None:
+def test_latency_is_neither_injected_nor_healed_on_partitioned_links() -> None:
     completions, to_heal = run_faults(
         FakeMachines(), "start-partition", "start-latency", "stop-partition", "start-latency"
     )
@@ -452,7 +452,7 @@ def test_a_repeating_fault_ends_with_the_run_even_if_it_is_not_healed(kind: str)
 
 
 class StubbornMachines(FakeMachines):
-    """The server on n2 does not exit when it is asked to."""
+    """The server on n2 does not exit on request."""
 
     async def stop(self, node: str) -> bool:
         await self.kill(node)
@@ -475,7 +475,7 @@ class MachinesWithFiles(FakeMachines):
 
 
 @pytest.mark.parametrize("kind", ["power", "disk-full", "corrupt"])
-def test_a_disk_fault_is_proven_only_where_the_server_uses_a_file(kind: str) -> None:
+def test_a_disk_fault_is_verified_only_where_the_server_uses_a_file(kind: str) -> None:
     (start,), _ = run_faults(MachinesWithFiles(), f"start-{kind}", target="all")
     assert not start.value["proven"]
     assert "file in its data directory" in start.value["evidence"]
@@ -501,12 +501,12 @@ def test_a_kill_that_healing_a_disk_needed_is_in_the_history() -> None:
 
 
 @pytest.mark.parametrize(("records_changes", "entries"), [(True, 0), (False, 1)])
-def test_a_fault_gets_an_entry_in_the_undo_log_unless_it_makes_its_own(records_changes: bool, entries: int) -> None:
+def test_a_fault_gets_an_entry_in_the_undo_log_unless_it_adds_its_own(records_changes: bool, entries: int) -> None:
     fault = SimpleNamespace(inject=AsyncMock(return_value=Evidence("louder", proven=True)))
     kind = FaultKind("louder", needs=set(), make=lambda _: fault, records_changes=records_changes)
     context = MagicMock(choose_nodes=lambda _: ("n1",))
     asyncio.run(FaultRunner("louder-1", kind, context).inject(Op(f="start-louder"), ClusterView()))
-    assert context.cluster.ledger.add.call_count == entries
+    assert context.cluster.undo_log.add.call_count == entries
 
 
 def test_of_the_general_faults_only_membership_needs_a_manual_repair() -> None:

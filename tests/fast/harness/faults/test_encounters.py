@@ -1,4 +1,4 @@
-"""Whether servers run into a fault: a cut of a port that they do not use between themselves does not count."""
+"""Whether a fault affects the servers: blocking a port without peer traffic does not count."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ def test_a_fault_of_the_links_that_servers_use_reaches_them(kind: str) -> None:
     assert value["evidence"][-1].startswith("server-to-server messages affected: ")
 
 
-def test_a_cut_of_a_port_that_servers_do_not_use_between_themselves_reaches_nobody() -> None:
+def test_blocking_a_port_without_peer_traffic_reaches_no_server() -> None:
     value = inject_and_heal("port")
     assert value["proven"] is True
     assert value["reached"] is False

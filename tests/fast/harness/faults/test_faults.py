@@ -1,4 +1,4 @@
-"""Faults on a fake cluster: what they do, and that none is reported as proven unless it took effect.
+"""Faults on a fake cluster: what they do, and that none is reported as verified unless it took effect.
 
 The fakes have switches that make them ignore commands without an error, as a broken tool on a real node would.
 """
@@ -110,7 +110,7 @@ def run_faults(cluster, *functions, leader="n2", **plan):
     return nemesis, idle_time.run(main())
 
 
-def test_a_partition_is_proven_when_it_holds_and_when_it_is_healed():
+def test_injection_and_healing_of_a_partition_are_both_verified():
     cluster = FakeCluster()
     _, (start, stop) = run_faults(cluster, "start-partition", "stop-partition", target="leader")
     assert start.type == stop.type == "ok"
@@ -136,7 +136,7 @@ def test_a_heal_that_silently_does_nothing_is_not_verified():
 
 
 @pytest.mark.parametrize(("kind", "state"), [("kill", "stopped"), ("pause", "paused"), ("power", "stopped")])
-def test_a_process_fault_is_proven_by_the_state_of_the_process(kind, state):
+def test_a_process_fault_is_verified_by_the_state_of_the_process(kind, state):
     cluster = FakeCluster()
     nemesis, (start,) = run_faults(cluster, f"start-{kind}", target="n1,n3")
     assert start.value["proven"]
@@ -245,7 +245,7 @@ def test_impossible_plans_are_rejected_before_anything_starts(plan, message):
         validate_faults(plan, frozenset({"net", "processes"}))
 
 
-def test_a_node_that_another_fault_holds_is_left_alone():
+def test_a_node_that_another_fault_holds_is_not_touched():
     """Paused and then killed, it could be neither resumed nor shown to run again."""
     cluster = FakeCluster()
     _, (pause, kill, unpause) = run_faults(cluster, "start-pause", "start-kill", "stop-pause", target="n1,n2")
@@ -264,7 +264,7 @@ def test_a_paused_node_can_be_partitioned_but_not_killed():
 
 def test_links_of_a_machine_without_power_prove_nothing():
     class NetWithoutN1(FakeNet):
-        """n1 has no power: nothing arrives there, cut or not."""
+        """n1 has no power: nothing arrives there, partitioned or not."""
 
         async def reaches(self, source, destination):
             return "n1" not in (source, destination) and await super().reaches(source, destination)

@@ -7,7 +7,7 @@ import pytest
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.reports.counterexample.faults import describe_fault_end, describe_fault_start
-from tests.support.made_evidence import build_evidence
+from tests.support.synthetic_evidence import build_evidence
 from tests.support.two_programs import TwoPrograms
 
 
@@ -34,7 +34,7 @@ class Registers(TwoPrograms):
         ({"target": "all:helper", "on": "running", "options": {"addresses": "a:1"}}, "can only target whole nodes"),
     ],
 )
-def test_a_target_that_cannot_be_hit_is_rejected(fields, rejection):
+def test_a_target_that_cannot_be_resolved_is_rejected(fields, rejection):
     with pytest.raises(PlanError, match=rejection):
         resolve({"on": "local", "nemesis": ["kill"], **fields}, system=Registers())
 

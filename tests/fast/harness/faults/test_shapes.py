@@ -1,4 +1,4 @@
-"""Shapes of partitions: which links each one cuts, and which nodes still hear a majority."""
+"""Shapes of partitions: which links each one blocks, and which nodes still reach a majority."""
 
 from itertools import permutations, product
 
@@ -21,7 +21,7 @@ def heard_by(node, nodes, cuts):
 
 
 @given(st.integers(3, 9), st.integers(0, 1000), st.sampled_from([s for s in SHAPES if s != "auto"]))
-def test_every_shape_cuts_links_between_different_nodes_of_the_cluster(count, seed, kind):
+def test_every_shape_blocks_links_between_different_nodes_of_the_cluster(count, seed, kind):
     nodes = tuple(f"n{i}" for i in range(count))
     shape = sample_shape(kind, nodes, (), make_random(seed))
     assert shape.cuts
@@ -33,7 +33,7 @@ def test_every_shape_cuts_links_between_different_nodes_of_the_cluster(count, se
 
 
 @given(st.integers(3, 9), st.integers(0, 1000))
-def test_in_a_ring_of_majorities_everybody_hears_a_majority_and_no_two_the_same(count, seed):
+def test_in_a_ring_of_majorities_every_node_sees_a_different_majority(count, seed):
     nodes = tuple(f"n{i}" for i in range(count))
     cuts = set(sample_shape("majorities-ring", nodes, (), make_random(seed)).cuts)
     views = [frozenset(heard_by(node, nodes, cuts)) for node in nodes]
@@ -61,14 +61,14 @@ def test_halves_put_the_target_node_on_the_smaller_side():
         assert len(shape.nodes) == 2
 
 
-def test_a_bridge_is_heard_by_both_sides_that_do_not_hear_each_other():
+def test_a_bridge_connects_two_sides_that_cannot_reach_each_other():
     shape = sample_shape("bridge", NODES, ("n2",), make_random(3))
     assert heard_by("n2", NODES, shape.cuts) == set(NODES)
     others = [node for node in NODES if node != "n2"]
     assert all(len(heard_by(node, NODES, shape.cuts)) == 3 for node in others)
 
 
-def test_one_way_cuts_only_one_direction_and_samples_both():
+def test_one_way_blocks_only_one_direction_and_samples_both():
     details = set()
     for seed in range(20):
         shape = sample_shape("one-way", NODES, ("n1",), make_random(seed))

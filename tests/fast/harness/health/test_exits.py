@@ -1,4 +1,4 @@
-"""A server that exits by itself or does not come back is a violation, unless a fault or the system excuses it."""
+"""A server that exits unexpectedly or fails to restart is a violation, unless a fault or the system exempts it."""
 
 import asyncio
 from dataclasses import replace
@@ -14,13 +14,13 @@ from splitbrain.history.faults import FaultWindow
 from splitbrain.history.servers import ServerExit
 from splitbrain.history.upgrades import NodeUpgrade
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
-from tests.support.made_servers import make_servers
+from tests.support.synthetic_servers import make_servers
 
 SECOND_NS = 10**9
 
 
 def fault(kind, node="n2"):
-    """Return a fault that is in force from 10 s to 20 s."""
+    """Return a fault that is active from 10 s to 20 s."""
     return FaultWindow(
         id=f"{kind}-1",
         kind=kind,

@@ -1,9 +1,9 @@
-"""A write that the final reads lack is not called lost if the audit has seen it on some replica."""
+"""A write missing from the final reads is not called lost if the audit has seen it on some replica."""
 
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.core.verdict_facts import with_facts
+from splitbrain.checkers.core.verdict_facts import with_checker_info
 from splitbrain.checkers.eventual.checker import Eventual
 from splitbrain.harness.analysis.exemptions import CheckedRun
 from splitbrain.harness.analysis.findings import list_findings
@@ -15,8 +15,8 @@ from splitbrain.history.op import FINAL_READS, NEMESIS, Op
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.plan import Plan
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
-from tests.support.made_histories import Script
-from tests.support.made_servers import make_servers
+from tests.support.synthetic_histories import Script
+from tests.support.synthetic_servers import make_servers
 
 
 def counts(verdict, history, servers):
@@ -65,7 +65,7 @@ def test_a_replica_that_is_behind_fails_to_converge_only_if_a_limit_is_set(state
     script.read(1, [7], node="n1")
     script.read(1, [], node="n2")
     history = History(Header(model="set"), script.events)
-    verdict = with_facts(Eventual().check(history, Budget()), Eventual.info)
+    verdict = with_checker_info(Eventual().check(history, Budget()), Eventual.info)
     difference = Difference(key="k", answers={"n1": "[7]", "n2": None})
     audit = Audit(
         began_s=0, ended_s=15, state=state, is_final=True, is_overdue=True, behind=("n2",), differences=(difference,)

@@ -10,8 +10,8 @@ from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.history.op import FINAL_READS, INTERRUPTED, NEMESIS
 from splitbrain.plan import Plan
 from splitbrain.plan.script import PlannedFault, Trigger
-from tests.support.made_histories import Script
-from tests.support.made_servers import NOT_READY, make_servers
+from tests.support.synthetic_histories import Script
+from tests.support.synthetic_servers import NOT_READY, make_servers
 
 
 def weigh(
@@ -30,7 +30,7 @@ def weigh(
 
 
 def describe_gaps(claim_name, script, **options):
-    """Return the gaps in one claim's evidence that keep the run from being valid, or "" if there are none."""
+    """Return the gaps in one requirement's evidence that keep the run from being valid, or "" if there are none."""
     claim = weigh(script, **options).get(claim_name)
     if claim is None:
         return ""
@@ -55,7 +55,7 @@ def covered_script():
     return script
 
 
-def test_a_run_with_all_its_evidence_says_how_strong_it_is():
+def test_a_run_with_all_its_evidence_reports_its_coverage():
     script = covered_script()
     add_writes(script, 2)
     script.event(NEMESIS, "info", FINAL_READS)
@@ -86,7 +86,7 @@ def test_a_history_without_a_success_proves_nothing():
 
 
 @pytest.mark.parametrize("end", ["fail", "info"])
-def test_a_operation_type_that_never_succeeded_was_not_tested(end):
+def test_an_operation_type_that_never_succeeded_was_not_tested(end):
     script = Script()
     add_writes(script, 2)
     script.event(1, "invoke", "cas", [1, 2])
@@ -111,7 +111,7 @@ def test_a_run_needs_twenty_successes_before_the_final_reads():
 
 
 @pytest.mark.parametrize(("doubtful", "gap"), [(18, ""), (60, "Only 2 of 62 write operations succeeded.")])
-def test_good_reads_do_not_make_up_for_writes_that_nearly_all_went_wrong(doubtful, gap):
+def test_good_reads_do_not_compensate_for_mostly_failed_writes(doubtful, gap):
     script = Script()
     for end in ["ok"] * 2 + ["info"] * doubtful:
         script.event(1, "invoke", "write", 5)
@@ -166,7 +166,7 @@ def test_an_untested_history_quotes_its_three_commonest_errors():
             script.event(1, "fail", "read", error=error)
     assert Coverage().check(script.history(), Budget(10)).reason == (
         'None of the 19 operations succeeded. Commonest errors: "refused" (4), "busy" (3), "no leader" (2).'
-        " Remove the cause of the errors."
+        " If the errors are unexpected, fix the client or the setup."
     )
 
 
@@ -188,7 +188,7 @@ def test_under_faults_more_than_one_node_must_respond_unless_only_the_leader_doe
 # ── faults ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_each_fault_type_that_was_asked_for_must_happen():
+def test_each_requested_fault_type_must_happen():
     assert describe_gaps("faults", covered_script(), faults=("partition", "kill")) == "No kill was injected."
     assert describe_gaps("faults", covered_script(), faults=("partition",)) == ""
     assert describe_gaps("faults", covered_script()) == ""
@@ -213,7 +213,7 @@ def test_a_fault_without_a_target_does_not_count():
     )
 
 
-def test_an_unproven_fault_does_not_count():
+def test_an_unverified_fault_does_not_count():
     script = Script()
     script.fault("start", proven=False)
     script.read(1, 5)
@@ -224,7 +224,7 @@ def test_an_unproven_fault_does_not_count():
 
 
 @pytest.mark.parametrize(("misses", "is_tested"), [(1, True), (2, False)])
-def test_beside_scenarios_one_injection_may_come_to_nothing(misses, is_tested):
+def test_beside_scenarios_one_injection_may_have_no_effect(misses, is_tested):
     script = covered_script()
     for _ in range(misses):
         script.fault("start", "disk-full", proven=False)
@@ -233,7 +233,7 @@ def test_beside_scenarios_one_injection_may_come_to_nothing(misses, is_tested):
     assert (describe_gaps("faults", script, faults=("partition", "disk-full"), planned=planned) == "") == is_tested
 
 
-def test_an_unproven_healing_does_not_count():
+def test_an_unverified_healing_does_not_count():
     script = Script()
     script.fault("start")
     script.read(1, 5)
@@ -241,7 +241,7 @@ def test_an_unproven_healing_does_not_count():
     assert describe_gaps("faults", script, faults=("partition",)) == "There is no evidence that partition-1 was healed."
 
 
-def test_one_unproven_fault_among_many_does_not_make_a_run_untested():
+def test_one_unverified_fault_among_many_does_not_make_a_run_untested():
     def make_script(proven):
         script = Script()
         for is_proven in [False] + [True] * proven:
@@ -266,7 +266,7 @@ def test_a_fault_during_which_no_operation_ran_tested_nothing():
     assert describe_gaps("faults", script, faults=("partition",)) == "No operation ran during a fault."
 
 
-def test_an_operation_that_spans_a_fault_counts_as_running_during_it():
+def test_an_operation_that_spans_a_fault_counts_as_concurrent_with_it():
     script = Script()
     script.read(1, 5)
     script.event(2, "invoke", "read")
@@ -296,7 +296,7 @@ def test_a_cluster_that_is_dead_until_the_final_reads_was_not_tested():
     assert reason.endswith("No operation succeeded in the last 20.4 of the 20.8 s before the final reads.")
 
 
-def test_a_cluster_that_serves_for_a_moment_between_long_outages_was_not_tested():
+def test_a_cluster_that_serves_briefly_between_long_outages_was_not_tested():
     script = script_with_outage(0.2, 9, 0.2)
     script.events = [op for op in script.events if op.f != FINAL_READS]
     add_writes(script, 9, end="fail")
@@ -306,7 +306,7 @@ def test_a_cluster_that_serves_for_a_moment_between_long_outages_was_not_tested(
 
 
 @pytest.mark.parametrize(("burst", "is_tested"), [(SUCCESSES_MIN, True), (SUCCESSES_MIN - 1, False)])
-def test_a_cluster_that_comes_back_again_and_again_was_tested_if_it_serves_enough_each_time(burst, is_tested):
+def test_a_cluster_that_recovers_repeatedly_was_tested_if_it_serves_enough_each_time(burst, is_tested):
     script = Script()
     for _ in range(3):
         add_writes(script, 9, end="fail")
@@ -322,7 +322,7 @@ def test_a_cluster_that_is_down_for_a_while_was_tested(lengths):
     assert describe_gaps("operations", script_with_outage(*lengths), faults=("kill",), nodes=1) == ""
 
 
-def test_a_majority_that_is_left_alone_must_serve():
+def test_an_unaffected_majority_must_serve():
     reason = "No operation succeeded in 12.2 s of faults that left a majority of the nodes alone."
     assert describe_gaps("operations", script_with_outage(8, 12, 8), nodes=3) == reason
     assert describe_gaps("operations", script_with_outage(8, 12, 8), nodes=2) == ""
@@ -402,7 +402,7 @@ def test_sessions_that_never_change_nodes_test_nothing():
         ({}, "n2", False),
     ],
 )
-def test_sessions_need_not_hop_if_the_users_clients_read_a_key_in_one_place(options, asked, is_tolerated):
+def test_sessions_need_not_switch_nodes_if_the_users_clients_read_a_key_in_one_place(options, asked, is_tolerated):
     script = Script()
     script.write(1, 5, node="n1")
     script.read(1, 5, node="n1")
@@ -411,7 +411,7 @@ def test_sessions_need_not_hop_if_the_users_clients_read_a_key_in_one_place(opti
     assert {(gap.is_tolerated, bool(gap.caveat)) for gap in gaps} == {(is_tolerated, is_tolerated)}
 
 
-def test_where_nodes_are_unknown_every_read_counts_as_a_hop():
+def test_where_nodes_are_unknown_every_read_counts_as_a_node_switch():
     script = Script()
     script.write(1, 5)
     script.read(1, 5)
@@ -448,7 +448,7 @@ def test_empty_polls_do_not_hide_a_dead_cluster():
     assert "None of the 1 final reads succeeded." in describe_gaps("recovery", script)
 
 
-def test_the_pauses_of_a_workload_between_bursts_are_no_outage():
+def test_the_pauses_of_a_workload_between_bursts_are_not_an_outage():
     script = Script()
     for _ in range(5):
         for _ in range(10):
@@ -459,7 +459,7 @@ def test_the_pauses_of_a_workload_between_bursts_are_no_outage():
     assert "unavailable" not in describe_gaps("operations", script)
 
 
-def test_a_redirected_write_does_not_exempt_sessions_that_never_hop():
+def test_a_redirected_write_does_not_exempt_sessions_that_never_switch_nodes():
     script = Script()
     script.event(0, "invoke", "write", 1, node="n2")
     script.event(0, "ok", "write", 1, node="n1")
@@ -483,7 +483,7 @@ def test_an_outage_that_only_a_late_crash_point_exempts_is_reported():
 
 
 @pytest.mark.parametrize(("down_s", "caveats"), [(3, []), (8, ["the cluster was unavailable most of the time"])])
-def test_a_long_outage_that_does_not_fail_the_run_is_a_caveat(down_s, caveats):
+def test_a_long_outage_that_does_not_fail_the_run_is_reported_as_a_limitation(down_s, caveats):
     script = covered_script()
     add_writes(script, 2)
     add_writes(script, down_s, end="fail")

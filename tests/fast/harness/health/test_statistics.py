@@ -7,7 +7,7 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.health.statistics import Statistics
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
-from tests.support.made_histories import MS, Script
+from tests.support.synthetic_histories import MS, Script
 
 
 def measure(script):
@@ -58,7 +58,7 @@ def test_quantiles_are_of_successful_operations_by_nearest_rank():
     assert measures["ok_share"] == 100 / 101
 
 
-def test_kinds_have_quantiles_of_their_own():
+def test_operation_types_have_their_own_quantiles():
     script = Script()
     script.write(1, 5)
     measures = measure(script).measures
@@ -66,7 +66,7 @@ def test_kinds_have_quantiles_of_their_own():
     assert "read_ms_p50" not in measures
 
 
-def test_the_longest_time_without_any_ok_is_found():
+def test_the_longest_time_without_a_success_is_found():
     fails = [(1000 + i * 100, 1001 + i * 100, "fail") for i in range(40)]
     verdict = measure(timed_script((0, 1, "ok"), (900, 901, "ok"), *fails, (5000, 5001, "ok")))
     assert verdict.measures["unavailable_s_max"] == pytest.approx(4.1)

@@ -154,7 +154,7 @@ def test_an_element_that_was_added_twice_is_gone_after_one_remove() -> None:
     assert [op.value for op in answers if op.f == "contains"] == [False, False, True]
 
 
-def test_a_text_that_is_no_json_is_read_as_a_value_that_nobody_wrote() -> None:
+def test_a_text_that_is_not_json_is_read_as_a_garbage_value() -> None:
     table = Table()
     table.texts["a"] = ('"7:' + "\0" * 1000, 1)
     [read] = invoke_all(table, Op(f="read", key="a"))
@@ -193,6 +193,6 @@ def test_a_delete_counts_only_if_it_found_its_key() -> None:
     ("options", "longest_s"), [({}, 0), ({"slow_request_ms": 20}, 0.02), ({"slow_request_ms": 9000}, 1)]
 )
 def test_some_requests_pause_for_at_most_half_their_time(options: dict[str, int], longest_s: float) -> None:
-    pauses = Pauses(options, deadline_s=2)
+    pauses = Pauses(options, timeout_s=2)
     lengths_s = sorted(pauses.take_s() for _ in range(16))
     assert lengths_s == [0] * 14 + [longest_s] * 2

@@ -1,4 +1,4 @@
-"""Commands get ports, lists of nodes and their number, and mistakes in them get advice."""
+"""Commands get ports, lists of nodes and their number, and errors in them get hints."""
 
 import re
 import tomllib
@@ -6,7 +6,7 @@ import tomllib
 import pytest
 
 from splitbrain.base.errors import PlanError
-from splitbrain.harness.products.custom_server import read_answer
+from splitbrain.harness.products.custom_server import parse_leader_output
 from splitbrain.harness.products.placeholders import fill_placeholders, reject_typos
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.interfaces.product_protocol import members_at
@@ -66,7 +66,7 @@ def resolve_own(**options):
     return resolve({"nemesis": ["kill"], "options": {"client": "c", **options}}).system
 
 
-def test_the_ports_that_the_server_names_get_numbers_of_their_own():
+def test_the_ports_that_the_server_names_get_distinct_numbers():
     system = resolve_own(server="db {port} {port:raft} {addresses:web} {port:raft}", ready_command="ask {port:web}")
     assert system.ports == {"client": 7000, "raft": 7001, "web": 7002}
 
@@ -88,11 +88,11 @@ def test_a_port_at_which_no_server_listens_is_rejected():
         ("1", None),
     ],
 )
-def test_a_node_says_whether_it_leads_or_who_does(output, answer):
-    assert read_answer(output, "n2", {"n1": ["n1"], "n2": ["n2"]}) == answer
+def test_a_node_reports_itself_or_another_as_leader(output, answer):
+    assert parse_leader_output(output, "n2", {"n1": ["n1"], "n2": ["n2"]}) == answer
 
 
-def test_the_plan_of_valkey_is_a_whole_system(monkeypatch):
+def test_the_plan_of_valkey_defines_a_complete_system(monkeypatch):
     monkeypatch.setattr("splitbrain.harness.environments.local.environment.why_no_namespaces", lambda: "")
     system = resolve(tomllib.loads((ROOT / "examples/valkey.toml").read_text())).system
     assert (system.name, list(system.ports), system.has_shards) == ("custom", ["client", "bus"], True)

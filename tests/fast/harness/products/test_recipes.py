@@ -53,7 +53,7 @@ def fetch_from_conda(directory: Path, pattern: str, architecture: str = "amd64")
     recipe.fetch(directory, architecture)
 
 
-def test_conda_keeps_the_named_files_for_the_engines_processor(tmp_path: Path, micromamba: list[str]) -> None:
+def test_conda_keeps_the_named_files_for_the_engines_architecture(tmp_path: Path, micromamba: list[str]) -> None:
     fetch_from_conda(tmp_path / "context", "lib/*.so*", "arm64")
     assert "--platform=linux-aarch64" in micromamba
     with tarfile.open(tmp_path / "context" / "conda.tar") as archive:
@@ -71,12 +71,12 @@ def test_conda_keeps_the_named_files_for_the_engines_processor(tmp_path: Path, m
         ("lib", "s390x", "no server=1.2 for the engine's architecture"),
     ],
 )
-def test_conda_says_what_it_lacks(tmp_path: Path, pattern: str, architecture: str, sentence: str) -> None:
+def test_conda_reports_missing_packages(tmp_path: Path, pattern: str, architecture: str, sentence: str) -> None:
     with pytest.raises(InfrastructureError, match=sentence):
         fetch_from_conda(tmp_path / "context", pattern, architecture)
 
 
-def test_without_micromamba_one_sentence_says_how_to_get_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_without_micromamba_the_error_says_how_to_get_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(programs, "find_program", lambda _program: None)
     with pytest.raises(InfrastructureError, match="needs the program micromamba on PATH: install it as https://"):
         fetch_from_conda(tmp_path / "context", "lib")

@@ -59,7 +59,7 @@ class Sqlite(Sql):
         self.opened: list[tuple[str, bool]] = []  # node, and whether the connection is writable
         self.connections: list[FakeConnection] = []
 
-    def open(self, node: Any, options: Mapping[str, Any], deadline_s: float, writable: bool) -> FakeConnection:
+    def open(self, node: Any, options: Mapping[str, Any], timeout_s: float, writable: bool) -> FakeConnection:
         self.opened.append((node.name, writable))
         self.connections.append(FakeConnection(self.file))
         return self.connections[-1]
@@ -117,7 +117,7 @@ def test_every_operation_works_on_rows(product: Sqlite) -> None:
         ("ok", [7, 8]),
     ]
     assert [value for f, _, value in answers[7].value if f == "r"] == [None, [1, 2], 3]
-    assert {(op.node, op.version) for op in answers} == {("n1", None)}  # the primary, whoever was asked
+    assert {(op.node, op.version) for op in answers} == {("n1", None)}  # the primary, whichever node was requested
 
 
 @pytest.mark.parametrize(
@@ -130,7 +130,7 @@ def test_every_operation_works_on_rows(product: Sqlite) -> None:
         ("auto", "n2", False, False),  # a final read: a standby that lags would look like a violation
     ],
 )
-def test_reads_go_where_the_option_says(
+def test_reads_are_routed_by_the_option(
     product: Sqlite, read: str, chosen: str | None, hops: bool, replica: bool
 ) -> None:
     (answer,) = invoke_all(product, Op(f="read", key="a", node=chosen), read=read, hops=hops)
@@ -145,7 +145,7 @@ def open_store(product: Sqlite) -> tuple[SqlStore, FakeConnection]:
     return store, product.connections[-1]
 
 
-def test_a_refused_statement_fails_and_a_lost_commit_is_indeterminate(product: Sqlite) -> None:
+def test_a_rejected_statement_fails_and_a_lost_commit_is_indeterminate(product: Sqlite) -> None:
     transfer = [["append", "t", 1]]
     for verb, code, expected_error in (
         ("INSERT", None, Refused),
@@ -166,7 +166,7 @@ def test_a_refused_statement_fails_and_a_lost_commit_is_indeterminate(product: S
             store.put("new", "1", 0)
     assert store.put("new", "1", 0) == 1
     assert product.connections[-1] is not connection  # a read-only server is no longer the primary
-    assert store.put("new", "2", 0) is None  # somebody was first
+    assert store.put("new", "2", 0) is None  # another transaction won
     assert store.put("new", "2", 7) is None
     assert store.put("new", "2", 1) == 2
     store.close()
@@ -190,7 +190,7 @@ def test_a_conflict_is_rolled_back_on_the_same_connection(product: Sqlite) -> No
 
 
 @pytest.mark.parametrize("code", ["40001", "55000"])
-def test_a_refused_commit_leaves_no_transaction_open(product: Sqlite, code: str) -> None:
+def test_a_rejected_commit_leaves_no_transaction_open(product: Sqlite, code: str) -> None:
     store, connection = open_store(product)
     connection.failures["COMMIT"] = make_driver_error(code)
     with pytest.raises(Refused):

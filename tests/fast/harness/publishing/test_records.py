@@ -17,7 +17,7 @@ from splitbrain.plan import Plan, Thresholds
 from splitbrain.reports.counterexample.logs import read_origin
 
 
-def test_seed_version_and_load_are_no_part_of_a_configuration() -> None:
+def test_seed_version_and_load_are_not_part_of_a_configuration() -> None:
     plan = Plan(system="etcd", on="docker")
     other = msgspec.structs.replace(plan, system="etcd@3.5", seed=7, rate=10.0, time_limit_s=1.0)
     assert configuration_of(other) == configuration_of(plan)
@@ -33,7 +33,7 @@ def test_the_image_of_a_product_is_named_by_its_digest() -> None:
 
 
 @pytest.mark.parametrize(("replication", "guaranteed"), [("async", False), ("quorum", True)])
-def test_the_system_says_whether_it_guarantees_what_broke(replication: str, guaranteed: bool) -> None:
+def test_the_system_says_whether_it_guarantees_the_violated_property(replication: str, guaranteed: bool) -> None:
     from splitbrain.harness.cli import plan_arguments
 
     plan = plan_arguments.parse(["--replication", replication, "--seed", "1"])[1].plan

@@ -69,7 +69,7 @@ def test_a_directory_of_data_is_not_searched_for_crashes(run):
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text("panic: runtime error: index out of range\n")
     system = System()
-    system.kept_directories = ("rollback",)
+    system.saved_directories = ("rollback",)
     [checker], _ = find_log_checkers(run, Plan(), system, EMPTY)
     verdict = checker.check(EMPTY, Budget(10))
     assert [anomaly.certificate["file"] for anomaly in verdict.anomalies] == ["n1/rollback.log"]
@@ -85,7 +85,7 @@ def test_a_plan_chooses_other_checkers_than_its_workload():
     test = resolve(plan)
     chosen = test.checkers
     left_out = find_unchecked(test)
-    assert [checker.info.name for checker in chosen] == ["durability", "writes-follow-reads"]
+    assert [checker.info.name for checker in chosen] == ["durability", "staleness", "writes-follow-reads"]
     assert left_out == ["read-your-writes", "monotonic-reads"], "staleness only measures"
 
 
@@ -116,7 +116,7 @@ def test_a_failure_of_the_infrastructure_does_not_undo_a_violation(run, failure,
     assert read_failure(run) == failure, "checked again, it is the same"
 
 
-def test_a_failure_of_the_infrastructure_is_no_verdict_where_nothing_was_violated(run):
+def test_a_failure_of_the_infrastructure_is_not_a_verdict_where_nothing_was_violated(run):
     run.history_path.write_text(STALE.replace("null", "1"))
     failure = Failure("infrastructure", "n1 is gone.")
     _, result = read_and_check(resolve_stored(run), run.path, failure=failure)
@@ -135,7 +135,7 @@ def test_a_failure_of_the_infrastructure_is_no_verdict_where_nothing_was_violate
         ({"read": "linearizable"}, ""),
     ],
 )
-def test_a_broken_guarantee_that_was_not_guaranteed_names_the_option_that_guarantees_it(tmp_path, options, hint):
+def test_an_expected_violation_names_the_option_that_provides_the_guarantee(tmp_path, options, hint):
     run = create_run(tmp_path, Plan(system="etcd", options=options))
     later_read = """{"index":4,"time":40,"process":1,"f":"read","key":"k"}
 {"index":5,"time":50,"process":1,"type":"ok","f":"read","key":"k","value":1}

@@ -69,7 +69,7 @@ def test_checked_means_guaranteed_unless_a_table_decides(options, is_bug, monkey
         ("--check monotonic-reads -w queue", "Use -w session"),
     ],
 )
-def test_what_cannot_be_checked_is_rejected(options, message):
+def test_an_uncheckable_guarantee_is_rejected(options, message):
     with pytest.raises(UsageError, match=message):
         parse(options)
 

@@ -1,4 +1,4 @@
-"""A weak setting excuses only what it explains, and a run is checked by what is guaranteed."""
+"""A weak setting exempts only the anomalies that it explains, and a run is checked against its guarantees."""
 
 from __future__ import annotations
 
@@ -96,7 +96,7 @@ def test_without_durability_a_kill_may_lose_the_only_copy(
         (f"{OWN} --check snapshot-isolation", "snapshot-isolation"),
     ],
 )
-def test_transactions_are_checked_by_the_level_that_is_asked_for_or_else_guaranteed(arguments: str, level: str) -> None:
+def test_transactions_are_checked_by_the_requested_or_else_the_guaranteed_level(arguments: str, level: str) -> None:
     test = parse(arguments)
     assert test.workload.header(test.plan).level == level
     repeated = plan_arguments.parse(shlex.split(repeat_command(test.plan))[2:])[1]  # without "splitbrain run"
@@ -118,7 +118,7 @@ def test_transactions_are_checked_by_the_level_that_is_asked_for_or_else_guarant
         (f"{OWN} -w register --check monotonic-reads,durability", "monotonic-reads durability"),
     ],
 )
-def test_a_plan_says_which_of_its_guarantees_are_guaranteed(arguments: str, guaranteed: str) -> None:
+def test_a_plan_says_which_checked_properties_are_guaranteed(arguments: str, guaranteed: str) -> None:
     assert find_guaranteed(parse(arguments)) == set(guaranteed.split())
 
 

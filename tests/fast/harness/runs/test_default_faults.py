@@ -18,11 +18,12 @@ def test_the_default_isolates_and_kills_the_leader_and_sets_its_clock():
 
 
 def test_only_a_system_that_guarantees_durability_loses_all_nodes():
-    aims = list_aims({"check": ("linearizability",)})
+    options = {"server": "serve", "client": "redis://{host}:{port}"}
+    aims = list_aims({"check": ("linearizability",), "options": options})
     assert {(kind, target) for kind, target in aims if kind in ("kill", "power")} == {("kill", "leader")}
 
 
-def test_a_system_that_does_not_sync_keeps_its_power():
+def test_a_system_that_does_not_sync_gets_no_power_loss():
     assert "power" in resolve({}).plan.nemesis
     assert "power" not in resolve({"options": {"fsync": "never"}}).plan.nemesis
 
@@ -33,7 +34,7 @@ def test_naming_faults_replaces_the_default_even_in_a_stored_plan(named):
     assert resolve(merge_fields({"scenarios": ("partition-leader",)}, named)).plan.scenarios == ()
 
 
-def test_the_command_that_repeats_a_default_run_names_no_faults():
+def test_the_reproduce_command_of_a_default_run_names_no_faults():
     assert repeat_command(resolve({"seed": 3}).plan) == "splitbrain run --on sim --seed 3"
 
 

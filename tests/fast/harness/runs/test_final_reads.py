@@ -5,7 +5,7 @@ import asyncio
 from splitbrain.generator import repeat
 from splitbrain.harness.runs import driver
 from splitbrain.harness.testing.plans import run_plan
-from splitbrain.history.op import OBSERVATIONS, READS_CUT, Op
+from splitbrain.history.op import FINAL_READS_TIMED_OUT, OBSERVATIONS, Op
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
 from splitbrain.workloads import read_back
 from splitbrain.workloads.register import RegisterWorkload
@@ -72,5 +72,5 @@ def test_final_reads_that_never_end_are_stopped(monkeypatch):
 
     monkeypatch.setattr(driver, "FINAL_READS_S", 0.2)
     run = run_plan(PLAN, system=FakeTables(replicated=True), workload=Endless())
-    assert [op.f for op in run.history.events if op.f not in OBSERVATIONS][-1] == READS_CUT
+    assert [op.f for op in run.history.events if op.f not in OBSERVATIONS][-1] == FINAL_READS_TIMED_OUT
     assert run.result.outcome == "valid"

@@ -10,7 +10,7 @@ PLAN = {"nodes": 3, "nemesis": (), "time_limit_s": 2.0, "rate": 100, "quiet_s": 
 
 
 class FakeTable(LeaderFollower):
-    """One table. `latency_s` maps the seconds since the first operation to the time that an answer takes."""
+    """One table. `latency_s` maps the seconds since the first operation to the latency of a response."""
 
     def __init__(self, latency_s):
         self.latency_s = latency_s
@@ -32,7 +32,7 @@ class FakeTable(LeaderFollower):
         pass
 
 
-def test_writes_go_on_soon_after_an_outage_and_patient_clients_get_their_late_responses():
+def test_writes_continue_soon_after_an_outage_and_patient_clients_get_their_late_responses():
     def latency_with_outage_s(since_s):
         return 1.5 if 0.5 < since_s < 0.8 else 0.001
 

@@ -111,7 +111,7 @@ def test_an_implicit_option_is_in_the_plan_only_if_it_changes_something():
         ("nodes = ", "this is not a plan"),
     ],
 )
-def test_a_plan_file_with_an_error_is_rejected_in_one_sentence(tmp_path, toml, complaint):
+def test_a_plan_file_with_an_error_is_rejected_in_one_line(tmp_path, toml, complaint):
     file = tmp_path / "plan.toml"
     file.write_text(toml)
     with pytest.raises(PlanError, match=complaint) as caught:
@@ -144,7 +144,7 @@ def test_a_plan_file_with_an_error_is_rejected_in_one_sentence(tmp_path, toml, c
         (["nowhere.toml"], "There is no file 'nowhere.toml'"),
     ],
 )
-def test_wrong_arguments_are_rejected_in_one_sentence(argv, complaint):
+def test_wrong_arguments_are_rejected_in_one_line(argv, complaint):
     with pytest.raises(UsageError, match=complaint) as caught:
         parse_plan(*argv)
     assert "\n" not in str(caught.value)
@@ -168,13 +168,13 @@ def test_the_command_of_a_run_without_faults_has_none_either():
     assert command == "splitbrain run --on sim --seed 9 --nemesis none"
 
 
-def test_the_printed_command_spells_out_only_what_differs():
+def test_the_printed_command_has_only_non_default_options():
     test = parse_test("--seed", "9")
     command = repeat_command(test.plan)
     assert command == "splitbrain run --on sim --seed 9"
 
 
-def test_a_plan_survives_its_own_json(tmp_path):
+def test_a_plan_round_trips_through_json(tmp_path):
     test = parse_test("--seed", "3", "--nemesis", "kill")
     file = tmp_path / "plan.json"
     file.write_bytes(test.plan.to_json())
@@ -196,7 +196,7 @@ def test_an_invalid_machine_is_rejected():
         parse_plan("--on", "ssh", "--machines", "root@;reboot", "--seed", "1")
 
 
-def test_a_fault_that_an_environment_cannot_make_here_is_rejected_with_the_reason(monkeypatch):
+def test_a_fault_that_an_environment_cannot_inject_here_is_rejected_with_the_reason(monkeypatch):
     monkeypatch.setattr("splitbrain.harness.environments.local.namespaces.os.geteuid", lambda: 1000)
     with pytest.raises(PlanError) as caught:
         parse_test("--on", "local", "--seed", "1")
@@ -264,7 +264,7 @@ def test_the_printed_command_keeps_an_option_whose_default_depends_on_the_client
     assert parse_plan(*shlex.split(repeat_command(plan))[2:]) == plan
 
 
-def test_a_plan_with_an_option_of_several_lines_is_repeated_from_its_directory():
+def test_a_plan_with_an_option_of_several_lines_is_reproduced_from_its_directory():
     plan = parse_plan("--server", "prepare\nserve", "--client", "ask", "--nemesis", "none")
     assert add_directory(repeat_command(plan), Path("my runs/1")) == "splitbrain run 'my runs/1/plan.json'"
 

@@ -1,4 +1,4 @@
-"""Whole runs against a scripted service: who has recovered, who is blamed, and how long the run waits."""
+"""Whole runs against a scripted service: which nodes recover, which are flagged, and how long the run waits."""
 
 import asyncio
 import random
@@ -13,7 +13,7 @@ from splitbrain.harness.runs.monitors import catalogue
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.probes import SILENCE_S
 from splitbrain.harness.runs.recovery import Probe
-from splitbrain.harness.runs.server_watch import HOPELESS_S
+from splitbrain.harness.runs.server_watch import CRASH_LOOP_S
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.plan import Thresholds
@@ -51,7 +51,7 @@ def recovery_claim(finished):
 
 
 @pytest.mark.parametrize("after_s", [0, 4])
-def test_a_healthy_service_is_valid_at_once(tmp_path, after_s):
+def test_a_healthy_service_is_valid_immediately(tmp_path, after_s):
     finished = run_service(Service(), tmp_path, after_s=after_s)
     assert finished.result.outcome == "valid"
     assert recovery_claim(finished).shown.startswith("The cluster was healthy at the end.")
@@ -93,7 +93,7 @@ def test_a_service_below_its_baseline_is_never_valid(tmp_path, habit, after_s, l
 
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize("habit", ["always flaky", "a few errors", "aborts", "another leader"])
-def test_errors_that_are_no_large_drop_break_no_limit(tmp_path, habit, seed):
+def test_errors_without_a_large_throughput_drop_exceed_no_limit(tmp_path, habit, seed):
     dice = random.Random(seed)
     errors = {
         "always flaky": lambda op, node, seconds: op.f in WRITES and dice.random() < 0.4 and "busy",
@@ -143,7 +143,9 @@ def test_waiting_for_a_lost_request_exceeds_no_limit(tmp_path, concurrency):
 
 
 @pytest.mark.parametrize(("from_s", "concurrency", "outcome"), [(0, 2, "untested"), (-NEVER, 3, "valid")])
-def test_a_node_must_serve_like_the_others_unless_it_refused_from_the_start(tmp_path, from_s, concurrency, outcome):
+def test_a_node_must_serve_like_the_others_unless_it_rejected_requests_from_the_start(
+    tmp_path, from_s, concurrency, outcome
+):
     service = Service(failing(nodes=["n3"], from_s=from_s))
     assert run_service(service, tmp_path, concurrency=concurrency).result.outcome == outcome
 
@@ -234,7 +236,7 @@ def test_the_first_interrupt_ends_the_wait_for_a_probe(tmp_path, monkeypatch):
     class Interrupted(Probe):
         name = "interrupted"
 
-        async def ask(self, node):
+        async def check(self, node):
             self.run.stop.set()
             return "not yet"
 
@@ -385,12 +387,12 @@ def test_a_server_that_misses_its_dead_peers_is_neither_waited_for_nor_flagged(t
 
 @pytest.mark.parametrize("lifecycle", [Lifecycle(start_s=120, recover_s=90, are_estimates=True), DEFAULT])
 @pytest.mark.parametrize("exiting", [["n1"], NODES])
-def test_a_server_in_a_crash_loop_is_given_up_soon(tmp_path, exiting, lifecycle):
+def test_a_server_in_a_crash_loop_is_abandoned_soon(tmp_path, exiting, lifecycle):
     finished = run_service(
         Service(lifecycle=lifecycle, exits_until_s=dict.fromkeys(exiting, NEVER)), tmp_path, quiet_s=0
     )
     assert blamed(finished) == [("server-not-back", node) for node in exiting]
-    assert HOPELESS_S <= waited_s(finished) - 3.9 < HOPELESS_S + 10
+    assert CRASH_LOOP_S <= waited_s(finished) - 3.9 < CRASH_LOOP_S + 10
 
 
 @pytest.mark.parametrize(("lifecycle", "ready_s"), [(ESTIMATED, {"n2": 50}), (Lifecycle(recover_s=60), {})])
@@ -416,11 +418,11 @@ def test_the_quiet_period_lasts_as_long_as_the_nodes_need(tmp_path, silent, sile
     assert expected_s - 0.1 <= waited_s(finished, "caught up") <= 1.11 * expected_s
 
 
-def test_a_monitor_brings_its_own_events_probes_and_requirements(tmp_path, monkeypatch):
+def test_a_monitor_provides_its_own_events_probes_and_requirements(tmp_path, monkeypatch):
     class Drained(Probe):
         name = "drained"
 
-        async def ask(self, node):
+        async def check(self, node):
             return "the outbox is not empty"
 
     def _need_two_samples(run):
@@ -478,7 +480,7 @@ def test_a_declared_limit_applies_to_each_node(tmp_path, until_s, error, expecte
 
 
 @pytest.mark.parametrize(("after_s", "is_tested"), [(0, False), (2, True)])
-def test_the_headline_says_if_a_limit_expired_while_nobody_wrote(tmp_path, after_s, is_tested):
+def test_the_headline_says_if_a_limit_expired_while_no_client_wrote(tmp_path, after_s, is_tested):
     finished = run_service(Service(lifecycle=Lifecycle(recover_s=3)), tmp_path, after_s=after_s, quiet_s=20)
     finished.assert_valid()
     assert ("was not tested for writes" not in finished.result.headline) == is_tested

@@ -1,4 +1,4 @@
-"""The plans that list every operation show what they were written for."""
+"""The plans that list every operation show their intended anomalies."""
 
 import pytest
 
@@ -9,7 +9,7 @@ from tests.support import ROOT
 
 PLANS = ROOT / "examples" / "step-by-step"
 ANOMALIES = [
-    # The plan, the anomaly that it shows, and the options that cure it.
+    # The plan, the anomaly that it shows, and the options that prevent it.
     ("lost-write", "lost-write", "--replication quorum"),
     ("stale-read", "stale-read", "--bug="),
     ("lease-and-clock", "stale-read", "--lease monotonic"),

@@ -27,9 +27,9 @@ from splitbrain.plan import Plan
 from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
 from splitbrain.reports.counterexample.nodes import describe_versions
 from tests.support import idle_time
-from tests.support.made_histories import Script
-from tests.support.made_runs import result_of, stale_anomaly
-from tests.support.made_servers import make_servers
+from tests.support.synthetic_histories import Script
+from tests.support.synthetic_runs import result_of, stale_anomaly
+from tests.support.synthetic_servers import make_servers
 
 NODES = ("n1", "n2", "n3")
 PLAN = Plan(system="store", nodes=3, nemesis=(), time_limit_s=30, options={"upgrade_to": "1.1", "image": ""})
@@ -64,8 +64,8 @@ def raises_if(is_rejected, message):
         ("next-minor", "3.7.0", "3.7.4", ""),
     ],
 )
-def test_an_upgrade_goes_only_as_far_as_the_makers_allow(reach, old, new, objection):
-    actual = Upgrades(reach=reach, needs={"3.7": "3.6.11"}).find_objection(old, new)
+def test_an_upgrade_goes_only_as_far_as_upstream_supports(reach, old, new, objection):
+    actual = Upgrades(reach=reach, needs={"3.7": "3.6.11"}).explain_unsupported(old, new)
     assert objection in actual
     assert bool(actual) == bool(objection)
 
@@ -86,7 +86,7 @@ def test_an_upgrade_goes_only_as_far_as_the_makers_allow(reach, old, new, object
         ({"options": {"server": "a {data}", "client": "c", "upgrade_server": "b {prot}"}}, "Did you mean {port}"),
     ],
 )
-def test_an_upgrade_that_cannot_be_made_is_rejected(fields, words):
+def test_an_impossible_upgrade_is_rejected(fields, words):
     with pytest.raises(PlanError) as rejection:
         resolve({**fields, "nemesis": []})
     assert words in str(rejection.value)
@@ -99,7 +99,7 @@ def test_the_step_to_the_next_long_lived_series_is_allowed(system, new):
     assert resolve({"system": system, "options": {"upgrade_to": new}, "nemesis": []}).plan.upgrade_options
 
 
-def test_the_command_that_repeats_a_run_names_the_upgrade():
+def test_the_reproduce_command_names_the_upgrade():
     plan = resolve({"system": "etcd@3.6", "nemesis": [], "options": {"upgrade_to": "3.7"}}).plan
     assert "--upgrade-to 3.7" in repeat_command(plan)
     assert resolve(plan).plan == plan
@@ -109,7 +109,7 @@ def test_the_command_that_repeats_a_run_names_the_upgrade():
 
 
 class FakeNodes(Cluster, StopsProcesses):
-    """Nodes that need three seconds to answer after a start. `installs` is what an upgrade gives them."""
+    """Nodes that need three seconds to respond after a start. `installs` is what an upgrade gives them."""
 
     nodes = NODES
 
@@ -218,7 +218,7 @@ def test_one_node_is_down_at_a_time_and_the_leader_comes_last():
     assert is_over
 
 
-def test_a_node_that_a_fault_occupies_is_not_touched():
+def test_a_node_under_a_fault_is_not_touched():
     upgrades, is_over = run_upgrade(FakeNodes(), occupied=("n2",))
     assert list_steps(upgrades) == ["before", "before", "confirmed"]
     assert not is_over
@@ -242,7 +242,7 @@ def test_a_new_version_that_exits_ends_the_upgrade():
     assert is_over
 
 
-def test_a_second_command_that_the_shell_cannot_find_is_no_finding():
+def test_a_second_command_that_the_shell_cannot_find_is_not_a_finding():
     cluster = FakeNodes(exit_code=127)
     with pytest.raises(SetupError, match="cannot be run on n2"):
         run_upgrade(cluster, system=FakeCustomServer(), plan=replace(PLAN, options={"upgrade_server": "typo"}))

@@ -1,10 +1,10 @@
-"""Ctrl-\\ while a test runs: what is under way, and where each client waits."""
+"""Ctrl-\\ while a test runs: the pending operations, and where each client waits."""
 
 import asyncio
 import os
 import signal
 
-from splitbrain.harness.publishing.terminal import dumping_open_operations
+from splitbrain.harness.publishing.terminal import dumping_pending_operations
 
 
 async def reading(gate: asyncio.Event) -> None:
@@ -26,7 +26,7 @@ def test_the_key_prints_every_operation_with_the_place_where_its_client_waits():
 
     lines: list[str] = []
     before = signal.getsignal(signal.SIGQUIT)
-    with dumping_open_operations(lambda: [(4, "p4 read k 2.0 s"), (5, "p5 write k 1.0 s")], 3, lines.append):
+    with dumping_pending_operations(lambda: [(4, "p4 read k 2.0 s"), (5, "p5 write k 1.0 s")], 3, lines.append):
         asyncio.run(run())
     first, waits, unknown = lines
     assert first == "2 under way"

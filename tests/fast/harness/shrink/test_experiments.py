@@ -1,4 +1,4 @@
-"""The reduction of real runs, on made-up clusters that fail by chance and only with certain faults."""
+"""The reduction of real runs, on synthetic clusters that fail by chance and only with certain faults."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from splitbrain.harness.shrink.suspects import (
     Excerpt,
     Suspect,
     build_short_plan,
-    cut_around,
     describe_fault,
+    excerpt_around,
     find_suspects,
     guess_excerpts,
 )
@@ -61,7 +61,7 @@ def positions(faults: Sequence[Suspect]) -> set[int]:
 
 
 @pytest.mark.parametrize("needed", [set(), {13}, {12, 14}, {10, 13}, {1, 13}])
-def test_a_failure_that_always_repeats_keeps_exactly_the_faults_that_it_needs(needed: set[int]) -> None:
+def test_a_failure_that_always_reproduces_keeps_exactly_the_faults_that_it_needs(needed: set[int]) -> None:
     experiments = reduce(fail_by_chance(needed, 1.0, 0))
     assert experiments.best is not None
     assert positions(experiments.best.faults) == positions(experiments.find_needed()) == needed
@@ -86,13 +86,13 @@ def test_the_first_guess_is_the_scenario_of_the_witness_and_no_guess_has_a_later
 
 
 @pytest.mark.parametrize("trial", ["none", "other", "unknown"])
-def test_the_experiments_end_if_nothing_repeats_and_another_anomaly_does_not_count(trial: TrialOutcome) -> None:
+def test_the_experiments_end_if_nothing_reproduces_and_another_anomaly_does_not_count(trial: TrialOutcome) -> None:
     experiments = reduce(lambda _faults: trial)
     assert experiments.best is None
     assert any(count.runs for count in experiments.counts.values()) == (trial != "unknown")
 
 
-def test_a_smaller_plan_that_failed_only_once_gives_way_to_one_that_fails_often() -> None:
+def test_a_smaller_plan_that_failed_only_once_is_replaced_by_one_that_fails_often() -> None:
     one_time_failure: list[TrialOutcome] = ["same"]
 
     def fails(faults: set[int]) -> TrialOutcome:
@@ -121,7 +121,9 @@ def test_a_smaller_plan_that_failed_only_once_gives_way_to_one_that_fails_often(
         ),
     ],
 )
-def test_a_sentence_claims_no_more_than_its_controls_show(control: TrialCount, is_certain: bool, expected: str) -> None:
+def test_a_conclusion_claims_no_more_than_its_controls_show(
+    control: TrialCount, is_certain: bool, expected: str
+) -> None:
     assert describe_control("a kill", control, is_certain=is_certain) == expected
 
 
@@ -134,7 +136,7 @@ def test_a_short_plan_begins_just_before_its_faults_and_targets_them_by_roles() 
         make_suspect(8, 21.5, {"n2": "follower", "n3": "leader"}, target="n2,n3"),
         make_suspect(9, 22.0, {"n1": "follower"}, target="random"),
     ]
-    plan = build_short_plan(PLAN, cut_around(faults, 23.5))
+    plan = build_short_plan(PLAN, excerpt_around(faults, 23.5))
     assert [(fault.at_s, fault.target) for fault in plan.faults or ()] == [
         (1.5, "leader"),
         (3.0, "old-leader,leader"),
@@ -144,10 +146,10 @@ def test_a_short_plan_begins_just_before_its_faults_and_targets_them_by_roles() 
     assert not plan.stop_on_violation
 
 
-def test_a_fault_of_a_scenario_keeps_its_cue_only_if_the_fault_before_it_stays() -> None:
+def test_a_fault_of_a_scenario_keeps_its_start_condition_only_if_the_fault_before_it_stays() -> None:
     cut = make_suspect(4, 20.0, {"n2": "leader"}, kind="partition", target="leader", scenario="e", at_s=0.4)
     kill = make_suspect(5, 21.2, {"n2": "leader"}, target="there", scenario="e", cue="healed", at_s=0.2)
-    both = cut_around([cut, kill], 22.0)
+    both = excerpt_around([cut, kill], 22.0)
 
     def list_faults(excerpt: Excerpt) -> list[tuple[float, str, str]]:
         return [(fault.at_s, fault.cue, fault.target) for fault in build_short_plan(PLAN, excerpt).faults or ()]
@@ -159,12 +161,12 @@ def test_a_fault_of_a_scenario_keeps_its_cue_only_if_the_fault_before_it_stays()
 def test_a_crash_point_keeps_its_trigger_and_is_named_by_it() -> None:
     trigger = Trigger("rename", file="dump", when="after")
     crash = make_suspect(0, 12.0, target="all", after=trigger, at_s=10.0)
-    (fault,) = build_short_plan(PLAN, cut_around([crash], 13.0)).faults or ()
+    (fault,) = build_short_plan(PLAN, excerpt_around([crash], 13.0)).faults or ()
     assert (fault.after, fault.at_s) == (trigger, 1.5)
     assert describe_fault(fault) == "a kill of all nodes just after `dump` is renamed"
 
 
-def test_a_fault_that_was_rejected_is_no_suspect() -> None:
+def test_a_fault_that_was_rejected_is_not_a_candidate() -> None:
     plan = Plan(faults=(PlannedFault(kind="kill"), PlannedFault(kind="pause")))
     refused = Op(index=0, time=0, process=NEMESIS, type="invoke", f="start-kill", value={"planned": 0})
     begun = Op(index=2, time=10**9, process=NEMESIS, type="invoke", f="start-pause", value={"planned": 1})

@@ -1,4 +1,4 @@
-"""The test that `shrink` writes is for pasting into a test suite, so nothing that the system answered may run in it."""
+"""The test that `shrink` writes is for pasting into a test suite, so nothing that the system returned may run in it."""
 
 import ast
 

@@ -82,7 +82,7 @@ class FakeClock:
         return self.now
 
 
-def test_a_made_up_failure_is_shrunk_to_its_three_elements():
+def test_a_synthetic_failure_is_shrunk_to_its_three_elements():
     shrunk = shrink(
         make_large_plan(), make_trials(needs_a_kill_between_a_write_and_a_final_read), FakeClock(), budget_s=60
     )
@@ -119,7 +119,7 @@ def test_a_search_that_times_out_does_not_call_itself_minimal():
     assert needs_a_kill_between_a_write_and_a_final_read(shrunk.plan)
 
 
-def test_another_seed_may_stand_in_once_a_run_is_short():
+def test_another_seed_may_be_substituted_once_a_run_is_short():
     plan = msgspec.structs.replace(make_large_plan(), seed=1, operations=make_large_plan().operations[:20])
 
     def fails(candidate):
@@ -173,7 +173,7 @@ def test_a_guess_replaces_a_trigger_by_its_time_or_by_a_smaller_count():
     failure = make_large_failure()
     waiting = PlannedFault(kind="kill", after=Trigger("acknowledged", count=70), duration_s=0.1, target="there")
     plan = msgspec.structs.replace(failure.exact, faults=(waiting,))
-    triggered = FailingRun(plan, failure.witness, (1.05,), (("n2",),))  # the kill hit n2 at 1.05 s
+    triggered = FailingRun(plan, failure.witness, (1.05,), (("n2",),))  # the kill targeted n2 at 1.05 s
     (fault,) = triggered.with_fixed_times().faults
     assert fault.after is None
     assert fault.at_s == 1.05
@@ -186,7 +186,7 @@ def test_a_guess_replaces_a_trigger_by_its_time_or_by_a_smaller_count():
 
 
 def test_a_rare_failure_is_shrunk_by_trying_other_seeds():
-    """Each kill brings the failure about in one of twelve runs, so a change to the whole run usually undoes it."""
+    """Each kill causes the failure in one of twelve runs, so a change to the whole run usually undoes it."""
 
     def fails(plan):
         kills = sum(fault.kind == "kill" for fault in plan.faults)
@@ -242,7 +242,7 @@ def test_a_pause_is_shortened_once_whatever_rounding_leaves():
 
 
 def test_a_later_start_drops_earlier_events_and_keeps_the_random_draws():
-    later = edits.cut_before(with_memory(make_large_plan()), 1.0, 100)
+    later = edits.drop_before(with_memory(make_large_plan()), 1.0, 100)
     kept = [op for op in later.operations if op.phase == "main"]
     assert len(kept) == 100
     assert min(op.at_s for op in kept) == pytest.approx(edits.SLACK_S)
@@ -250,8 +250,8 @@ def test_a_later_start_drops_earlier_events_and_keeps_the_random_draws():
     assert later.world["skips"] == "100+950000000"
     assert len(later.operations) == 105
     waiting = PlannedFault(kind="kill", after=Trigger("acknowledged"))
-    assert edits.cut_before(edits.with_faults(make_large_plan(), [waiting]), 1.0) is None
-    assert edits.cut_before(make_large_plan(), 0.01) == make_large_plan()
+    assert edits.drop_before(edits.with_faults(make_large_plan(), [waiting]), 1.0) is None
+    assert edits.drop_before(make_large_plan(), 0.01) == make_large_plan()
 
 
 def test_start_times_are_halved_until_the_run_is_short():
@@ -267,7 +267,7 @@ def test_start_times_are_halved_until_the_run_is_short():
     assert [fault.duration_s for fault in plan.faults] == [0.777] * 20
 
 
-def test_streams_and_draws_can_be_forgotten_one_by_one():
+def test_streams_and_draws_can_be_dropped_one_by_one():
     plan = with_memory(make_large_plan(), "network/n1>n2@5.0=ff 9.0=1 node/n1@7.0=3")
     assert draws.list_streams(plan) == ["network/n1>n2", "node/n1"]
     assert len(draws.list_draws(plan)) == 3
@@ -278,13 +278,13 @@ def test_streams_and_draws_can_be_forgotten_one_by_one():
 
 
 def test_a_failure_that_depends_on_two_draws_is_shrunk_to_those_two():
-    """Every run draws ten numbers, and fails if it has both of the needed ones."""
+    """Every run samples ten numbers, and fails if it has both of the needed ones."""
     needed = {("node/n1", (7, 0), 3), ("node/n1", (8, 0), 5)}
     noted = "node/n1@1.0=1 2.0=1 3.0=1 7.0=3 8.0=5 9.0=7 node/n2@4.0=9 5.0=2 6.0=6 7.0=7"
     whole = edits.with_faults(make_large_plan(), ())
 
     def failure(plan):
-        if draws.is_remembering(plan):
+        if draws.has_time_keyed_draws(plan):
             fails = needed <= set(draws.list_draws(plan))
         else:
             fails = plan.operations == whole.operations and plan.seed == 0

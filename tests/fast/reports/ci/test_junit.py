@@ -1,4 +1,4 @@
-"""JUnit XML: what a CI server makes of each outcome, and that no value breaks the file."""
+"""JUnit XML: how a CI server shows each outcome, and that no value breaks the file."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 from splitbrain.reports.ci.junit import render_junit
 from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
 from splitbrain.verdicts.verdict import Outcome
-from tests.support.made_runs import Anomaly, History, Result, Verdict, result_of, stale_anomaly, stale_history
+from tests.support.synthetic_runs import Anomaly, History, Result, Verdict, result_of, stale_anomaly, stale_history
 
 
 def render_suite(result: Result, history: History | None = None) -> Element:
@@ -41,7 +41,7 @@ def test_a_valid_run_passes_everywhere() -> None:
     assert [suite.get(name) for name in ("tests", "failures", "errors", "skipped")] == ["4", "0", "0", "0"]
 
 
-def test_a_broken_guarantee_is_a_failure_with_the_sentence() -> None:
+def test_a_violated_guarantee_is_a_failure_with_its_explanation() -> None:
     history = stale_history()
     suite = render_suite(result_of(history, [stale_anomaly(history)]))
     assert statuses(suite) == {
@@ -54,7 +54,7 @@ def test_a_broken_guarantee_is_a_failure_with_the_sentence() -> None:
     assert (failure.text or "").startswith("key k17: p2 read 3")
 
 
-def test_with_the_history_the_failure_tells_the_counterexample() -> None:
+def test_with_the_history_the_failure_includes_the_counterexample() -> None:
     history = stale_history()
     failure = render_suite(result_of(history, [stale_anomaly(history)]), history).find(".//failure")
     assert failure is not None
@@ -66,7 +66,7 @@ def test_with_the_history_the_failure_tells_the_counterexample() -> None:
 
 
 @pytest.mark.parametrize("outcome", ["inconclusive", "untested", "infrastructure", "harness"])
-def test_an_undecided_run_is_never_green(outcome: Outcome) -> None:
+def test_an_undecided_run_never_passes(outcome: Outcome) -> None:
     verdicts = ()
     if outcome == "inconclusive":
         verdicts = (Verdict("linearizability", "unknown", reason="time is up"),)
@@ -116,7 +116,7 @@ def test_a_composed_checker_is_reported_by_its_parts() -> None:
     assert statuses(suite) == {"run": "passed", "outer": "failure", "inner-a": "passed", "inner-b": "failure"}
 
 
-def test_properties_say_how_to_repeat_it() -> None:
+def test_properties_say_how_to_reproduce_it() -> None:
     result = result_of(stale_history())
     properties = {element.get("name"): element.get("value") for element in render_suite(result).iter("property")}
     assert properties["repeat"] == result.repeat

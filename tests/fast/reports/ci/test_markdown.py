@@ -9,12 +9,12 @@ from hypothesis import strategies as st
 
 from splitbrain.reports.ci.markdown import escape_markdown, render_markdown
 from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
-from tests.support.made_runs import FAULTS, Anomaly, Verdict, result_of, stale_anomaly, stale_history
+from tests.support.synthetic_runs import FAULTS, Anomaly, Verdict, result_of, stale_anomaly, stale_history
 
 SUMMARY_BYTES_MAX = 200_000  # GitHub drops a summary above 1 MiB; a job may have several
 
 
-def test_a_violation_says_what_broke_and_how_to_repeat_it() -> None:
+def test_a_violation_names_the_guarantee_and_how_to_reproduce_it() -> None:
     history = stale_history()
     text = render_markdown(result_of(history, [stale_anomaly(history)]))
     lines = text.splitlines()
@@ -36,7 +36,7 @@ def test_the_counterexample_comes_first_if_there_is_one() -> None:
     assert "```text" not in render_markdown(result)
 
 
-def test_an_outcome_that_is_no_verdict_says_why() -> None:
+def test_an_outcome_that_is_not_a_verdict_says_why() -> None:
     result = result_of(
         stale_history(), outcome="untested", headline="Nothing was really tested.", reason="No write ok."
     )

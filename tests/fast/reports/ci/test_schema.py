@@ -47,7 +47,7 @@ def test_the_schema_names_every_field(schema: dict[str, Any]) -> None:
 
 
 @pytest.mark.parametrize("name", ["outcome", "verdicts", "exit_code", "counts"])
-def test_a_verdict_that_lacks_something_is_caught(
+def test_a_verdict_with_a_missing_field_is_caught(
     name: str, schema: dict[str, Any], capsys: pytest.CaptureFixture[str]
 ) -> None:
     verdict = run_json(["check", str(HISTORIES / "stale-read.jsonl")], capsys)

@@ -13,7 +13,7 @@ import pytest
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions import Sequential
 from splitbrain.guarantees.explain import RunGuarantees
-from splitbrain.guarantees.table import Break, GuaranteeTable, stale_reads
+from splitbrain.guarantees.table import AllowedViolation, GuaranteeTable, stale_reads
 from splitbrain.harness.analysis.analyze import analyze
 from splitbrain.harness.analysis.exemptions import CheckedRun
 from splitbrain.harness.analysis.findings import explain_symptoms, list_findings
@@ -36,8 +36,8 @@ from splitbrain.system_under_test.leader_follower.system import EVENTS
 from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES
 from splitbrain.verdicts.anomalies import merge_symptoms
 from splitbrain.verdicts.result import FaultEvidence, Result
-from tests.support.made_evidence import build_evidence
-from tests.support.made_runs import MS, SECOND
+from tests.support.synthetic_evidence import build_evidence
+from tests.support.synthetic_runs import MS, SECOND
 
 Operation = tuple[int, str, Any, Any, str]
 """Process, function, argument, result, outcome."""
@@ -184,7 +184,7 @@ def test_each_data_type_has_its_own_wording(model: str, operations: list[Operati
     assert next(moment for moment in counterexample.moments if moment.decisive).text == last
 
 
-def test_a_lock_that_was_given_out_in_turn_had_no_two_holders() -> None:
+def test_a_lock_that_was_granted_sequentially_is_not_reported_with_two_holders() -> None:
     """The tokens decrease, which is an anomaly, but the two clients never held the lock at the same time."""
     operations = [
         (0, "acquire", "a", 9, "ok"),
@@ -236,7 +236,7 @@ def test_the_verdict_carries_a_symptom_and_the_check_says_whether_it_is_a_bug() 
     assert (counterexample.headline, counterexample.why.guaranteed) == ("Lost append", True)
 
 
-def test_a_result_that_was_stored_without_symptoms_is_told_by_its_anomalies() -> None:
+def test_a_result_that_was_stored_without_symptoms_is_described_by_its_anomalies() -> None:
     stored = msgspec.json.decode(check_by_model(lost_append()).to_json())
     del stored["symptoms"], stored["verdicts"][0]["symptoms"]
     counterexample = build_counterexample(msgspec.convert(stored, Result), CounterexampleSources(lost_append()))
@@ -244,7 +244,7 @@ def test_a_result_that_was_stored_without_symptoms_is_told_by_its_anomalies() ->
     assert counterexample.operations
 
 
-def test_a_stored_symptom_cannot_steer_the_terminal_or_name_operations_that_do_not_exist() -> None:
+def test_a_stored_symptom_cannot_control_the_terminal_or_name_operations_that_do_not_exist() -> None:
     stored = msgspec.json.decode(check_by_model(lost_append()).to_json())
     [symptom] = stored["verdicts"][0]["symptoms"]
     symptom["summary"] = "\x1b[2J$client $unknown"
@@ -417,7 +417,7 @@ def test_the_role_of_a_killed_leader_ends_with_its_process() -> None:
         (("n1", "n2", "n3"), "ring of majorities n1 n2 n3", "partition"),
     ],
 )
-def test_a_node_is_cut_off_only_when_it_reaches_nobody_else(
+def test_a_node_is_isolated_only_when_it_reaches_no_other_node(
     nodes: tuple[str, ...], detail: str, condition: str
 ) -> None:
     value = {"fault": "partition-1", "kind": "partition", "nodes": list(nodes), "detail": detail, "proven": True}
@@ -467,7 +467,7 @@ def test_a_violation_of_sequential_consistency_has_a_counterexample() -> None:
 
 
 def explain_lost_write(settings: dict[str, Any], fault: str) -> Why | None:
-    """Return the "why" of a run of the practice store that lost a write under this fault type."""
+    """Return the "why" of a run of the leader-follower store that lost a write under this fault type."""
     recorded = make_history("set", [(0, "add", 1, None, "ok"), (0, "read", None, [], "ok")])
     result = msgspec.structs.replace(
         check_by_model(recorded), faults=(build_evidence(f"{fault}-1", fault, proven=True),)
@@ -476,7 +476,7 @@ def explain_lost_write(settings: dict[str, Any], fault: str) -> Why | None:
     return build_counterexample(result, CounterexampleSources()).why
 
 
-def test_the_reason_names_the_one_option_that_gives_the_guarantee_up() -> None:
+def test_the_reason_names_the_one_option_that_forfeits_the_guarantee() -> None:
     reason = explain_lost_write({"replication": "async"}, "partition")
     assert reason is not None
     assert not reason.guaranteed
@@ -484,14 +484,14 @@ def test_the_reason_names_the_one_option_that_gives_the_guarantee_up() -> None:
     assert (reason.option, reason.remedy) == ("--replication async", "--replication quorum")
 
 
-def test_a_broken_guarantee_is_called_a_bug() -> None:
+def test_a_violated_guarantee_is_called_a_bug() -> None:
     reason = explain_lost_write({}, "partition")
     assert reason is not None
     assert reason.guaranteed
     assert reason.text.startswith("This is a bug")
 
 
-def test_a_level_that_transactions_break_is_looked_up_as_a_guarantee_of_transactions() -> None:
+def test_a_level_that_transactions_violate_is_looked_up_as_a_guarantee_of_transactions() -> None:
     recorded = write_skew()
     result = check_by_model(recorded)
     options = {option.name: option.default for option in POSTGRES.options}
@@ -517,7 +517,7 @@ def test_counterexample_json_is_deterministic_and_omits_unknown_fields() -> None
     assert "nodes" not in json.loads(first)
 
 
-def test_the_picture_of_a_run_shows_a_cut_of_a_node_whose_log_says_nothing() -> None:
+def test_the_picture_of_a_run_shows_the_partition_of_a_node_whose_log_says_nothing() -> None:
     leader = NodeRow(
         node="n1",
         roles=(RoleSpan("leader", start_ns=0, stop_ns=10 * SECOND),),
@@ -556,7 +556,7 @@ def test_a_lost_message_is_shown_with_its_election_and_only_its_own_log() -> Non
     ]
 
 
-def test_a_counterexample_explains_a_products_custom_fault_and_names_who_answered_an_increment() -> None:
+def test_a_counterexample_explains_a_products_custom_fault_and_names_the_node_that_acknowledged_an_increment() -> None:
     recorded = make_history("counter", [(0, "increment", 1, 1, "ok")] * 2)
     result = check_by_model(recorded)
     fault = build_evidence(fault="defragment-1", kind="etcd-defragment", nodes=("n1",), start_ns=15 * MS, proven=True)
@@ -570,7 +570,7 @@ def test_a_counterexample_explains_a_products_custom_fault_and_names_who_answere
     assert counterexample.summary.startswith("p0 incremented counter x twice and got 1 both times.")
 
 
-def test_a_node_loses_power_only_after_its_last_answer() -> None:
+def test_a_node_loses_power_only_after_its_last_response() -> None:
     recorded = make_history(
         "register", [(0, "write", 1, None, "ok"), (0, "write", 2, None, "ok"), (0, "read", None, 1, "ok")]
     )
@@ -583,7 +583,7 @@ def test_a_node_loses_power_only_after_its_last_answer() -> None:
 
 
 @pytest.mark.parametrize("later", [[], [elected("n1", 80)]])
-def test_a_killed_leader_is_no_second_leader_although_its_log_announces_no_restart(later: list[LogEvent]) -> None:
+def test_a_killed_leader_is_not_a_second_leader_although_its_log_announces_no_restart(later: list[LogEvent]) -> None:
     kill = build_evidence(fault="kill-1", kind="kill", nodes=("n1",), start_ns=10 * MS, stop_ns=30 * MS, proven=True)
     [row] = build_node_rows(["n1"], [elected("n1", 0), elected("n2", 20), *later], [kill], 100 * MS)
     assert row.roles[0] == RoleSpan("leader", start_ns=0, stop_ns=10 * MS, generation=0)
@@ -602,11 +602,11 @@ def test_a_killed_leader_is_no_second_leader_although_its_log_announces_no_resta
         ("leader", "always", "This is a bug: this configuration guarantees that it cannot happen."),
     ],
 )
-def test_stale_reads_do_not_excuse_a_lost_element(read: str, fsync: str, expected: str | None) -> None:
+def test_stale_reads_do_not_exempt_a_lost_element(read: str, fsync: str, expected: str | None) -> None:
     guarantees = GuaranteeTable(
         {"read": ("leader", "local"), "fsync": ("always", "never")},
         stale_reads(read=["local"]),
-        Break("durability linearizability", "nothing is synced", fsync=["never"]),
+        AllowedViolation("durability linearizability", "nothing is synced", fsync=["never"]),
     )
     recorded = make_history("set", [(0, "add", 1, None, "ok"), (0, "read", None, [], "ok")])
     result = with_findings(check_by_model(recorded), RunGuarantees("store", guarantees, {"read": read, "fsync": fsync}))
@@ -620,7 +620,7 @@ def test_no_cause_is_named_that_the_example_contradicts() -> None:
     recorded = make_history("register", [*writes, (1, "read", None, 1, "ok"), (0, "read", None, 1, "ok")])
     result = check_by_model(recorded)
     [named] = build_counterexample(result, CounterexampleSources(recorded)).groups[0].ops
-    # Event n happens at 10n ms, so the cut covers only the read that the checker names.
+    # Event n happens at 10n ms, so the partition covers only the read that the checker names.
     cut = NodeRow(
         node="n1",
         troubles=(NodeFault("cut off", start_ns=named * 10 * MS, stop_ns=(named * 10 + 15) * MS, fault="partition-1"),),
@@ -637,7 +637,7 @@ def test_no_cause_is_named_that_the_example_contradicts() -> None:
     assert (contradicted.text, contradicted.cause) == (group.text, "")
 
 
-def test_a_counterexample_names_every_kill_that_nobody_planned() -> None:
+def test_a_counterexample_names_every_kill_that_was_unplanned() -> None:
     limit = Limit(name="stop", seconds=2, kind="set")
     slow_stops = [Overrun.of_stop(limit, node, at_s=1) for node in ("n1", "n2", "n1")]
     remount = build_evidence(

@@ -78,7 +78,7 @@ def list_faults(counterexample):
     return [moment.fault for moment in counterexample.moments if moment.form == "fault"]
 
 
-def test_a_write_that_is_applied_again_is_not_told_as_52_lost_writes():
+def test_a_write_that_is_applied_again_is_not_reported_as_52_lost_writes():
     store = Store()
     repeated = store.write("x")
     store.work(26)
@@ -95,7 +95,7 @@ def test_a_write_that_is_applied_again_is_not_told_as_52_lost_writes():
     assert list_faults(counterexample) == ["kill-1"]
 
 
-def test_a_lost_suffix_is_not_told_as_a_repeated_write_and_shows_the_fault_under_which_it_was_acknowledged():
+def test_a_lost_suffix_is_not_reported_as_a_repeated_write_and_shows_the_fault_under_which_it_was_acknowledged():
     store = Store()
     store.work(3)
     saved = dict(store.values)
@@ -119,11 +119,11 @@ def test_a_node_that_lags_is_named_and_the_counterexample_shows_the_cas_that_wro
         store.read("x", "n3", copy)
         store.read("x", "n2")
     counterexample = store.tell()
-    assert counterexample.explanation == "The smallest explanation for x: only the reads of n3 are wrong."
+    assert counterexample.explanation == "Simplest explanation for x: only the reads of n3 are wrong."
     assert counterexample.moments[0].text.startswith("p0 CAS x 1→2")
 
 
-def test_a_loss_is_told_with_the_first_read_that_shows_it_and_with_no_later_fault():
+def test_a_loss_is_reported_with_the_first_read_that_shows_it_and_with_no_later_fault():
     store = Store()
     store.write("x")
     store.write("y")
@@ -138,7 +138,7 @@ def test_a_loss_is_told_with_the_first_read_that_shows_it_and_with_no_later_faul
     assert list_faults(store.tell()) == ["kill-1"]
 
 
-def test_a_loss_shows_the_power_failure_of_the_node_that_acknowledged_and_blames_no_retry_for_many_keys():
+def test_a_loss_shows_the_power_failure_of_the_node_that_acknowledged_and_suspects_no_retry_for_many_keys():
     store = Store()
     store.work(3)
     saved = dict(store.values)
@@ -153,7 +153,7 @@ def test_a_loss_shows_the_power_failure_of_the_node_that_acknowledged_and_blames
     assert "retries" not in counterexample.explanation
 
 
-def test_a_loss_under_no_fault_shows_the_one_from_which_the_acknowledging_node_was_just_back():
+def test_a_loss_under_no_fault_shows_the_one_from_which_the_acknowledging_node_just_recovered():
     store = Store()
     store.work(3)
     store.fault("start", "partition", "n1")
@@ -178,7 +178,7 @@ def test_no_node_is_named_if_another_is_wrong_at_the_same_time():
     assert "only the reads" not in store.tell().explanation
 
 
-def test_two_different_mistakes_on_one_key_get_no_single_explanation():
+def test_two_different_anomalies_on_one_key_get_no_single_explanation():
     store = Store()
     for node in ("n2", "n3"):
         store.write("x")

@@ -1,4 +1,4 @@
-"""The headline of a small history names its anomaly, and the counterexample shows the operation that is to blame."""
+"""The headline of a small history names its anomaly, and the counterexample shows the offending operation."""
 
 import json
 
@@ -29,7 +29,7 @@ def test_a_session_that_misses_its_own_append_is_named_in_the_headline(tmp_path,
     assert "Dependency cycle: p0 ran T1 before T2, but T2 missed what T1 wrote to a." in report
 
 
-def test_a_session_that_loses_sight_of_a_write_went_back_in_time(tmp_path, capsys):
+def test_a_session_that_no_longer_sees_a_write_is_reported_as_non_monotonic(tmp_path, capsys):
     report = check(tmp_path, capsys, [txn(0, ["w", "a", 1]), txn(1, ["r", "a", 1]), txn(1, ["r", "a", None])])
     assert "Monotonic reads violated" in report
 
@@ -50,7 +50,7 @@ def test_a_cycle_of_appends_comes_with_the_read_that_shows_their_order(tmp_path,
     assert "3 p1 reads key 1: [20,10]." in report
 
 
-def test_the_page_draws_the_cycle_although_the_counterexample_shows_a_read_outside_it(tmp_path, capsys):
+def test_the_html_report_draws_the_cycle_although_the_counterexample_shows_a_read_outside_it(tmp_path, capsys):
     page = tmp_path / "page.html"
     check(tmp_path, capsys, REORDERED, "--html", str(page))
     assert "session order" in page.read_text()

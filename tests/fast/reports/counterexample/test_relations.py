@@ -22,8 +22,8 @@ from splitbrain.reports.counterexample.picture import draw_counterexample
 from splitbrain.reports.counterexample.structure import LogLine
 from splitbrain.reports.html.picture import draw_counterexample as draw_for_page
 from splitbrain.verdicts.result import FaultEvidence
-from tests.support.made_evidence import build_evidence
-from tests.support.made_runs import MS, SECOND
+from tests.support.synthetic_evidence import build_evidence
+from tests.support.synthetic_runs import MS, SECOND
 
 
 class Succeeded(NamedTuple):
@@ -89,7 +89,7 @@ def test_a_kill_of_an_uninvolved_node_is_left_out() -> None:
 
 
 @pytest.mark.parametrize(("stop_ms", "is_shown"), [(4000, True), (2000, False)])
-def test_a_fault_that_hit_the_node_without_the_write_shortly_before_is_shown(stop_ms: int, is_shown: bool) -> None:
+def test_a_fault_that_affected_the_node_without_the_write_shortly_before_is_shown(stop_ms: int, is_shown: bool) -> None:
     late = [Succeeded(4800, 4810, "write", argument=1, result=1), Succeeded(4900, 4910, "read", node="n2")]
     steps = counterexample_steps(record(late), [kill("n2", stop_ms - 1500, stop_ms)])
     assert steps == (["n2 is killed.", "n2 starts again.", WRITE, READ] if is_shown else [WRITE, READ])
@@ -105,12 +105,12 @@ def test_the_election_of_the_first_leader_without_the_write_is_shown_with_its_ca
     assert counterexample_steps(record(MISSED), [kill("n1", 200, 250), kill("n3", 500, 990)], [*events, later]) == [
         WRITE,
         "n3 is killed.",
-        "The others elect n2, whose log lacks 1.",
+        "The others elect n2; its log lacks 1.",
         READ,
     ]
 
 
-def test_an_election_is_left_out_if_its_winner_had_the_write_and_a_follower_answered() -> None:
+def test_an_election_is_left_out_if_its_winner_had_the_write_and_a_follower_responded() -> None:
     events = [
         FIRST_ELECTION,
         logged(300, "n3", generation=2, log_end=(1, 9)),
@@ -130,7 +130,7 @@ def test_the_election_that_replaced_the_node_without_the_write_is_shown() -> Non
 
 
 @pytest.mark.parametrize(("kind", "step"), [("power", "n2 loses power."), ("kill", "n2 is killed.")])
-def test_a_crash_that_was_still_under_way_at_a_write_comes_after_it(kind: str, step: str) -> None:
+def test_a_crash_that_was_still_in_progress_at_a_write_comes_after_it(kind: str, step: str) -> None:
     crash = build_evidence(
         fault="crash-1", kind=kind, nodes=("n2",), detail="n2", start_ns=50 * MS, stop_ns=500 * MS, proven=True
     )
@@ -145,7 +145,7 @@ def test_a_crash_that_was_still_under_way_at_a_write_comes_after_it(kind: str, s
     ]
 
 
-def test_of_several_restarts_only_the_one_that_built_the_answering_state_is_shown() -> None:
+def test_of_several_restarts_only_the_one_that_built_the_responding_state_is_shown() -> None:
     events = [FIRST_ELECTION, logged(700, "n2", generation=2, log_end=(1, 9))]
     shown = counterexample_steps(
         record(MISSED), [kill("n2", 200, 250), kill("n2", 400, 450), kill("n1", 600, 650)], events
@@ -153,7 +153,7 @@ def test_of_several_restarts_only_the_one_that_built_the_answering_state_is_show
     assert shown == [WRITE, "n2 is killed.", "n2 starts again.", "n2 is elected.", READ]
 
 
-def test_a_cut_of_a_follower_long_after_the_write_is_left_out() -> None:
+def test_a_partition_of_a_follower_long_after_the_write_is_left_out() -> None:
     events = [FIRST_ELECTION, logged(0, "n2", "following", leader="n1")]
 
     def count_steps(start_ms: int) -> int:
@@ -235,7 +235,7 @@ def test_a_restart_before_the_last_read_that_saw_an_element_is_left_out() -> Non
     ]
 
 
-def test_a_later_read_of_the_newer_value_is_not_blamed_for_a_stale_one() -> None:
+def test_a_later_read_of_the_newer_value_is_not_reported_as_a_stale_one() -> None:
     history = record(
         [
             Succeeded(0, 1, "write", argument=1, result=1),
@@ -322,17 +322,17 @@ def test_a_counterexample_names_only_the_leaders_of_the_shard_that_lost_the_writ
     ]
 
 
-def test_a_counterexample_names_no_shard_if_followers_pass_writes_on() -> None:
+def test_a_counterexample_names_no_shard_if_followers_forward_writes() -> None:
     seen = [sighting(1, "n4", n3=1, n4=2), sighting(300, "n2", n4=2, n2=1)]
     assert counterexample_steps(record(MISSED), events=find_seen_leaders(seen)) == [WRITE, READ]
 
 
-def test_a_counterexample_names_no_leader_whose_guess_was_taken_back() -> None:
+def test_a_counterexample_names_no_leader_whose_guess_was_retracted() -> None:
     seen = [sighting(20, "n1", "traffic"), sighting(300, "n2", "traffic"), sighting(400, None, "turns")]
     assert counterexample_steps(record(MISSED), events=find_seen_leaders(seen)) == [WRITE, READ]
 
 
-def test_a_fault_behind_the_application_is_told_in_the_names_of_services() -> None:
+def test_a_fault_behind_the_application_is_reported_with_service_names() -> None:
     history = record([MISSED[0], MISSED[1]._replace(node="n1")])
     services = [{"name": name, "is_called": name == "app", "is_hit": True} for name in ("app", "db")]
     result = analyze(history, suite_of(history.header), Budget(30.0), title="made")
@@ -369,7 +369,7 @@ def test_a_counterexample_of_services_shows_the_kill_that_set_a_counter_back() -
     assert {"web", "store"} <= {row.name for row in picture.rows}
 
 
-def test_nodes_that_both_accept_a_change_of_one_value_are_told_with_the_last_crash_of_either() -> None:
+def test_nodes_that_both_accept_a_change_of_one_value_are_reported_with_the_last_crash_of_either() -> None:
     operations = [
         Succeeded(5000, 5010, "write", 1, 1),
         Succeeded(5100, 5110, "cas", [1, 2], [1, 2], node="n2"),
@@ -380,7 +380,7 @@ def test_nodes_that_both_accept_a_change_of_one_value_are_told_with_the_last_cra
     assert [step for step in steps if "killed" in step] == ["n2 is killed."]
 
 
-def test_a_snapshot_is_shown_only_if_it_came_to_the_node_that_lacks_the_write() -> None:
+def test_a_snapshot_is_shown_only_if_it_came_to_the_node_without_the_write() -> None:
     events = [FIRST_ELECTION, logged(300, "n3", "restored"), logged(400, "n2", "restored")]
     assert counterexample_steps(record(MISSED), [], events) == [
         WRITE,

@@ -10,10 +10,10 @@ import pytest
 
 from splitbrain.harness.cli import main
 from splitbrain.reports.html.drawings import draw_cycle
-from tests.support.made_runs import Anomaly, Header, History, Op
+from tests.support.synthetic_runs import Anomaly, Header, History, Op
 
 
-def test_arrows_end_at_the_steps_that_cause_them() -> None:
+def test_arrows_end_at_the_micro_ops_that_cause_them() -> None:
     first = [["r", "q", []], ["append", "x", 1], ["r", "y", []]]
     second = [["append", "y", 1], ["r", "x", [1]]]
     events = [

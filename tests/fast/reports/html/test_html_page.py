@@ -1,4 +1,4 @@
-"""The page as a file: self-contained, safe, small, and readable in both themes. tests/system tests its use."""
+"""The HTML report as a file: self-contained, safe, small, and readable in both themes. tests/system tests its use."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.core.protocol import CheckerInfo
-from splitbrain.checkers.core.verdict_facts import with_facts
+from splitbrain.checkers.core.verdict_facts import with_checker_info
 from splitbrain.harness.publishing import saving
 from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
 from splitbrain.reports.html import Content, render_html
@@ -26,7 +26,7 @@ from splitbrain.reports.html.shell import bundle_scripts
 from splitbrain.verdicts.result import Result
 from splitbrain.verdicts.verdict import EXIT_CODES
 from tests.support import ROOT
-from tests.support.made_runs import (
+from tests.support.synthetic_runs import (
     Anomaly,
     History,
     Verdict,
@@ -71,7 +71,7 @@ def page() -> str:
     return render_page(result_of(history, [stale_anomaly(history)]), history)
 
 
-def test_the_page_refers_to_nothing_outside_of_it(page: str) -> None:
+def test_the_html_report_is_self_contained(page: str) -> None:
     for tag, attributes in ParsedPage(page).elements:
         for name in ("src", "href", "action", "data", "poster", "srcset", "formaction"):
             value = attributes.get(name) or "#"
@@ -98,7 +98,7 @@ def test_the_policy_allows_just_this_script_and_this_style(page: str) -> None:
     assert "unsafe" not in policy[1]
 
 
-def test_no_element_carries_script_or_style_of_its_own(page: str) -> None:
+def test_no_element_carries_script_or_inline_style(page: str) -> None:
     """The policy would reject them, and the page would look broken."""
     for tag, attributes in ParsedPage(page).elements:
         assert not [name for name in attributes if name.startswith("on") or name == "style"], tag
@@ -148,9 +148,9 @@ def test_the_embedded_data_matches_the_result(page: str) -> None:
 
 
 @pytest.mark.parametrize("outcome", sorted(EXIT_CODES))
-def test_every_outcome_has_a_page(outcome: str) -> None:
+def test_every_outcome_has_an_html_report(outcome: str) -> None:
     result = msgspec.structs.replace(result_of(stale_history()), outcome=outcome, reason="It rained.")
-    page = render_page(result, None, trouble="The run recorded no history.")
+    page = render_page(result, None, history_error="The run recorded no history.")
     assert f'class="verdict {outcome}"' in page
     assert "It rained." in page
     assert "The run recorded no history." in page
@@ -164,13 +164,13 @@ def test_the_finding_its_counterexample_and_its_reason_come_first(page: str) -> 
     assert page.count('<li data-n="') == 5
 
 
-def test_many_anomalies_of_one_kind_are_one_group_with_five_examples() -> None:
+def test_many_anomalies_of_one_type_are_one_group_with_five_examples() -> None:
     history = stale_history()
     many = [stale_anomaly(history, sentence=f"sentence {number}.") for number in range(40)]
     other = msgspec.structs.replace(many[0], name="lost-write", guarantee="durability", sentence="A write is lost.")
     verdicts = (
         Verdict("c", "invalid", anomalies=tuple(many), counts={"anomalies": 4000}),
-        with_facts(Verdict("d", "invalid", anomalies=(other,)), CheckerInfo("d")),
+        with_checker_info(Verdict("d", "invalid", anomalies=(other,)), CheckerInfo("d")),
     )
     page = render_page(result_of(history, verdicts=verdicts, outcome="violation"), history)
     assert page.count('class="group"') == 2
@@ -186,7 +186,7 @@ def test_settings_of_the_plan_stand_beside_each_other() -> None:
     assert settings == [("nemesis", "partition, kill"), ("nodes", "5"), ("replication", "async"), ("target", "leader")]
 
 
-def test_a_broken_history_still_gives_a_page_that_names_the_problem(tmp_path: Path) -> None:
+def test_a_broken_history_still_gives_an_html_report_that_names_the_problem(tmp_path: Path) -> None:
     history = stale_history()
     run = write_run(tmp_path, history, result_of(history, [stale_anomaly(history)]))
     run.history_path.write_bytes(b"{]\n")
@@ -196,7 +196,7 @@ def test_a_broken_history_still_gives_a_page_that_names_the_problem(tmp_path: Pa
     assert "history.jsonl, line 1" in page
 
 
-def test_equal_runs_give_equal_pages() -> None:
+def test_equal_runs_give_equal_html_reports() -> None:
     pages = {render_page(result_of(busy_history(300)), busy_history(300)) for _ in range(2)}
     assert len(pages) == 1
 

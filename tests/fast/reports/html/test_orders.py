@@ -1,4 +1,4 @@
-"""The order in which operations took effect, as the page shows it."""
+"""The order in which operations took effect, as the HTML report shows it."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ import msgspec
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from splitbrain.reports.html.orders import find_orders
-from tests.support.made_runs import MS, Header, History, Op, in_order, stale_history
+from splitbrain.reports.html.linearizations import find_linearizations
+from tests.support.synthetic_runs import MS, Header, History, Op, in_order, stale_history
 
 
 class TimedCall(NamedTuple):
@@ -31,7 +31,7 @@ def history_of(calls: Sequence[TimedCall]) -> History:
     return History(Header(splitbrain=1, model="register"), in_order(events))
 
 
-def test_an_answer_that_no_order_allows_is_named_with_what_was_possible() -> None:
+def test_an_illegal_response_is_reported_with_the_legal_ones() -> None:
     history = history_of(
         [
             TimedCall("write", 3, start_ms=0, stop_ms=1),
@@ -41,7 +41,7 @@ def test_an_answer_that_no_order_allows_is_named_with_what_was_possible() -> Non
             TimedCall("read", 5, start_ms=10, stop_ms=11),
         ]
     )
-    [(order, _)] = find_orders(history, ["k"])
+    [(order, _)] = find_linearizations(history, ["k"])
     assert [(placed.invoke, placed.state, placed.possible) for placed in order] == [
         (0, "3", ""),
         (2, "5", ""),
@@ -51,8 +51,10 @@ def test_an_answer_that_no_order_allows_is_named_with_what_was_possible() -> Non
     ]
 
 
-def test_the_page_never_contradicts_the_checkers() -> None:
-    assert find_orders(stale_history(), []) == [], "the checkers call this key linearizable, so no order is shown"
+def test_the_html_report_never_contradicts_the_checkers() -> None:
+    assert find_linearizations(stale_history(), []) == [], (
+        "the checkers call this key linearizable, so no order is shown"
+    )
 
 
 @settings(max_examples=80, deadline=None)
@@ -63,8 +65,10 @@ def test_the_page_never_contradicts_the_checkers() -> None:
         max_size=8,
     )
 )
-def test_an_order_of_a_linearizable_history_respects_time_and_answers(drawn: list[tuple[str, int, int, int]]) -> None:
-    """The history is linearizable by construction: each call spans the moment at which it takes effect."""
+def test_an_order_of_a_linearizable_history_respects_real_time_and_responses(
+    drawn: list[tuple[str, int, int, int]],
+) -> None:
+    """The history is linearizable by construction: each call spans the instant at which it takes effect."""
     calls = []
     state = None
     for position, (f, value, before, after) in enumerate(drawn):
@@ -73,7 +77,7 @@ def test_an_order_of_a_linearizable_history_respects_time_and_answers(drawn: lis
         effect_ms = 50 + 10 * position
         calls.append(TimedCall(f, state, start_ms=effect_ms - 10 * before, stop_ms=effect_ms + 1 + 10 * after))
     history = history_of(calls)
-    [(order, _)] = find_orders(history, [])
+    [(order, _)] = find_linearizations(history, [])
     operations = history.operations
     assert not any(placed.possible for placed in order)
     rows = [int(operations.invoke.searchsorted(placed.invoke)) for placed in order]
@@ -123,14 +127,14 @@ def longest_by_brute_force(history: History) -> dict[int, int]:
 def test_the_longest_partial_linearization_of_each_operation_is_kept(drawn: list[tuple[str, int, int, int]]) -> None:
     calls = [TimedCall(f, value, start, start + length) for f, value, start, length in drawn]
     history = history_of(calls)
-    [(order, partials)] = find_orders(history, ["k"])
+    [(order, partials)] = find_linearizations(history, ["k"])
     impossible = [place for place, placed in enumerate(order) if placed.possible]
     if not impossible:
         assert partials == []
         return
     longest: dict[int, int] = {}
     for partial in partials:
-        if partial.begins_behind(order):
+        if partial.starts_at_impossible(order):
             continue
         steps = [*order[partial.first : partial.fork], *partial.rest]
         assert order[partial.next].invoke not in [step.invoke for step in steps]

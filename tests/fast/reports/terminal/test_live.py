@@ -19,7 +19,7 @@ from splitbrain.plan import Plan
 from splitbrain.plan.plan import Service
 from splitbrain.reports.terminal.console import EscapingConsole
 from splitbrain.reports.terminal.live import PHASES, LivePanel
-from tests.support.made_runs import MS, SECOND, Op, busy_history
+from tests.support.synthetic_runs import MS, SECOND, Op, busy_history
 
 PLAN = Plan(seed=7, nemesis=("partition", "kill"))
 
@@ -195,7 +195,7 @@ def test_fault_events_of_any_shape_are_tolerated() -> None:
     assert panel.plain_line()
 
 
-def test_events_without_times_are_counted_all_the_same() -> None:
+def test_events_without_times_are_still_counted() -> None:
     panel = LivePanel(PLAN, FakeClock(), console=make_console())
     panel.event(Op(index=0, time=None, process=1, type="invoke", f="read"))
     panel.event(Op(index=1, time=None, process=1, type="ok", f="read"))
@@ -324,8 +324,8 @@ def test_the_oldest_pending_operation_is_listed_first() -> None:
     feed(panel, clock, [invocation(2, 0), invocation(1, 2 * SECOND), invocation(3, 2 * SECOND)], clock.now_ns)
     panel.event(msgspec.structs.replace(invocation(3, 0).ok(1), time=3 * SECOND))
     clock.now_ns = 5 * SECOND + 4 * SECOND
-    assert panel.under_way()[0][0] == 2
-    assert [process for process, _ in panel.under_way()] == [2, 1]
+    assert panel.pending_operations()[0][0] == 2
+    assert [process for process, _ in panel.pending_operations()] == [2, 1]
     assert "waiting: p2 read k" in render_panel(panel)
 
 

@@ -13,7 +13,7 @@ from rich.cells import cell_len
 from rich.console import Console
 
 from splitbrain.checkers.core.protocol import CheckerInfo
-from splitbrain.checkers.core.verdict_facts import with_facts
+from splitbrain.checkers.core.verdict_facts import with_checker_info
 from splitbrain.reports.counterexample import Counterexample, CounterexampleSources, build_counterexample
 from splitbrain.reports.counterexample.picture import draw_counterexample, draw_run
 from splitbrain.reports.counterexample.structure import (
@@ -27,8 +27,8 @@ from splitbrain.reports.counterexample.structure import (
 from splitbrain.reports.terminal.report import LINES_MAX, format_counterexample, print_verdict
 from splitbrain.verdicts.result import CoverageGap, RequirementResult
 from splitbrain.verdicts.verdict import Outcome
-from tests.support.made_evidence import build_evidence
-from tests.support.made_runs import (
+from tests.support.synthetic_evidence import build_evidence
+from tests.support.synthetic_runs import (
     MS,
     Counts,
     History,
@@ -137,7 +137,7 @@ def test_a_long_headline_wraps_instead_of_being_truncated() -> None:
     assert headline in " ".join(output_of(console).split())
 
 
-def test_an_untested_run_names_its_gap_and_what_to_change(tmp_path: Path) -> None:
+def test_an_untested_run_names_its_coverage_gap_and_what_to_change(tmp_path: Path) -> None:
     claim = RequirementResult(
         "recovery", gaps=(CoverageGap("The cluster did not recover.", "Read the servers' logs."),)
     )
@@ -148,7 +148,7 @@ def test_an_untested_run_names_its_gap_and_what_to_change(tmp_path: Path) -> Non
     assert " next        Read the servers' logs.\n" in text
 
 
-def test_a_screen_without_unicode_gets_ascii(tmp_path: Path) -> None:
+def test_a_terminal_without_unicode_gets_ascii(tmp_path: Path) -> None:
     history = stale_history(value_of=lambda value: f"wért {value}")
     text = render_verdict(violation(history), history, tmp_path, encoding="ascii")
     assert text.isascii()
@@ -171,7 +171,7 @@ def test_colour_does_not_change_the_words(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("outcome", ["inconclusive", "untested", "infrastructure", "harness"])
-def test_an_outcome_that_is_no_verdict_says_why(tmp_path: Path, outcome: Outcome) -> None:
+def test_an_outcome_that_is_not_a_verdict_says_why(tmp_path: Path, outcome: Outcome) -> None:
     result = result_of(stale_history(), outcome=outcome, headline="It went wrong.", reason="Because of the weather.")
     text = render_verdict(result, None, tmp_path)
     assert text.startswith(outcome.upper())
@@ -179,7 +179,7 @@ def test_an_outcome_that_is_no_verdict_says_why(tmp_path: Path, outcome: Outcome
     assert "No anomalies found" not in text
 
 
-def test_a_valid_run_says_what_was_looked_for_and_what_was_not_hit(tmp_path: Path) -> None:
+def test_a_valid_run_lists_what_was_checked_and_what_was_not_tested(tmp_path: Path) -> None:
     history = stale_history()
     text = render_verdict(result_of(history, truncated="The file is truncated in line 9."), history, tmp_path)
     assert text.startswith("VALID ✓  leader-follower / register on sim, seed 8842, 41.3 s\n")
@@ -208,17 +208,19 @@ def test_the_details_name_every_checker(tmp_path: Path) -> None:
 def test_a_truncated_list_of_anomalies_is_counted_as_a_lower_bound(tmp_path: Path) -> None:
     history = stale_history()
     broken = Verdict("c", "invalid", anomalies=(stale_anomaly(history),), counts={"anomalies": 5000})
-    text = render_verdict(violation(history, verdicts=(with_facts(broken, CheckerInfo("c")),)), history, tmp_path)
+    text = render_verdict(
+        violation(history, verdicts=(with_checker_info(broken, CheckerInfo("c")),)), history, tmp_path
+    )
     assert "at least 1 non-linearizable operation" in text
 
 
-def test_without_a_history_there_is_still_the_sentence(tmp_path: Path) -> None:
+def test_without_a_history_the_explanation_is_still_shown(tmp_path: Path) -> None:
     text = render_verdict(violation(stale_history()), None, tmp_path)
     assert "p2 read 3 after p7 had read 5" in text
     assert "├" not in text
 
 
-def test_a_file_that_somebody_else_recorded_has_no_commands(tmp_path: Path) -> None:
+def test_a_foreign_history_has_no_commands(tmp_path: Path) -> None:
     history = stale_history()
     console = make_console()
     result = violation(history, plan={}, repeat="", counts=Counts(operations=5, ok=4, fail=0, info=1))
@@ -241,7 +243,7 @@ HOSTILE = "\x1b[2J\x1b]0;owned\x07 \u202e \r\n [bold red]markup[/] {braces} %s"
 CONTROL_CHARACTERS = re.compile("[\x00-\x09\x0b-\x1f\x7f-\x9f\u202e]")
 
 
-def test_hostile_values_do_nothing_to_the_terminal(tmp_path: Path) -> None:
+def test_hostile_values_cannot_control_the_terminal(tmp_path: Path) -> None:
     history = stale_history(value_of=lambda value: f"{HOSTILE}{value}", key=HOSTILE)
     anomaly = msgspec.structs.replace(stale_anomaly(history, key=HOSTILE, sentence=HOSTILE), guarantee=HOSTILE)
     fields = {"title": HOSTILE, "headline": HOSTILE, "reason": HOSTILE, "repeat": HOSTILE, "plan": {"seed": HOSTILE}}

@@ -27,7 +27,7 @@ def append_request(generation, *, previous=NO_VERSION, entries=(), commit_index=
 
 
 def acknowledgement(generation, *, index, round=0):
-    """Build a follower's answer that its log equals the leader's up to `index`."""
+    """Build a follower's response that its log equals the leader's up to `index`."""
     return AppendResponse(generation=generation, matched=True, index=index, round=round)
 
 

@@ -5,7 +5,7 @@ from splitbrain.history.op import NEMESIS, Op
 from splitbrain.verdicts.result import Counts, Result
 from splitbrain.verdicts.verdict import Verdict
 from tests.support.figures import measure
-from tests.support.made_runs import about
+from tests.support.synthetic_runs import about
 
 SECOND = 1_000_000_000
 
@@ -45,7 +45,7 @@ RUN = make_history(
     (2.5, 0, "invoke", "write", None),
     (3.0, NEMESIS, "invoke", "stop-partition", None),
     (3.0, NEMESIS, "ok", "stop-partition", CUT),
-    (3.5, 0, "ok", "write", (1, 3)),  # invoked within the fault and answered after it: counts for neither rate
+    (3.5, 0, "ok", "write", (1, 3)),  # invoked within the fault and completed after it: counts for neither rate
     (4.5, 0, "invoke", "write", None),
     (5.0, 0, "ok", "write", (1, 4)),  # the old leader, more than a second after the healing
     (5.0, 1, "invoke", "read", None),

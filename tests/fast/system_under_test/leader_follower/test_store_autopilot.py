@@ -48,7 +48,7 @@ def test_of_two_silent_members_only_one_is_removed_until_that_is_committed():
     assert node.state.is_changing()
 
 
-def test_with_the_bug_a_leader_alone_removes_everybody_else_and_is_its_own_majority():
+def test_with_the_bug_a_leader_alone_removes_all_other_members_and_is_its_own_majority():
     node = leader(**OPTIONS, bug="changes-overlap")
     assert len(changes_after_ticks(node, 700)) == 2
     make_durable(node, node.state.log.last_index, "n1", time_ms=705)

@@ -105,7 +105,7 @@ def test_a_leader_read_waits_for_an_entry_of_its_own_generation_and_a_round():
     assert [reply.response["status"] for reply in answered] == ["ok"]
 
 
-def test_a_leader_read_in_async_mode_asks_no_follower_but_waits_for_the_commit_of_the_log():
+def test_a_leader_read_in_async_mode_contacts_no_follower_but_waits_for_the_commit_of_the_log():
     node = make_node(replication="async")
     generation = elect(node)
     assert node.handle(Request((1, 1), "read", "x"), 453 * MS) == []
@@ -117,7 +117,7 @@ def test_a_leader_read_in_async_mode_asks_no_follower_but_waits_for_the_commit_o
     assert not of_type(effects, Send)
 
 
-def test_a_follower_read_is_served_immediately_by_anybody_and_a_leader_read_only_by_a_leader():
+def test_a_follower_read_is_served_immediately_by_any_node_and_a_leader_read_only_by_a_leader():
     node = make_node()
     generation = elect(node)
 

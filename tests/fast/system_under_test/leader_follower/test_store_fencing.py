@@ -1,4 +1,4 @@
-"""A client that knows of a newer generation fences the node that it asks, and no more than that."""
+"""A client that knows of a newer generation fences the node that it contacts, and no more than that."""
 
 import pytest
 
@@ -21,7 +21,7 @@ def statuses_and_errors(effects):
 
 
 @pytest.mark.parametrize(("f", "value"), [("write", 5), ("delete", None), ("open", None), ("transfer", None)])
-def test_a_leader_that_is_asked_with_a_newer_generation_rejects_and_steps_down(f, value):
+def test_a_leader_that_gets_a_request_with_a_newer_generation_rejects_and_steps_down(f, value):
     node = make_node()
     generation = elect(node)
     last_index = node.state.log.last_index

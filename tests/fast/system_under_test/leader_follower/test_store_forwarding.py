@@ -39,7 +39,7 @@ def test_a_follower_forwards_a_command_and_relays_the_response():
     assert node.handle(Received("n2", ForwardResponse(sent.message.number, response)), 4 * MS) == []
 
 
-def test_a_command_that_the_leader_does_not_respond_is_indeterminate():
+def test_a_command_without_a_response_from_the_leader_is_indeterminate():
     node = follower(wait_ms=200)
     assert forwarded(node.handle(REQUEST, 2 * MS))
     assert node.next_deadline_ns() == 202 * MS

@@ -28,7 +28,7 @@ READS = ("write", "cas", "lease", "bounded", "leader", "session")
 
 
 def leader(**options):
-    """Return n1 as the leader of three. It began round 1 at 452 ms; n2 answered at 455 ms, which committed entry 1."""
+    """Return n1 as the leader of three. It began round 1 at 452 ms; n2 responded at 455 ms, which committed entry 1."""
     node = make_node(**{"lease": "monotonic"} | options)
     generation = elect(node)
     node.handle(Persisted(generation=generation, index=1), 453 * MS)
@@ -55,7 +55,7 @@ def test_wall_clock_leases_overlap_when_clocks_jump():
     assert any("both hold a lease" in message for message in errors)
 
 
-# Each of these functions plants one mistake in the store.
+# Each of these functions seeds one bug in the store.
 
 
 def promises_nothing(patch):
@@ -135,7 +135,7 @@ def test_a_follower_starts_no_election_during_a_lease():
     assert node.state.role == "pre-candidate"
 
 
-def test_a_node_that_restarts_holds_back_for_a_whole_lease():
+def test_a_restarted_node_does_not_vote_for_a_whole_lease():
     node = make_node("n2", lease="monotonic", lease_ms=400, generation=3)
     node.handle(Started(), 10 * MS)
     (rejection,) = node.handle(Received("n3", vote_request(generation=4, log_end=(5, 5))), 409 * MS)
@@ -165,7 +165,7 @@ def test_the_lease_starts_with_the_request_and_is_shortened_by_the_drift():
     assert read_outcomes(node, "lease", 452 + trusted_ms + 1) == []
 
 
-def test_a_leader_whose_lease_has_expired_asks_a_majority():
+def test_a_leader_whose_lease_has_expired_queries_a_majority():
     node = leader(lease_ms=300)
     assert read_outcomes(node, "lease", 900) == []
     assert node.wants_flush()
@@ -187,7 +187,7 @@ def test_a_lease_read_is_rejected_if_leases_are_off():
     assert read_outcomes(node, "lease", 456) == ["no-lease"]
 
 
-def test_in_async_a_leader_without_a_lease_rejects_instead_of_asking():
+def test_in_async_a_leader_without_a_lease_rejects_instead_of_querying():
     node = leader(replication="async", lease_ms=300)
     assert read_outcomes(node, "lease", 600) == ["ok"]
     assert read_outcomes(node, "lease", 900) == ["no-lease"]
@@ -208,14 +208,14 @@ def test_a_wall_clock_that_is_set_back_makes_the_lease_longer():
 # ── local and bounded reads ──────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_leader_local_reads_ask_nobody_and_are_rejected_by_followers():
+def test_leader_local_reads_contact_no_peer_and_are_rejected_by_followers():
     assert read_outcomes(leader(), "leader-local", 5000) == ["ok"]
     node = make_node("n2")
     node.handle(Started(), 0)
     assert read_outcomes(node, "leader-local", 1) == ["not-leader"]
 
 
-def test_a_follower_is_as_fresh_as_its_latest_response_that_is_vouched_for():
+def test_a_follower_is_as_fresh_as_its_latest_response_that_is_confirmed():
     node = make_node("n2", max_lag_ms=200)
     node.handle(Started(), 0)
     node.handle(Received("n1", append_request(generation=1, round=1)), 100 * MS)
@@ -226,7 +226,7 @@ def test_a_follower_is_as_fresh_as_its_latest_response_that_is_vouched_for():
     assert read_outcomes(node, "bounded", 301) == ["too-stale"]
 
 
-def test_a_vouched_response_counts_once_everything_committed_then_is_applied():
+def test_a_confirmed_response_counts_once_everything_committed_then_is_applied():
     node = make_node("n2", max_lag_ms=500)
     node.handle(Started(), 0)
     node.handle(Received("n1", append_request(generation=1, round=1)), 100 * MS)
@@ -253,7 +253,7 @@ def test_delayed_heartbeats_do_not_make_a_follower_fresh():
     assert read_outcomes(node, "bounded", 5001) == ["too-stale"]
 
 
-def test_the_leader_vouches_for_a_response_after_a_majority_acknowledged_a_later_round():
+def test_the_leader_confirms_a_response_after_a_majority_acknowledged_a_later_round():
     node = leader()
     progress = node.state.followers["n2"]
     assert (progress.vouched_round, progress.pending_vouch) == (0, (1, 2))

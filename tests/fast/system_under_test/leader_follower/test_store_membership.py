@@ -11,9 +11,9 @@ from splitbrain.system_under_test.leader_follower.core.messages import (
     Reply,
     Request,
     Send,
-    StandNow,
     Started,
     Tick,
+    TimeoutNow,
     VoteResponse,
 )
 from splitbrain.system_under_test.leader_follower.core.status import describe_node
@@ -184,7 +184,7 @@ def test_a_transfer_waits_for_the_successor_to_catch_up_and_releases_the_lease()
     assert ask(node, "write", "x", number=3) == ["transferring"]
     assert ask(node, "transfer", "n3", number=4) == ["transfer-in-progress"]
     effects = make_durable(node, 2, "n1", "n2")
-    assert Send("n2", StandNow(generation=1)) in effects
+    assert Send("n2", TimeoutNow(generation=1)) in effects
     assert node.state.lease_released
     assert node.state.lease_until_ns < 0
     node.handle(Received("n2", vote_request(generation=2, log_end=(1, 2), released=1)), 480 * MS)
@@ -197,8 +197,8 @@ def test_the_successor_campaigns_without_a_pre_vote():
     node = make_node("n2")
     node.handle(Started(), 0)
     node.handle(Received("n1", append_request(generation=1, round=1)), 1)
-    assert node.handle(Received("n3", StandNow(generation=1)), 2) == []
-    sent = of_type(node.handle(Received("n1", StandNow(generation=1)), 3), Send)
+    assert node.handle(Received("n3", TimeoutNow(generation=1)), 2) == []
+    sent = of_type(node.handle(Received("n1", TimeoutNow(generation=1)), 3), Send)
     assert [send.message for send in sent] == [vote_request(generation=2, released=1)] * 2
 
 
@@ -206,7 +206,7 @@ def test_a_transfer_works_under_paxos():
     node = make_node("n2", election="paxos", lease="monotonic")
     node.handle(Started(), 0)
     node.handle(Received("n1", append_request(generation=1, round=1)), 1)
-    sent = of_type(node.handle(Received("n1", StandNow(generation=1)), 3), Send)
+    sent = of_type(node.handle(Received("n1", TimeoutNow(generation=1)), 3), Send)
     assert {(send.message.generation, send.message.released) for send in sent} == {(2, 1)}
     node.handle(Received("n3", Decided(generation=2, leader="n2")), 4)
     assert node.state.role == "leader"

@@ -79,7 +79,7 @@ def test_an_increment_starts_from_zero_and_returns_the_new_number(machine):
 
 
 @pytest.mark.parametrize("held", [True, 1.5, "7"])
-def test_only_a_whole_number_can_be_incremented(held, machine):
+def test_only_an_integer_can_be_incremented(held, machine):
     machine.do("write", value=held)
     assert machine.do("increment", value=1) == ("wrong-type", None, (2, 1))
     assert machine.read() is held or machine.read() == held
@@ -141,11 +141,11 @@ KINDS = {
     "acquire": "lock",
     "release": "lock",
 }
-"""The kind of object that each operation works on."""
+"""The type of object that each operation works on."""
 
 
 def key_for(f):
-    """A transaction names its keys in its steps, and has none of its own."""
+    """A transaction names its keys in its micro-operations, and has none of its own."""
     return None if f == "txn" else "k"
 
 
@@ -220,7 +220,7 @@ def test_a_dequeue_makes_room_in_a_full_queue(machine):
     assert [machine.do("enqueue", value="x" * 8000).error for _ in range(2)] == [None, "too-large"]
 
 
-def test_a_transaction_whose_response_would_not_fit_is_rejected_whole(machine):
+def test_a_transaction_whose_response_would_not_fit_is_rejected_entirely(machine):
     while machine.do("append", value="x" * 8000).error is None:
         pass
     assert machine.do("txn", None, [["r", "k", None], ["w", "x", 1]]).error is None

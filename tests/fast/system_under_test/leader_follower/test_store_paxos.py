@@ -41,7 +41,7 @@ def sent(effects):
 def prepare_answer(
     number, *, generation=1, granted=True, promised_number=None, accepted=NOTHING_ACCEPTED, log_end=(0, 0)
 ):
-    """Build an acceptor's answer to ballot `number`. `accepted` is (ballot number, proposer, leader)."""
+    """Build an acceptor's response to ballot `number`. `accepted` is (ballot number, proposer, leader)."""
     if promised_number is None:
         promised_number = number
     accepted_number, accepted_by, leader = accepted
@@ -217,7 +217,7 @@ def test_the_chosen_node_leads_when_it_learns_the_decision():
     assert (node.state.role, node.state.generation) == ("leader", 1)
 
 
-def test_nobody_leads_a_generation_twice():
+def test_no_generation_has_two_leaders():
     restarted = paxos_node("n2", generation=1, vote=[1, "n1", 1, "n1", "n2"])
     restarted.handle(Received("n1", Decided(generation=1, leader="n2")), 2)
     assert restarted.state.role == "follower"

@@ -100,7 +100,7 @@ def test_a_power_loss_at_every_operation_loses_nothing_that_was_durable(seed):
         recovered = Log(entries, base).last_version()
         last_durable = durable[-1] if durable else (0, 0)
         assert recovered >= last_durable
-        # The step that the power cut interrupted may have survived too: the next entry, or the installed snapshot.
+        # The step that the power loss interrupted may have survived too: the next entry, or the installed snapshot.
         durable_generation, durable_index = last_durable
         next_entry = (max(durable_generation, 1), durable_index + 1)
         assert recovered <= next_entry or recovered == (2, 40)

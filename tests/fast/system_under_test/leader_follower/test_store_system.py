@@ -1,4 +1,4 @@
-"""The store as a system under test: its switches, its command, and whom it calls the leader."""
+"""The store as a system under test: its switches, its command, and which node it reports as the leader."""
 
 import dataclasses
 

@@ -1,4 +1,4 @@
-"""What survives a crash: torn tails are cut at every byte, damage in the middle is rejected."""
+"""What survives a crash: torn tails are truncated at every byte, damage in the middle is rejected."""
 
 import errno
 
@@ -163,7 +163,7 @@ def test_data_that_a_killed_process_left_unsynced_is_synced_after_the_restart():
     assert disk.syncs == before + 1
 
 
-def test_hard_state_is_replaced_whole():
+def test_hard_state_is_replaced_atomically():
     disk = MemoryDisk()
     assert load_hard_state(disk) == (0, None)
     save_hard_state(disk, 3, "n2")

@@ -1,4 +1,4 @@
-"""If a misread table changes a checker's answer, its verifier notices.
+"""If a misread table changes a checker's result, its verifier notices.
 
 Checkers read a history from columns, verifiers read its events. So one cell of the columns is changed: a value, a
 status, a time, a process or a key.
@@ -22,12 +22,12 @@ from splitbrain.checkers.transactions import Transactions
 from splitbrain.history import Header, History
 from splitbrain.history.operations import INFO, NEVER, OK
 from splitbrain.randomness.streams import Random as Stream
-from tests.support.oracle import made_structures, made_transactions
-from tests.support.oracle.made_invariants import KINDS
-from tests.support.oracle.made_objects import CASES, Maker
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle import random_structures, random_transactions
+from tests.support.oracle.random_invariants import KINDS
+from tests.support.oracle.random_objects import CASES, Maker
 from tests.support.oracle.registers import random_events, random_shape
 from tests.support.oracle.replicas import Sessions as Replicas
+from tests.support.oracle.verification import verify
 from tests.support.torture import some_and_many
 
 
@@ -57,7 +57,7 @@ def object_events(make, length):
 
 
 def structure_events(fake):
-    return lambda seed: made_structures.made(seed, fake())
+    return lambda seed: random_structures.made(seed, fake())
 
 
 def session_events(seed):
@@ -66,16 +66,16 @@ def session_events(seed):
 
 
 def transaction_events(seed):
-    events, _ = made_transactions.made(seed)
+    events, _ = random_transactions.made(seed)
     return events
 
 
 def fake_queue():
-    return made_structures.FakePool("enqueue", "dequeue", newest=False, puts=0.6)
+    return random_structures.FakePool("enqueue", "dequeue", newest=False, puts=0.6)
 
 
 def fake_stack():
-    return made_structures.FakePool("push", "pop", newest=True, puts=0.6)
+    return random_structures.FakePool("push", "pop", newest=True, puts=0.6)
 
 
 SESSIONS = (Sessions(), ReadYourWrites(), Pram(), Causal(), CausalConvergent(), Sequential(), Staleness(k_max=1))
@@ -84,8 +84,8 @@ SESSIONS = (Sessions(), ReadYourWrites(), Pram(), Causal(), CausalConvergent(), 
 def build_cases():
     cases = {
         "register": MisreadCase(Linearizability("cas-register"), register_events),
-        "set": MisreadCase(Linearizability("set"), structure_events(made_structures.FakeMembers)),
-        "mutex": MisreadCase(Linearizability("mutex"), structure_events(made_structures.FakeMutex)),
+        "set": MisreadCase(Linearizability("set"), structure_events(random_structures.FakeMembers)),
+        "mutex": MisreadCase(Linearizability("mutex"), structure_events(random_structures.FakeMutex)),
         "queue": MisreadCase(Linearizability("queue"), structure_events(fake_queue)),
         "stack": MisreadCase(Linearizability("stack"), structure_events(fake_stack)),
     }

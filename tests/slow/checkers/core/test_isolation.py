@@ -1,4 +1,4 @@
-"""A checker in a separate process returns its verdict, or is killed when it exceeds its budget."""
+"""A checker in a separate process returns its verdict, or is killed when it exceeds its limits."""
 
 import importlib.util
 import os
@@ -17,7 +17,7 @@ from splitbrain.checkers.core.compose import check_all, run_checker
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.recheck import TOO_LONG, recheck
 from splitbrain.checkers.core.separate_process import check_isolated
-from splitbrain.checkers.core.verdict_facts import with_facts
+from splitbrain.checkers.core.verdict_facts import with_checker_info
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.models import IMPOSSIBLE
 from splitbrain.history import Header, History
@@ -64,11 +64,11 @@ def check_fake(how, seconds=300.0, mebibytes=0, listener=None):
     return check_isolated(HISTORY, FakeChecker(how), Budget(seconds, mebibytes=mebibytes, listener=listener))
 
 
-def test_the_verdict_comes_back_as_the_checker_gave_it():
-    assert check_fake("answer") == with_facts(FakeChecker("answer").check(HISTORY, Budget()), FakeChecker.info)
+def test_the_verdict_is_returned_unchanged():
+    assert check_fake("answer") == with_checker_info(FakeChecker("answer").check(HISTORY, Budget()), FakeChecker.info)
 
 
-def test_progress_is_passed_on():
+def test_progress_is_forwarded():
     progress = []
     check_fake("answer", listener=progress.append)
     assert progress == ["1 of 2 keys decided"]
@@ -86,7 +86,7 @@ def test_a_checker_that_needs_too_much_memory_is_unknown():
     assert verdict.reason == "it needed more than its 200 MiB; 1 of 2 keys decided."
 
 
-def test_memory_is_limited_without_what_only_linux_has(tmp_path, monkeypatch):
+def test_memory_is_limited_without_linux_specific_features(tmp_path, monkeypatch):
     (tmp_path / "sitecustomize.py").write_text(WITHOUT_LINUX)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
     monkeypatch.setattr(separate_process, "_STATUS", tmp_path / "none")
@@ -179,7 +179,7 @@ def test_a_checker_from_a_file_outside_the_search_path_is_found(tmp_path, monkey
     assert run_checker(HISTORY, module.Mine(), Budget(60)).answer == "valid"
 
 
-def test_a_checker_that_cannot_be_copied_is_told_what_to_do():
+def test_a_checker_that_cannot_be_copied_gets_a_hint_what_to_do():
     checker = ProcessIdChecker()
     checker.lock = threading.Lock()
     verdict = run_checker(HISTORY, checker, Budget(60))

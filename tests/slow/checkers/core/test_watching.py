@@ -11,11 +11,11 @@ from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.sessions import Sessions
 from splitbrain.history import Header, History
 from splitbrain.randomness.streams import Random
-from tests.support.made_histories import Script
 from tests.support.oracle.faulty_register import register_events
 from tests.support.oracle.guarantees import SUBSETS
 from tests.support.oracle.replicas import Sessions as Replicas
 from tests.support.oracle.sequential import OBJECTS, as_keys, is_linearizable, random_history
+from tests.support.synthetic_histories import Script
 
 
 @pytest.fixture
@@ -46,7 +46,7 @@ def test_a_register_is_stopped_exactly_if_it_is_invalid(every_prefix):
 
 
 @pytest.mark.parametrize("name", OBJECTS)
-def test_an_object_is_stopped_exactly_if_brute_force_finds_no_order(name, every_prefix):
+def test_an_object_is_stopped_exactly_if_brute_force_finds_no_linearization(name, every_prefix):
     spec = OBJECTS[name]
     for seed in range(20):
         operations = random_history(Random(seed), spec)

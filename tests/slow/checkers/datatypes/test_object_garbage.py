@@ -20,7 +20,7 @@ from splitbrain.harness.health.log_pattern import LogPattern
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from tests.support.comparisons.structures import FAST_RULES
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle.verification import verify
 
 VALUES = (None, 1, 2, "a", [1], [1, 1], {"a": 1}, {"a": None}, True, False, -1, 1.5, "", [None], [[1]])
 VALUES += ([["r", 1, None], ["w", 2, 1]], [["r", "x", 1]])

@@ -1,7 +1,7 @@
 """Checkers of counters, queues and locks against every order, on small random histories; every certificate verified.
 
 Small histories are checked in bundles: each has its own key and processes within one larger history.
-The fake objects sometimes misbehave, so that both answers are frequent.
+The fake objects sometimes misbehave, so that both results are frequent.
 """
 
 import pytest
@@ -9,8 +9,8 @@ import pytest
 from splitbrain.checkers.datatypes import SetFull
 from splitbrain.history import Header
 from tests.support.comparisons.objects import BUNDLE, bundle, check, compare, compare_objects
-from tests.support.oracle.made_objects import CASES, SEARCHED, FakeSetWithRetries
 from tests.support.oracle.objects import idempotent_holds
+from tests.support.oracle.random_objects import CASES, SEARCHED, FakeSetWithRetries
 from tests.support.torture import some_and_many
 
 BUNDLES = 80

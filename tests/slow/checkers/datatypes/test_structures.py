@@ -9,9 +9,9 @@ import pytest
 
 from splitbrain.history import Header, History
 from tests.support.comparisons.structures import KINDS, check, compare_fast_path
-from tests.support.oracle import made_structures as made
+from tests.support.oracle import random_structures as made
 from tests.support.oracle import structures as oracle
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle.verification import verify
 from tests.support.torture import some_and_many
 
 SEEDS = some_and_many(800)

@@ -1,4 +1,4 @@
-"""Queues and stacks that others recorded: the fast paths give the known verdict, or hand the history over."""
+"""Queues and stacks that others recorded: the fast paths give the known verdict, or fall back to the search."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.history.reader import read_history
 from splitbrain.verdicts.verdict import Verdict
 from tests.support.comparisons.structures import FAST_RULES
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle.verification import verify
 
 pytestmark = pytest.mark.corpus
 
@@ -44,8 +44,8 @@ def test_every_queue_stack_and_mutex_gets_its_known_verdict(corpus: Path) -> Non
     assert not wrong, "\n".join(wrong)
 
 
-def test_only_stacks_of_nulls_are_handed_over(corpus: Path) -> None:
-    """In three files every value is null, which when popped cannot be told from "empty"."""
+def test_only_stacks_of_nulls_fall_back_to_the_search(corpus: Path) -> None:
+    """In three files every value is null, which when popped is indistinguishable from "empty"."""
     searched = [path for path, _, _, verdict in check_all(corpus) if verdict.counts["keys_searched"]]
     assert len(searched) == 3
     assert all(op.value is None for path in searched for op in read_history(path).events)

@@ -9,7 +9,7 @@ from splitbrain.checkers.certificates import GaveUpError
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.history import Header, History
 from tests.support.comparisons.delivery import MODELS, compare_with_search
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle.verification import verify
 from tests.support.torture import some_and_many
 
 

@@ -9,7 +9,7 @@ from splitbrain.checkers.linearizability.stale import find_possible_states
 from tests.support.register_cases import cases, run_to_end
 
 
-def test_no_state_that_is_possible_is_left_out() -> None:
+def test_no_possible_state_is_omitted() -> None:
     """A read after the last event is linearizable exactly if it returns a state that was reached."""
     for register, expected in cases("drop"):
         if not expected:

@@ -10,18 +10,18 @@ import pytest
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability, segments
-from splitbrain.checkers.linearizability.depth_first import Dead
+from splitbrain.checkers.linearizability.depth_first import NoLinearization
 from splitbrain.checkers.linearizability.frontier import search_frontier
 from splitbrain.checkers.linearizability.objects import build_objects
 from splitbrain.checkers.linearizability.search import search, try_simple_orders
-from splitbrain.checkers.linearizability.segments import split_into_blocks
+from splitbrain.checkers.linearizability.segments import split_into_segments
 from splitbrain.checkers.models import model
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from splitbrain.history.operations import NEVER
 from splitbrain.randomness.streams import Random
-from tests.support.oracle.rechecked import verify
 from tests.support.oracle.sequential import OBJECTS, is_linearizable, random_history
+from tests.support.oracle.verification import verify
 from tests.support.register_cases import run_to_end
 from tests.support.torture import Seeds, some_and_many
 
@@ -30,17 +30,17 @@ CALLS = 16
 
 @pytest.fixture
 def exit_counts(monkeypatch: pytest.MonkeyPatch) -> list[int]:
-    """Make pieces as short as possible, and record how many exit states each call of `list_exits` returns."""
+    """Make pieces as short as possible, and record how many exit states each call of `list_end_paths` returns."""
     counts: list[int] = []
-    original = segments.list_exits
+    original = segments.list_end_paths
 
     def exits(steps: Any) -> Generator[int, None, Any]:
         states = yield from original(steps)
         counts.append(len(states))
         return states
 
-    monkeypatch.setattr(segments, "list_exits", exits)
-    monkeypatch.setattr(segments, "BLOCK", 1)
+    monkeypatch.setattr(segments, "list_end_paths", exits)
+    monkeypatch.setattr(segments, "SEGMENT_STEPS_MIN", 1)
     return counts
 
 
@@ -59,7 +59,7 @@ def history_of(name: str, seed: int) -> History:
 def test_pieces_agree_with_brute_force(
     name: str, seeds: Seeds, ways: int, exit_counts: list[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(segments, "WAYS", ways)
+    monkeypatch.setattr(segments, "END_STATES_MAX", ways)
     violations = 0
     with_several_pieces = 0
     for seed in seeds:
@@ -70,12 +70,12 @@ def test_pieces_agree_with_brute_force(
         assert verify(history, verdict, Linearizability(model(name))) == [], seed
         violations += not expected
         for model_object in build_objects(history, model(name)):
-            with_several_pieces += len(split_into_blocks(model_object.steps)) > 1
+            with_several_pieces += len(split_into_segments(model_object.steps)) > 1
             for steps in (model_object.steps, model_object.reduced):
                 result = search(steps, lambda: False)
                 whole = run_to_end(search_frontier(steps))
-                assert isinstance(result, Dead) == isinstance(whole, Dead), seed
-                if isinstance(result, Dead):
+                assert isinstance(result, NoLinearization) == isinstance(whole, NoLinearization), seed
+                if isinstance(result, NoLinearization):
                     assert result == whole, seed
     seeds.note(violations)
     assert violations > len(seeds) / 20
@@ -130,7 +130,7 @@ def test_the_search_backtracks_into_a_piece_that_ended_in_the_wrong_state(exit_c
         (0, "ok", "pop", 2),
     )
     [model_object] = build_objects(history, model("stack"))
-    assert split_into_blocks(model_object.steps) == [(0, 2), (2, 3), (3, 4)]
+    assert split_into_segments(model_object.steps) == [(0, 2), (2, 3), (3, 4)]
     assert search(model_object.steps, lambda: False) == [1, 0, 2, 3]
     assert exit_counts == [2]
 
@@ -145,4 +145,4 @@ def test_everything_after_an_indeterminate_operation_is_one_piece(exit_counts: l
         (0, "ok", "pop", 1),
     )
     [model_object] = build_objects(history, model("stack"))
-    assert split_into_blocks(model_object.steps) == [(0, 1), (1, 3)]
+    assert split_into_segments(model_object.steps) == [(0, 1), (1, 3)]

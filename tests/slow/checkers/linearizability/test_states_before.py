@@ -12,12 +12,12 @@ from splitbrain.checkers.core.wording import format_value
 from splitbrain.checkers.datatypes import AppendOnly, FencedLock, LinearizableCounter, SetFull
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.linearizability.objects import STATES_NAMED, build_objects
-from splitbrain.checkers.linearizability.prior_states import CALLS, PriorStateFinder
+from splitbrain.checkers.linearizability.prior_states import CALLS_MAX, PriorStateFinder
 from splitbrain.checkers.models import model
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from splitbrain.randomness.streams import Random
-from tests.support.oracle import made_structures as made
+from tests.support.oracle import random_structures as made
 from tests.support.oracle import structures as oracle
 from tests.support.oracle.sequential import OBJECTS, random_history, states_before
 from tests.support.torture import Seeds, some_and_many
@@ -267,4 +267,4 @@ def test_no_states_are_named_once_the_work_limit_is_reached() -> None:
     assert PriorStateFinder(work=0).states(model_object, len(events)) is None
     finder = PriorStateFinder()
     finder.states(model_object, len(events))
-    assert finder.calls == CALLS - len(model_object.calls)
+    assert finder.calls == CALLS_MAX - len(model_object.calls)

@@ -86,7 +86,7 @@ def test_a_wrong_fast_rule_causes_no_false_positive(plugin, check):
     assert "its certificate was refuted" in verdicts["linearizability"]["reason"]
 
 
-def test_its_anomaly_gives_the_report_and_the_page_their_headline(plugin, tmp_path, capsys):
+def test_its_anomaly_gives_the_terminal_and_html_reports_their_headline(plugin, tmp_path, capsys):
     history = ROOT / "examples" / "histories" / "small-queue.jsonl"
     page = tmp_path / "page.html"
     assert main(["check", str(history), "--plugin", str(plugin), "--html", str(page)]) == 1

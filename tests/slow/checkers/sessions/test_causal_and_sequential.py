@@ -7,8 +7,8 @@ import pytest
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions import Causal, CausalConvergent, Sequential
+from splitbrain.checkers.sessions.accesses import NOTHING, RegisterAccesses
 from splitbrain.checkers.sessions.guesses import guess_by_known_edges, guess_by_time
-from splitbrain.checkers.sessions.moves import NOTHING, Moves
 from splitbrain.checkers.sessions.saturation import Saturation
 from splitbrain.checkers.sessions.sequential import OrderSearch
 from splitbrain.history import Header, History
@@ -40,28 +40,28 @@ def test_each_strategy_for_finding_an_order_is_correct_on_its_own(seeds):
     tried = 0
     for seed in seeds[::2]:
         events = Replicas(seed).history(9, 2)
-        moves = Moves(History(Header(splitbrain=1, model="register"), events))
-        if not moves.informative or reads_an_unwritten_value(moves):
+        accesses = RegisterAccesses(History(Header(splitbrain=1, model="register"), events))
+        if not accesses.total_count or reads_an_unwritten_value(accesses):
             continue
         holds = oracle.sequential(events)
-        known = Saturation(moves)
-        found_by_time = guess_by_time(moves, known) is not None
-        found_by_what_follows = guess_by_known_edges(moves, known) is not None
+        known = Saturation(accesses)
+        found_by_time = guess_by_time(accesses, known) is not None
+        found_by_what_follows = guess_by_known_edges(accesses, known) is not None
         if not holds:
             assert not found_by_time, seed
             assert not found_by_what_follows, seed
         expected = "order" if holds else "none"
-        assert OrderSearch(moves, known).run(Budget(60)) == expected, seed
+        assert OrderSearch(accesses, known).run(Budget(60)) == expected, seed
         counts.update({"time": found_by_time, "follows": found_by_what_follows, "none": not holds})
         tried += 1
     seeds.note(counts["none"], tried)
     assert min(counts["time"], counts["follows"], counts["none"]) > len(seeds) // 20, counts
 
 
-def reads_an_unwritten_value(moves):
-    for move in moves.moves:
-        needs_writer = move.finds not in (NOTHING, moves.initial)
-        if needs_writer and not moves.writers.get((move.key, move.finds)):
+def reads_an_unwritten_value(accesses):
+    for access in accesses.ops:
+        needs_writer = access.read_value not in (NOTHING, accesses.initial)
+        if needs_writer and not accesses.writers.get((access.key, access.read_value)):
             return True
     return False
 

@@ -14,15 +14,15 @@ from splitbrain.history.op import Op
 from splitbrain.verdicts.verdict import flatten_verdicts
 from tests.support.comparisons.sessions import ORDERS, Case, compare, compare_guarantees
 from tests.support.oracle import guarantees as oracle
+from tests.support.oracle.corrupt_certificates import corrupted
 from tests.support.oracle.guarantees import MR, RYW, SUBSETS
-from tests.support.oracle.middling import middling
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle.medium_histories import medium_history
 from tests.support.oracle.replicas import Sessions as Replicas
-from tests.support.oracle.spoiled import spoiled
+from tests.support.oracle.verification import verify
 from tests.support.torture import many, some_and_many
 
 ALL_GUARANTEES = SUBSETS[-1]
-# The words of certificates, from which a corrupted one draws.
+# The words of certificates, from which a corrupted one samples.
 WORDS = ("own-write", "earlier-read", "earlier-write", "read-before", "returned", "sees", "real-time", "version")
 WORDS += ("session", "initial", "versions", "order", "orders", "closure", "convergent", "weak", *ALL_GUARANTEES)
 
@@ -82,7 +82,7 @@ def test_a_verdict_lists_the_smallest_violated_sets():
     sizes = Counter()
     for seed in range(700):
         case = make_case(seed)
-        case.definition = Definition(case.definition.order)  # key by key, a single guarantee is broken nearly always
+        case.definition = Definition(case.definition.order)  # key by key, a single guarantee is violated nearly always
         if not case.usable or case.holds(ALL_GUARANTEES):
             continue
         verdict = case.check(ALL_GUARANTEES)
@@ -117,7 +117,7 @@ def test_per_key_mode_equals_checking_each_key_alone():
 def test_verdicts_on_longer_histories_are_confirmed(seeds):
     counts = Counter()
     for seed in seeds:
-        history = middling(seed)
+        history = medium_history(seed)
         random = Random(seed)
         definition = Definition(random.choice(ORDERS), random.random() < 0.2)
         for checker in (Sessions(random.choice(SUBSETS), definition), Sessions(), Causal(), CausalConvergent(), Pram()):
@@ -133,9 +133,9 @@ def test_verdicts_on_longer_histories_are_confirmed(seeds):
 def test_the_fast_path_finds_the_same_stale_reads_as_the_exact_check():
     counts = Counter()
     for seed in range(400):
-        for history in (Case(seed).history, middling(seed)):
+        for history in (Case(seed).history, medium_history(seed)):
             trace = build_trace(history)
-            definition = Definition(ORDERS[seed % 4]).known_by(history.header)
+            definition = Definition(ORDERS[seed % 4]).adapt_to(history.header)
             if not len(trace):
                 continue
             for asked in ((RYW,), (MR,), (RYW, MR)):
@@ -158,11 +158,11 @@ def test_a_corrupted_certificate_is_confirmed_only_if_its_claim_is_true(seeds):
         count = len(case.history.events)
         for part in flatten_verdicts([verdict]):
             if part.certificate:
-                forged = msgspec.structs.replace(part, certificate=spoiled(random, part.certificate, count, WORDS))
+                forged = msgspec.structs.replace(part, certificate=corrupted(random, part.certificate, count, WORDS))
                 counts[verify_forgery(case, forged, forged.certificate, holds=True, seed=seed)] += 1
             for anomaly in part.anomalies[:1]:
                 changed = msgspec.structs.replace(
-                    anomaly, certificate=spoiled(random, anomaly.certificate, count, WORDS)
+                    anomaly, certificate=corrupted(random, anomaly.certificate, count, WORDS)
                 )
                 forged = msgspec.structs.replace(part, anomalies=(changed,))
                 counts[verify_forgery(case, forged, changed.certificate, holds=False, seed=seed)] += 1

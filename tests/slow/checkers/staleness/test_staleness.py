@@ -8,15 +8,15 @@ import numpy as np
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.staleness import Staleness
-from splitbrain.checkers.staleness.missed import FinishedWrites, ReadsToCheck, count_missed
+from splitbrain.checkers.staleness.missed import CompletedWrites, ReadsToCheck, count_missed
 from splitbrain.checkers.staleness.samples import collect_samples
 from splitbrain.checkers.staleness.zones import KeyOperations, KeyZones
 from splitbrain.history import Header, History
 from tests.support.comparisons.staleness import compare_staleness
 from tests.support.oracle import staleness as oracle
 from tests.support.oracle.guarantees import Case
-from tests.support.oracle.rechecked import verify
 from tests.support.oracle.replicas import Sessions as Replicas
+from tests.support.oracle.verification import verify
 from tests.support.torture import some_and_many
 
 SEEDS = some_and_many(600)
@@ -52,7 +52,7 @@ def test_k_gamma_and_delta_of_a_key_match_brute_force(seeds):
         assert oracle.atomic(case, half_gamma, half_gamma), seed
         assert gamma == 0 or not oracle.atomic(case, half_gamma - 0.01, half_gamma - 0.01), seed
         assert gamma >= max(zones.find_read_gammas(), default=0), seed
-        assert gamma == max([zones.find_earliness(), *zones.find_read_gammas().tolist()]), seed
+        assert gamma == max([zones.find_future_read_gap(), *zones.find_read_gammas().tolist()]), seed
 
         # Letting every read begin delta earlier is enough, and one event less is not.
         delta = zones.find_delta()
@@ -72,7 +72,7 @@ def test_vectorized_counting_of_missed_writes_matches_a_plain_loop():
     for _ in range(20):
         n = 400
         moments = generator.permutation(4 * n)
-        writes = FinishedWrites(
+        writes = CompletedWrites(
             row=np.arange(n), key=generator.integers(0, 3, n), rank=generator.permutation(n), ended=moments[:n]
         )
         reads = ReadsToCheck(

@@ -10,13 +10,13 @@ from splitbrain.checkers.certificates.transaction_facts import TxnHistory
 from splitbrain.checkers.certificates.transaction_levels import LEVELS
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions, checker, window, witness
-from splitbrain.checkers.transactions.window import EVERY, WINDOW
+from splitbrain.checkers.transactions.window import CHECK_INTERVAL, WINDOW
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from tests.support.comparisons.repeated_values import check, compare_items, compare_ranges
 from tests.support.oracle import repeated_values as oracle
-from tests.support.oracle.made_registers import initial_for, made
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle.random_registers import initial_for, made
+from tests.support.oracle.verification import verify
 from tests.support.torture import some_and_many
 
 
@@ -47,7 +47,7 @@ def list_unfailed(facts):
 
 
 def sequential(*steps):
-    """Return the events of one transaction for each (process, step), one after the other."""
+    """Return the events of one transaction for each (process, micro-operation), one after the other."""
     events = []
     for process, step in steps:
         for kind in ("invoke", "ok"):
@@ -56,7 +56,7 @@ def sequential(*steps):
 
 
 def overlapping(*transactions):
-    """Return the events of overlapping transactions, given their steps with results."""
+    """Return the events of overlapping transactions, given their micro-operations with results."""
     events = []
     for kind in ("invoke", "ok"):
         for process, steps in enumerate(transactions):
@@ -108,7 +108,7 @@ def test_the_verifier_derives_a_cycle_only_where_there_is_no_order(seeds):
 
 @some_and_many(260)
 def test_a_run_is_stopped_only_for_a_violation_of_the_whole_history(seeds, monkeypatch):
-    for name, value in {"WINDOW": 2, "EVERY": 2, "CHECK_S": 600}.items():
+    for name, value in {"WINDOW": 2, "CHECK_INTERVAL": 2, "CHECK_S": 600}.items():
         monkeypatch.setattr(window, name, value)
     stopped = 0
     for seed, level, history in draw_cases(seeds, ["strict-serializable", "strong-snapshot-isolation"], most=7):
@@ -120,7 +120,7 @@ def test_a_run_is_stopped_only_for_a_violation_of_the_whole_history(seeds, monke
 
 
 def test_without_real_time_a_run_is_not_stopped_for_a_read_that_a_later_write_explains(monkeypatch):
-    monkeypatch.setattr(window, "EVERY", 1)
+    monkeypatch.setattr(window, "CHECK_INTERVAL", 1)
     events = sequential((0, ["r", "x", 1]), (0, ["w", "x", 1]))
     assert check(events, "serializable") == "valid"
     assert not any(
@@ -145,7 +145,7 @@ def test_a_stale_read_is_explained_by_the_fewest_transactions():
     )
 
 
-# the beginning of the explanation: (the weakest level that is broken, events)
+# the beginning of the explanation: (the weakest level that is violated, events)
 PHANTOMS = {
     "T1 found no c from a to d and wrote b = 1. T2 found no b from a to d and wrote c = 1.": (
         "serializable",
@@ -235,7 +235,7 @@ def test_a_run_is_stopped_at_the_first_violation_in_bounded_memory():
     for number in range(WINDOW // 2):
         quiet += stale_read(f"k{number}")[:8]  # only the four writes
     anomalies = []
-    for index, op in enumerate([*quiet, *stale_read("x"), *quiet[: 4 * EVERY]]):
+    for index, op in enumerate([*quiet, *stale_read("x"), *quiet[: 4 * CHECK_INTERVAL]]):
         anomalies += watch.event(msgspec.structs.replace(op, index=index))
         assert watch.held() <= WINDOW + 1
         if anomalies:

@@ -18,7 +18,7 @@ from splitbrain.checkers.transactions import Transactions, checker
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from tests.support.oracle import repeated_values as oracle
-from tests.support.oracle.made_registers import initial_for, made
+from tests.support.oracle.random_registers import initial_for, made
 from tests.support.torture import some_and_many
 
 
@@ -45,7 +45,7 @@ def prefix_keys(prefix, rows):
 
 
 def add_prefix(prefix, f, key, value):
-    """Return a step on the keys that begin with `prefix`."""
+    """Return a micro-operation on the keys that begin with `prefix`."""
     if f == "rp":  # a predicate names no key
         return [f, key, value]
     if f == "rr":
@@ -69,7 +69,7 @@ def has_step(events, *names):
 
 
 def draw(seed, scans, initial):
-    """Return a random history. With `scans`, draw again until one has a successful scan."""
+    """Return a random history. With `scans`, resample until one has a successful scan."""
     while True:
         events = made(seed, ranges=scans, initial=initial)
         if not scans or has_step(events, "rr", "rp"):
@@ -80,9 +80,9 @@ def draw(seed, scans, initial):
 @pytest.mark.parametrize("scans", [False, True], ids=["items", "scans"])
 @some_and_many(550)
 def test_results_match_brute_force(seeds, scans, monkeypatch):
-    for limit in ("WEAKER_MAX", "WEAKER_WITH_REPEATS_MAX", "WITNESS_SHARE"):
+    for limit in ("WEAKER_MAX", "WEAKER_WITH_REPEATS_MAX", "WITNESS_TIME_FRACTION"):
         monkeypatch.setattr(checker, limit, 0)
-    monkeypatch.setattr(checker.WitnessShrinker, "breaks", lambda *_: False)
+    monkeypatch.setattr(checker.WitnessShrinker, "violates", lambda *_: False)
     monkeypatch.setattr(np, "flatnonzero", lambda mask: mask.ravel().nonzero()[0])  # the same, with fewer calls
     answers = Counter()
     batches = defaultdict(dict)
@@ -99,13 +99,13 @@ def test_results_match_brute_force(seeds, scans, monkeypatch):
         level = levels[seed % len(levels)]
         initial = initial_for(seed)
         events = draw(seed, scans, initial)
-        is_strict = oracle.holds(events, "strict-serializable", initial)  # the cheapest question; it implies all others
+        is_strict = oracle.holds(events, "strict-serializable", initial)  # the cheapest check; it implies all others
         expected = "valid" if is_strict or oracle.holds(events, level, initial) else "invalid"
         answers[expected] += 1
         if expected == "invalid" or has_step(events, "rp"):  # a predicate would see the keys of other pieces
             assert check(events, level, initial) == expected, (seed, level)
             continue
-        # Strictly serializable histories are much cheaper to check, so they get batches of their own.
+        # Strictly serializable histories are much cheaper to check, so they get their own batches.
         kind = level, type(initial), is_strict
         batches[kind][seed] = events
         batch_size = 200 if is_strict else 20

@@ -1,7 +1,7 @@
 """Isolation levels against brute force on small random histories; every certificate is verified.
 
 The fake store runs transactions serially, on snapshots, or step by step, and sometimes misbehaves. So every level is
-often kept and often broken.
+often satisfied and often violated.
 """
 
 from collections import Counter
@@ -19,7 +19,7 @@ from tests.support.comparisons.transactions import (
     compare_levels,
 )
 from tests.support.oracle import transactions as oracle
-from tests.support.oracle.made_transactions import made
+from tests.support.oracle.random_transactions import made
 from tests.support.torture import some_and_many
 
 

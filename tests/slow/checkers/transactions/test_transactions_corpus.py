@@ -17,7 +17,7 @@ from splitbrain.checkers.transactions import Transactions
 from splitbrain.history import History
 from splitbrain.history.reader import read_history
 from splitbrain.verdicts.verdict import Verdict
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle.verification import verify
 
 pytestmark = pytest.mark.corpus
 MODELS = ("list-append", "rw-register")
@@ -70,7 +70,7 @@ def check_and_verify(history: History, level: str) -> Verdict:
 
 
 def read_known_answers(path: Path) -> dict[str, str]:
-    """Return the known answer for each level that a file's header lists, under our name of the level."""
+    """Return the known result for each level that a file's header lists, under our name of the level."""
     levels = read_header(path).get("levels") or {}
     assert isinstance(levels, dict)
     answers = {}

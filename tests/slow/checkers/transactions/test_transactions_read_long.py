@@ -11,14 +11,14 @@ from splitbrain.checkers.transactions.column_reader import read_transactions
 from splitbrain.history import Header
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.reader import read_history
-from tests.support.oracle.made_transactions import made
-from tests.support.oracle.rechecked import verify
+from tests.support.oracle.random_transactions import made
 from tests.support.oracle.transactions import CHECKS
+from tests.support.oracle.verification import verify
 from tests.support.torture import some_and_many
 
 
 def write_history(path, random, events):
-    """Write these events to a file: with or without a header, with faults in between, and sometimes cut off."""
+    """Write these events to a file: with or without a header, with faults in between, and sometimes truncated."""
     header = Header(splitbrain=1, model="transactions", order=random.choice(("", "", "session")))
     keys = {"x": 2, "y": 1, "z": 0}
     if random.random() < 0.5:

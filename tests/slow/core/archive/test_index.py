@@ -24,7 +24,7 @@ def record(number: int, outcome: str = "valid") -> Record:
     )
 
 
-def test_an_index_of_ten_thousand_runs_is_made_in_seconds_and_grows_in_milliseconds(tmp_path: Path) -> None:
+def test_an_index_of_ten_thousand_runs_is_built_in_seconds_and_grows_in_milliseconds(tmp_path: Path) -> None:
     for number in range(10_000):
         directory = tmp_path / record(number).run
         directory.mkdir(parents=True)

@@ -1,4 +1,4 @@
-"""`--keep`: the oldest runs go, and nothing else.
+"""`--keep`: the oldest runs are removed, and nothing else.
 
 These tests start a process, open a socket or take long; the others are in tests/fast.
 """

@@ -36,7 +36,7 @@ def calculating():  # in a library, which looks at no signal
     deaf(lambda: hashlib.pbkdf2_hmac("sha256", b"", b"", 2**31 - 1))
 
 def dispatch(arguments):
-    shutdown.ENDS_S = 300 if arguments[0] == "polite" else 0.5
+    shutdown.EXIT_TIMEOUT_S = 300 if arguments[0] == "polite" else 0.5
     shutdown.exit_code = int(arguments[1])
     globals()[arguments[0]]()
 

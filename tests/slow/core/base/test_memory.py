@@ -11,7 +11,7 @@ from splitbrain.base.memory import gc_paused
 
 ROUNDS = """
 import resource
-from splitbrain.base.memory import keep_pages
+from splitbrain.base.memory import retain_freed_memory
 {first}
 before = resource.getrusage(resource.RUSAGE_SELF).ru_minflt
 for _ in range(20):
@@ -29,7 +29,7 @@ def count_page_faults(first):
 
 
 def test_pages_of_a_freed_block_are_reused():
-    kept = count_page_faults("keep_pages()")
+    kept = count_page_faults("retain_freed_memory()")
     handed_back = count_page_faults("")
     if platform.libc_ver()[0] == "glibc":  # other allocators keep memory as they like
         assert kept < handed_back / 3

@@ -38,7 +38,7 @@ def test_escaped_text_has_no_control_characters(text: str) -> None:
 def test_a_json_document_stays_the_same_document(value: object) -> None:
     try:
         text = json.dumps(value, ensure_ascii=False).encode("utf-8", "strict").decode()
-    except UnicodeEncodeError:  # half a pair is no text that JSON could hold
+    except UnicodeEncodeError:  # JSON cannot hold a lone surrogate
         return
     assert json.loads(escape_multiline(text)) == value
 
@@ -81,7 +81,7 @@ HOSTILE_HISTORY = f"""{{"splitbrain":1,"model":"register"}}
         (HOSTILE_HISTORY, (f"--{ESCAPE}",), 254),
     ],
 )
-def test_a_hostile_history_does_nothing_to_the_terminal(
+def test_a_hostile_history_cannot_control_the_terminal(
     history: str, options: tuple[str, ...], code: int, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     file = tmp_path / f"{ESCAPE}.jsonl"
@@ -92,7 +92,7 @@ def test_a_hostile_history_does_nothing_to_the_terminal(
     assert output.out or len(output.err.splitlines()) == 1
 
 
-def test_a_traceback_does_nothing_to_the_terminal_and_keeps_the_exit_code(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_traceback_cannot_control_the_terminal_and_keeps_the_exit_code(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["check", f"{ESCAPE}.jsonl", "--debug"]) == 254
     output = capsys.readouterr().err
     assert "Traceback" in output

@@ -1,4 +1,4 @@
-"""Workers exit with their parent. `test_hunt_is_ended.py` covers a whole search."""
+"""Workers exit with their parent. `test_hunt_termination.py` covers a whole search."""
 
 import os
 import signal
@@ -21,7 +21,7 @@ def exit_code_with_parent(parent: int) -> int:
     ).returncode
 
 
-def test_a_process_begins_only_if_its_parent_is_still_there() -> None:
+def test_a_process_starts_only_if_its_parent_is_alive() -> None:
     # A parent that was killed between fork and prctl gives no signal any more: seen on a busy machine.
     assert exit_code_with_parent(os.getpid()) == 0
     expected_code = 1 if sys.platform == "linux" else 0
@@ -51,7 +51,7 @@ def test_ctrl_c_does_not_break_a_worker_that_is_starting(capfd: pytest.CaptureFi
 ABANDONS_POOL = """
 import os, signal, sys, time
 from pathlib import Path
-from splitbrain.base.ledger import temporary_directory
+from splitbrain.base.undo_log import temporary_directory
 from splitbrain.base.workers import open_pool
 
 

@@ -1,4 +1,4 @@
-"""Files with other fields than ours: they get the verdict of the original or a rejection, never the opposite."""
+"""Files with other fields than ours: they get the original's verdict or a rejection, never the opposite."""
 
 import json
 import re
@@ -28,7 +28,7 @@ def as_edn(records):
 
 @pytest.fixture
 def check(tmp_path, capsys):
-    """Check records, or a text. Returns the exit code, and the output with single blanks."""
+    """Check records, or a text. Returns the exit code, and the output with whitespace collapsed."""
 
     def run(content, *options):
         path = tmp_path / "file"
@@ -275,7 +275,7 @@ def test_a_suggestion_can_be_pasted(names, endings, advice, code, check):
         ("client op slot wert t0 t1 status", ("ok", "ok"), "Unmapped fields: slot, wert"),
     ],
 )
-def test_what_is_not_clear_is_asked_and_not_guessed(names, endings, question, check):
+def test_ambiguous_fields_must_be_specified_and_are_not_guessed(names, endings, question, check):
     code, text = check(list_records(names, endings))
     assert code == 254
     assert question in text
@@ -401,7 +401,7 @@ def test_a_get_that_found_nothing_shows_a_lost_put(answer, check):
         (["put('a', 'x', '0') -> ('OK')"], 254),
     ],
 )
-def test_the_page_of_porcupine_is_read_if_its_descriptions_are_understood(descriptions, code, check):
+def test_the_html_visualization_of_porcupine_is_read_if_its_descriptions_are_understood(descriptions, code, check):
     elements = [
         {"ClientId": 0, "Start": 10 * number, "End": 10 * number + 5, "Description": description}
         for number, description in enumerate(descriptions)

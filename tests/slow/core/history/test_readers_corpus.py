@@ -37,7 +37,7 @@ def count_missing_invocations(path: Path) -> int:
     return missing
 
 
-def test_every_recorded_history_is_read_whole(corpus: Path) -> None:
+def test_every_recorded_history_is_read_completely(corpus: Path) -> None:
     read = 0
     repaired = 0
     for path, row in manifest(corpus):

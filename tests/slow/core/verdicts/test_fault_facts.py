@@ -118,6 +118,6 @@ def test_a_misspelled_fact_is_rejected():
         ("postgres", "postgres-failover", "postgres-failover"),
     ],
 )
-def test_a_table_of_guarantees_takes_a_new_fault_for_one_that_does_the_same(system, like, counts_as):
+def test_a_table_of_guarantees_treats_a_new_fault_like_an_equivalent_one(system, like, counts_as):
     guarantees = guarantees_of(Plan(system=system), registry.load("systems", system))
     assert guarantees.match_faults({"mine": find_facts(like)}) == {counts_as}

@@ -1,4 +1,4 @@
-"""A finding says whether a kind of anomaly is a bug. That follows from the kind's cause, and never from its name."""
+"""A finding says whether an anomaly type is a bug. That follows from the type's cause, and never from its name."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.runs.guarantees import guarantees_of
 from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
 from splitbrain.verdicts.result import Result
-from tests.support.second_names import rename_kind, to_first_names
+from tests.support.anomaly_aliases import rename_kind, to_first_names
 
 STALE_ETCD = "etcd --read serializable"
 NEW = AnomalyKind(name="new", headline="Something new", one="new thing", many="new things")
@@ -31,7 +31,7 @@ HISTORY = History(Header(model="register"), EVENTS)
 
 @dataclass(frozen=True)
 class Reporter:
-    """A checker that reports one anomaly of each of its kinds."""
+    """A checker that reports one anomaly of each of its types."""
 
     kinds: tuple[AnomalyKind, ...]
     guarantees: tuple[str, ...] = ("linearizability",)
@@ -66,7 +66,7 @@ def check_reported(run: RunFacts | None, checker: Reporter) -> Result:
         ({"cause": "stale read"}, False),
     ],
 )
-def test_stale_reads_exempt_a_new_anomaly_only_if_its_kind_says_so(
+def test_stale_reads_exempt_a_new_anomaly_only_if_its_type_says_so(
     declared: dict[str, Any], guaranteed: bool | None
 ) -> None:
     kind = msgspec.structs.replace(NEW, **declared)
@@ -75,7 +75,7 @@ def test_stale_reads_exempt_a_new_anomaly_only_if_its_kind_says_so(
     assert finding.remedy == ("--read linearizable" if guaranteed is False else "")
 
 
-def test_an_anomaly_without_a_kind_is_a_bug() -> None:
+def test_an_anomaly_without_a_type_is_a_bug() -> None:
     class Undeclared(Reporter):
         def check(self, history: History, budget: Budget) -> Verdict:
             return msgspec.structs.replace(super().check(history, budget), kinds=())
@@ -94,7 +94,7 @@ def test_an_anomaly_without_a_kind_is_a_bug() -> None:
         ({"cause": "stale read"}, False),
     ],
 )
-def test_a_weak_isolation_level_exempts_a_new_anomaly_only_if_its_kind_says_so(
+def test_a_weak_isolation_level_exempts_a_new_anomaly_only_if_its_type_says_so(
     declared: dict[str, Any], guaranteed: bool
 ) -> None:
     checker = Reporter((msgspec.structs.replace(NEW, **declared),), guarantees=("serializable", "transactions"))
@@ -124,7 +124,7 @@ def test_a_misspelled_cause_is_rejected() -> None:
         ("postgres -w txn", ("serializable", "transactions")),
     ],
 )
-def test_every_built_in_kind_is_checked_and_told_alike_under_a_second_name(
+def test_every_built_in_anomaly_type_is_checked_and_reported_alike_under_an_alias(
     arguments: str, guarantees: tuple[str, ...]
 ) -> None:
     run = describe_run(arguments)

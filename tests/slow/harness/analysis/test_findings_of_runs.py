@@ -1,4 +1,4 @@
-"""Findings of simulated runs: a new anomaly from one file, and the built-in ones under second names."""
+"""Findings of simulated runs: a new anomaly from one file, and the built-in ones under aliases."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.guarantees import guarantees_of
 from splitbrain.verdicts.anomalies import list_anomalies
 from tests.support import ROOT, documents
-from tests.support.second_names import PREFIX, Renaming, to_first_names
+from tests.support.anomaly_aliases import PREFIX, Renaming, to_first_names
 
 PAGE = ROOT / "docs/how-to/writing-a-checker.md"
 CAUSE = '    cause="stale read",\n'
@@ -65,7 +65,7 @@ LOSSY = "--replication async --nemesis partition --target leader --interval 0.7 
         *[(workload, LOSSY) for workload in ("register", "session", "set", "counter", "queue", "lock", "ids", "txn")],
     ],
 )
-def test_the_anomalies_of_a_weak_setting_are_no_bugs_and_are_told_alike_under_second_names(
+def test_the_anomalies_of_a_weak_setting_are_not_bugs_and_are_reported_alike_under_aliases(
     tmp_path: Path, workload: str, settings: str
 ) -> None:
     _, test = plan_arguments.parse(shlex.split(f"-w {workload} {settings} --time-limit 4 --seed 1"))

@@ -117,7 +117,7 @@ def test_an_interrupted_nightly_says_how_many_runs_are_missing():
 
 
 @pytest.mark.parametrize(("inherited", "ends"), [(signal.SIG_DFL, 1), (signal.SIG_IGN, 0)])
-def test_hanging_up_counts_as_one_sigterm_unless_it_is_ignored(inherited, ends):
+def test_sighup_counts_as_one_sigterm_unless_it_is_ignored(inherited, ends):
     received = []
     before = signal.signal(signal.SIGHUP, inherited)
     try:
@@ -132,13 +132,13 @@ def test_hanging_up_counts_as_one_sigterm_unless_it_is_ignored(inherited, ends):
     assert received == [signal.SIGTERM] * ends
 
 
-def test_a_closed_terminal_is_no_error(monkeypatch):
+def test_a_closed_terminal_is_not_an_error(monkeypatch):
     window, terminal = os.openpty()
     with os.fdopen(terminal, "w") as stream, os.fdopen(os.dup(terminal)) as keyboard:
         monkeypatch.setattr(sys, "stdin", keyboard)
         with handling_keys():
             os.close(window)
-        guarded = output.Output(stream, vital=True)
+        guarded = output.Output(stream, is_required=True)
         guarded.write("nobody reads this\n")
         guarded.flush()
         assert os.path.samestat(os.fstat(terminal), Path(os.devnull).stat())

@@ -38,7 +38,7 @@ def work_in_tmp_path(tmp_path, monkeypatch):
 
 @pytest.fixture
 def panicking(monkeypatch):
-    """Every server of the practice store logs a crash, and goes on."""
+    """Every server of the leader-follower store logs a crash, and continues."""
     system = type(select({}).system)
     program = system.program
 
@@ -61,7 +61,7 @@ def read_suite(path):
 
 
 @pytest.mark.usefixtures("panicking")
-def test_a_crash_breaks_a_table_although_it_has_no_column(capsys):
+def test_a_crash_fails_a_matrix_although_it_has_no_column(capsys):
     assert main(["run", "--matrix", "--only", SAFE_ROW, "--runs", "1", "--time-limit", "0.3"]) == 1
     [record] = index.read(Path("store"))
     assert record.headline in capsys.readouterr().out
@@ -70,12 +70,12 @@ def test_a_crash_breaks_a_table_although_it_has_no_column(capsys):
 
 
 @pytest.mark.usefixtures("panicking")
-def test_a_crash_breaks_a_row_that_may_break(capsys):
+def test_a_crash_fails_a_row_that_allows_violations(capsys):
     assert main(["run", "--matrix", "--only", WEAK_ROW, "--runs", "1", "--time-limit", "0.3"]) == 1
     assert "Unexpected: log-line." in capsys.readouterr().out
 
 
-def test_a_table_tests_registers_although_the_system_lacks_compare_and_set(monkeypatch):
+def test_a_matrix_tests_registers_although_the_system_lacks_compare_and_set(monkeypatch):
     system = select({}).system
     monkeypatch.setattr(type(system), "operations", system.operations - {"cas"})
     cell = next(cell for cell in matrix.list_rows("leader-follower", "sim") if cell.workload == "register")
@@ -87,7 +87,7 @@ def test_a_table_tests_registers_although_the_system_lacks_compare_and_set(monke
 
 @pytest.fixture
 def garbling(monkeypatch):
-    """The leader-follower client answers every third write for another key."""
+    """The leader-follower client responds to every third write with another key."""
     invoke = StoreClient.invoke
     writes = itertools.count()
 
@@ -101,7 +101,7 @@ def garbling(monkeypatch):
 
 
 @pytest.mark.usefixtures("garbling")
-def test_a_malformed_response_breaks_a_table(capsys):
+def test_a_malformed_response_fails_a_matrix(capsys):
     assert main(["run", "--matrix", "--only", SAFE_ROW, "--runs", "1", "--time-limit", "0.3"]) == 1
     assert "Client error" in " ".join(capsys.readouterr().out.split())
 
@@ -159,7 +159,7 @@ def make_job(name, *manifests):
 
 
 @pytest.mark.parametrize(
-    ("manifests", "excuses_findings", "codes"),
+    ("manifests", "allows_findings", "codes"),
     [
         ([make_manifest(2, 1, exit_code=1)], False, [1]),
         ([make_manifest(2, 1, exit_code=1)], True, []),
@@ -171,9 +171,9 @@ def make_job(name, *manifests):
         ([make_manifest(1, 2, "b"), make_manifest(2, 2, "b")], False, [2]),
     ],
 )
-def test_the_manifests_beside_a_good_first_shard_decide_the_exit_codes(manifests, excuses_findings, codes):
+def test_the_manifests_beside_a_good_first_shard_decide_the_exit_codes(manifests, allows_findings, codes):
     gaps = find_problems(
-        NightlyEvidence([make_job("jobs", make_manifest(1, 1), *manifests)], excuses_findings=excuses_findings)
+        NightlyEvidence([make_job("jobs", make_manifest(1, 1), *manifests)], allows_findings=allows_findings)
     )
     assert [gap.exit_code for gap in gaps] == codes
 

@@ -36,13 +36,13 @@ def list_rows(nightly):
     return [(row["expect"], row["outcomes"], row["exit_code"]) for row in nightly["configurations"]]
 
 
-def test_a_row_may_break_what_it_does_not_guarantee(matrix) -> None:
+def test_a_row_may_violate_properties_that_it_does_not_guarantee(matrix) -> None:
     code, nightly = matrix("--only", FOLLOWERS, "--time-limit", "6")
     assert code == nightly["exit_code"] == 0
     assert list_rows(nightly) == [("may break", {"violation": 1}, 0)]
 
 
-def test_a_guarantee_that_is_not_kept_is_a_failure_and_its_run_is_kept(matrix, monkeypatch) -> None:
+def test_a_violated_guarantee_is_a_failure_and_its_run_is_saved(matrix, monkeypatch) -> None:
     (row,) = [cell for cell in rows.list_rows("leader-follower", "sim") if FOLLOWERS in cell.describe()]
     wish = GuaranteeStatus(True, "we wish it did")
     wished = msgspec.structs.replace(row, guarantees=row.guarantees | {"read-your-writes": wish})
@@ -64,7 +64,7 @@ def test_a_row_without_enough_operations_is_not_decided(matrix) -> None:
     assert matrix("--only", f"{SAFE}session", "--time-limit", "0.05")[0] == 2
 
 
-def test_an_interrupted_table_is_not_reported_as_complete(monkeypatch, capsys, tmp_path):
+def test_an_interrupted_matrix_is_not_reported_as_complete(monkeypatch, capsys, tmp_path):
     made = []
 
     def make(planned_run, store):
@@ -82,7 +82,7 @@ def test_an_interrupted_table_is_not_reported_as_complete(monkeypatch, capsys, t
     assert "\n1 of " in printed.out
 
 
-def test_a_dry_table_runs_nothing(tmp_path, capsys) -> None:
+def test_a_dry_run_of_a_matrix_runs_nothing(tmp_path, capsys) -> None:
     assert main(["run", "leader-follower", "--matrix", "--dry-run", "--store", str(tmp_path / "store")]) == 0
     out = capsys.readouterr().out
     assert f"{SAFE}session\n" in out
@@ -99,6 +99,6 @@ def test_a_dry_table_runs_nothing(tmp_path, capsys) -> None:
         (["leader-follower", "--runs", "0"], "must be a whole number of at least 1"),
     ],
 )
-def test_bad_arguments_get_one_sentence(words, message, capsys) -> None:
+def test_bad_arguments_get_a_one_line_error(words, message, capsys) -> None:
     assert main(["run", "--matrix", *words]) == 254
     assert message in capsys.readouterr().err

@@ -1,4 +1,4 @@
-"""A Dask cluster that demands certificates makes runs for a client that has one."""
+"""A Dask cluster that requires certificates executes runs for a client that has one."""
 
 from __future__ import annotations
 

@@ -94,7 +94,7 @@ def test_a_dask_worker_that_dies_loses_no_run(dask, tmp_path):
     assert result.total.outcomes == {"valid": len(planned_runs)}
 
 
-def test_ctrl_c_keeps_what_has_finished_and_leaves_no_process(address, tmp_path):
+def test_ctrl_c_keeps_finished_runs_and_leaves_no_process(address, tmp_path):
     planned_runs = make_probes(tmp_path, quick="", slow="sleep", never="")
 
     def press_ctrl_c():
@@ -135,7 +135,7 @@ def test_a_client_that_never_awaits_is_reported_as_a_hang(tmp_path, capsys):
     assert "so its worker was killed. A server or client may never await." in capsys.readouterr().out
 
 
-def test_runs_on_dask_travel_into_the_store_and_equal_local_ones(dask, tmp_path, capsys, monkeypatch):
+def test_runs_on_dask_are_copied_into_the_store_and_equal_local_ones(dask, tmp_path, capsys, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
     def run(*words):
@@ -152,7 +152,7 @@ def test_runs_on_dask_travel_into_the_store_and_equal_local_ones(dask, tmp_path,
     assert (code, runs) == run("--jobs", "1", "--store", "local")
 
 
-def test_a_hunt_on_dask_finds_and_keeps_what_one_process_does(dask, tmp_path, capsys):
+def test_a_hunt_on_dask_finds_and_saves_the_same_runs_as_one_process(dask, tmp_path, capsys):
     def hunt(*words):
         words = [*BUGGY.replace("--time-limit 0.8", "--run-time 2").split(), *words]
         words += ["--seed", "1", "--runs", "8", "--keep-going", "--no-shrink", "--json", "--store", str(tmp_path)]

@@ -1,4 +1,4 @@
-"""The installed command: fast help, one-sentence errors, and no needless imports."""
+"""The installed command: fast help, one-line errors, and no needless imports."""
 
 from __future__ import annotations
 
@@ -97,7 +97,7 @@ def test_help_is_fast() -> None:
     ],
     ids=lambda value: " ".join(value) if isinstance(value, tuple) else "",
 )
-def test_bad_input_gets_one_sentence(words: tuple[str, ...], message: str, tmp_path: Path) -> None:
+def test_bad_input_gets_a_one_line_error(words: tuple[str, ...], message: str, tmp_path: Path) -> None:
     done = subprocess.run([splitbrain(), *words], cwd=tmp_path, capture_output=True, text=True, timeout=300)
     assert done.returncode == 254
     assert message in done.stderr + done.stdout

@@ -1,4 +1,4 @@
-"""The command line: exit codes, one sentence per mistake, results on standard output.
+"""The command line: exit codes, one-line errors, results on standard output.
 
 These tests start a process, open a socket or take long; the others are in tests/fast.
 """
@@ -8,7 +8,7 @@ import json
 from splitbrain.harness.cli import main
 
 
-def test_a_checker_that_needs_too_much_memory_is_ended_and_says_how_much_was_decided(tmp_path, capsys, monkeypatch):
+def test_a_checker_that_needs_too_much_memory_is_ended_and_reports_its_progress(tmp_path, capsys, monkeypatch):
     monkeypatch.setattr("splitbrain.harness.analysis.options.MEMORY_PER_BYTE", 0.1)  # the file seems to fit
     lines = ['{"splitbrain":1,"model":"register"}']
     for value in range(20_000):

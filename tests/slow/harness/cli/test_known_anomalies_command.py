@@ -11,7 +11,7 @@ import pytest
 
 from splitbrain.harness import cli
 from splitbrain.harness.campaigns.nightly import known_anomalies as entries
-from tests.support.made_entries import write_entry
+from tests.support.synthetic_entries import write_entry
 
 
 @pytest.fixture(autouse=True)

@@ -1,4 +1,4 @@
-"""Commands with worker processes, in a directory that holds somebody else's files."""
+"""Commands with worker processes, in a directory that holds untrusted files."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def test_many_runs_do_not_pass_without_their_reports(tmp_path):
     assert "its reports are missing" in process.stderr
 
 
-def test_a_nightly_run_only_warns_about_an_index_page_that_is_not_ours(tmp_path):
+def test_a_nightly_run_only_warns_about_a_foreign_index_page(tmp_path):
     (tmp_path / "index.html").write_text("mine")
     (tmp_path / "nightly.toml").write_text("runs = 1\n[[configurations]]\n")
     process = run_python(tmp_path, "-m", "splitbrain", "nightly", "nightly.toml", *SHORT_RUN, "--store", ".")

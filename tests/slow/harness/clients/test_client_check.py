@@ -1,4 +1,4 @@
-"""A wrong client program is told its mistake before the run. A server's oddities are never taken for one."""
+"""A bug in a client program is reported before the run. A server's quirks are never mistaken for one."""
 
 from __future__ import annotations
 
@@ -115,9 +115,9 @@ def serving(habit: str) -> Iterator[int]:
 
 @pytest.fixture
 def run(tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch):
-    """Runs a client with a habit against a server with one. Returns the exit code and the output."""
+    """Runs a client with a quirk against a server with one. Returns the exit code and the output."""
     monkeypatch.setattr("splitbrain.harness.clients.program_check.LAG_S", 0.5)
-    monkeypatch.setattr("splitbrain.harness.clients.program_check.REQUEST_S", 60)
+    monkeypatch.setattr("splitbrain.harness.clients.program_check.REQUEST_TIMEOUT_S", 60)
     (tmp_path / "client.py").write_text(CLIENT)
 
     def run(client: str, server: str = "plain", *more: str) -> tuple[int, str]:
@@ -145,7 +145,7 @@ def run(tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.
         ("retries", "it retried, and the write was applied twice."),
     ],
 )
-def test_a_wrong_program_gets_one_sentence_and_no_verdict(run, habit: str, sentence: str) -> None:
+def test_a_faulty_program_gets_a_one_line_error_and_no_verdict(run, habit: str, sentence: str) -> None:
     code, output = run(habit)
     assert code == 254
     assert sentence in output
@@ -153,7 +153,7 @@ def test_a_wrong_program_gets_one_sentence_and_no_verdict(run, habit: str, sente
     assert "VIOLATION" not in output
 
 
-def test_a_check_that_runs_out_of_time_keeps_what_it_has_found(run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_check_that_runs_out_of_time_keeps_its_findings(run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ClientCheck, "_drop_responses", AsyncMock(side_effect=TimeoutError))
     code, output = run("null-is-a-text")
     assert code == 254
@@ -161,7 +161,7 @@ def test_a_check_that_runs_out_of_time_keeps_what_it_has_found(run, monkeypatch:
 
 
 @pytest.mark.real_time
-def test_a_right_program_is_valid_and_its_history_has_nothing_of_the_check(run, tmp_path: Path) -> None:
+def test_a_correct_program_is_valid_and_the_client_check_is_not_in_its_history(run, tmp_path: Path) -> None:
     assert run("logs-in")[0] == 0
     events = [json.loads(line) for line in read_content(tmp_path / "latest" / "history.jsonl.gz").splitlines()]
     assert all(len(event.get("key") or "") < 10 for event in events)
@@ -195,7 +195,7 @@ def test_a_run_names_the_functions_of_a_starter_that_are_not_written(run, tmp_pa
     assert all(f"do_{f} is not written yet" in output for f in ("read", "write", "cas"))
 
 
-def test_a_hunt_ends_at_a_wrong_program(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+def test_a_hunt_ends_at_a_faulty_program(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     (tmp_path / "client.py").write_text(format_starter("register"))
     with serving("plain") as port:
         words = [

@@ -13,7 +13,7 @@ import pytest
 
 from splitbrain.base.errors import PlanError, SetupError
 from splitbrain.harness.cli import main
-from splitbrain.harness.clients.program import ProgramResponse, complete, lacks_result
+from splitbrain.harness.clients.program import ProgramResponse, complete, is_result_missing
 from splitbrain.harness.clients.programs import ClientPrograms, ProgramClient
 from splitbrain.history.op import Op
 from splitbrain.plan import Plan
@@ -108,11 +108,11 @@ def test_an_operation_whose_program_fails_is_indeterminate_and_the_next_one_succ
         (tmp_path / "timed-out").touch()
         if fault in ("late", "nonsense"):
             await asyncio.sleep(0)  # a callback gives the program back
-            await asyncio.gather(*programs._tasks)  # until it has answered or was killed
+            await asyncio.gather(*programs._tasks)  # until it has responded or was killed
         following = ProgramClient(programs, CLUSTER, "n1", PATIENT)
         results = [await following.invoke(Op(process=1, f="read")) for _ in range(3)]
         assert results[-1].type == "ok"
-        assert (results[-1].value == first.value) == (fault == "late")  # a program that answered is used again
+        assert (results[-1].value == first.value) == (fault == "late")  # a program that responded is reused
         await following.close()
 
     run(command, test)
@@ -128,7 +128,7 @@ def test_a_workload_that_needs_more_than_the_program_offers_is_rejected(command:
 
 @pytest.mark.real_time
 @pytest.mark.parametrize("many", [[], ["--runs", "1"]], ids=["here", "in a worker"])
-def test_a_refused_workload_is_a_bad_argument(
+def test_a_rejected_workload_is_a_bad_argument(
     many: list[str], command: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main(["run", *NO_SERVER, "--client", command, "--workload", "set", "--store", str(tmp_path), *many]) == 254
@@ -185,7 +185,7 @@ def test_deep_nesting_long_lines_and_a_null_error_do_not_hide_the_response(comma
     assert write.type == "ok"
 
 
-def test_the_summary_quotes_each_kind_of_failure(command: str, caplog: pytest.LogCaptureFixture) -> None:
+def test_the_summary_quotes_each_type_of_failure(command: str, caplog: pytest.LogCaptureFixture) -> None:
     ops = Op(process=0, f="write", value="orphan"), Op(process=1, f="dequeue")
     assert [op.type for op in invoke_all(command, *ops)] == ["info"] * 2
     records = [record for record in caplog.records if record.name == "client program"]
@@ -195,7 +195,7 @@ def test_the_summary_quotes_each_kind_of_failure(command: str, caplog: pytest.Lo
 
 
 @pytest.mark.parametrize(("hops", "homes"), [(False, ["n1", "n2", "n1"]), (True, ["n1", "n1", "n1"])])
-def test_a_program_is_opened_at_the_node_to_ask_unless_its_session_hops(
+def test_a_program_is_opened_at_the_target_node_unless_its_session_switches_nodes(
     command: str, hops: bool, homes: list[str]
 ) -> None:
     async def test(programs: ClientPrograms) -> None:
@@ -228,10 +228,10 @@ def test_arguments_and_results_are_not_mistaken_for_each_other() -> None:
     assert [complete(write, ProgramResponse("ok", value), "n1").value for value in (None, "OK")] == [3, 3]
     assert [complete(increment, ProgramResponse("ok", value), "n1").value for value in (None, 8)] == [None, 8]
     assert complete(increment, ProgramResponse("info", None), "n1").value == 1
-    assert lacks_result(increment, ProgramResponse("ok"))
-    assert lacks_result(Op(process=0, f="txn", value=[["r", "k", None]]), ProgramResponse("ok"))
-    assert lacks_result(Op(process=0, f="contains", value=1), ProgramResponse("ok"))
-    assert not lacks_result(write, ProgramResponse("ok"))
+    assert is_result_missing(increment, ProgramResponse("ok"))
+    assert is_result_missing(Op(process=0, f="txn", value=[["r", "k", None]]), ProgramResponse("ok"))
+    assert is_result_missing(Op(process=0, f="contains", value=1), ProgramResponse("ok"))
+    assert not is_result_missing(write, ProgramResponse("ok"))
 
 
 def test_the_children_of_a_hung_program_die_with_a_killed_harness() -> None:
@@ -240,7 +240,7 @@ import asyncio, os
 from splitbrain.harness.clients.program import ClientProgram
 async def main():
     program = await ClientProgram.start(f"read line; exec 3>/proc/{os.getpid()}/fd/1; sleep 999 & kill -9 $PPID; wait")
-    await program.ask(99)
+    await program.send_request(99)
 asyncio.run(main())
 """
     # `sleep` holds the harness's stdout open, so this times out unless it dies.
@@ -248,7 +248,7 @@ asyncio.run(main())
 
 
 @pytest.mark.real_time
-def test_a_program_that_ignores_short_timeouts_is_not_started_without_end(command: str) -> None:
+def test_a_program_that_ignores_short_timeouts_is_not_restarted_forever(command: str) -> None:
     async def run_test() -> None:
         plan = Plan(nodes=1, concurrency=1, op_timeout_s=50, options={"client": command})
         programs = ClientPrograms(plan, make_workload("write"))

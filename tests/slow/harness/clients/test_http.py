@@ -81,7 +81,7 @@ def test_a_connection_is_kept_and_no_request_is_repeated(server: Server) -> None
     assert len({port for port, _ in server.requests}) == 1
 
 
-def test_a_refused_connection_and_a_timeout_are_told_apart() -> None:
+def test_a_refused_connection_and_a_timeout_are_distinguished() -> None:
     with socket.socket() as silent:
         silent.bind(("127.0.0.1", 0))
         node = Address("n1", "127.0.0.1", {"client": silent.getsockname()[1]})

@@ -34,7 +34,7 @@ LIST = {"http_read": "GET /{key} -> value", "http_append": "POST /{key} {value} 
 
 
 class Store(ThreadingHTTPServer):
-    """Answers "status-N" with that status, and hangs up on "reset". Later increments may count twice."""
+    """Responds to "status-N" with that status, and hangs up on "reset". Later increments may count twice."""
 
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
@@ -125,14 +125,14 @@ def send(store: Store, requests: dict[str, str], *ops: Op) -> list[Op]:
         ("status-200", "info", "ok", "ok"),
     ],
 )
-def test_the_doubtful_case_is_info(store: Store, key: str, read: str, write: str, cas: str) -> None:
+def test_an_indeterminate_outcome_is_info(store: Store, key: str, read: str, write: str, cas: str) -> None:
     ops = [Op(f="read", key=key), Op(f="write", key=key, value=1), Op(f="cas", key=key, value=[1, 2])]
     assert [completion.type for completion in send(store, REGISTER, *ops)] == [read, write, cas]
-    assert len(store.ids) == len(set(store.ids)) == 3  # each was sent once, with an id of its own
+    assert len(store.ids) == len(set(store.ids)) == 3  # each was sent once, with its own id
 
 
 def serve_lists(store: Store, monkeypatch: pytest.MonkeyPatch, *, shown: slice = slice(None), lost: int = 0) -> None:
-    """Keep lists. Reads show a part, one element is lost, and three keys have odd answers."""
+    """Keep lists. Reads show a part, one element is lost, and three keys have odd responses."""
     odd = {"empty": b"", "half": b'{"value": [1', "declined": {"ok": False}}
 
     def answer(method: str, key: str, body: Any) -> tuple[int, Any]:
@@ -142,14 +142,14 @@ def serve_lists(store: Store, monkeypatch: pytest.MonkeyPatch, *, shown: slice =
         return 200, odd.get(key, {"ok": True, "value": elements[shown]})
 
     monkeypatch.setattr(store, "answer", answer)
-    monkeypatch.setattr(http_client, "LONG_LIST", 12)
+    monkeypatch.setattr(http_client, "LONG_LIST_LENGTH", 12)
     monkeypatch.setattr(http_client, "TRIAL_S", 30.0)
     monkeypatch.setattr(http_client, "SETTLE_S", 0.0)
     monkeypatch.setattr(http_client, "CATCH_UP_S", 0.0)
 
 
 @pytest.mark.parametrize("place", ["", " -> value"])
-def test_a_response_that_was_truncated_is_no_absent_key(
+def test_a_response_that_was_truncated_is_not_an_absent_key(
     store: Store, monkeypatch: pytest.MonkeyPatch, place: str
 ) -> None:
     serve_lists(store, monkeypatch)
@@ -166,7 +166,7 @@ def test_the_place_of_a_change_must_confirm_it(store: Store, monkeypatch: pytest
 
 
 @pytest.mark.parametrize("page", [slice(5), slice(-5, None)])
-def test_a_read_with_pages_causes_no_false_positive(store: Store, monkeypatch: pytest.MonkeyPatch, page: slice) -> None:
+def test_a_paginated_read_causes_no_false_positive(store: Store, monkeypatch: pytest.MonkeyPatch, page: slice) -> None:
     serve_lists(store, monkeypatch, shown=page)
     with pytest.raises(SetupError, match="only 5 of 22 elements"):
         send(store, LIST)

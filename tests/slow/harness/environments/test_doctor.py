@@ -15,13 +15,13 @@ from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments import doctor
 from splitbrain.harness.environments.docker.engine import EngineMachine
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
-from splitbrain.harness.environments.docker.images import DEFAULT_BASE, MADE_BASE
-from splitbrain.harness.faults.catalogue import find_lacking_kinds, general_faults
+from splitbrain.harness.environments.docker.images import DEFAULT_BASE, LOCAL_BASE
+from splitbrain.harness.faults.catalogue import find_unavailable_kinds, general_faults
 
 
 def lacking_with_loop() -> dict[str, str]:
     """The faults that this machine cannot inject even with loop devices."""
-    return find_lacking_kinds(DockerEnvironment(None).lacking({"disk": "loop"}))
+    return find_unavailable_kinds(DockerEnvironment(None).find_unavailable({"disk": "loop"}))
 
 
 class FakeEngine:
@@ -116,9 +116,9 @@ def test_no_engine_is_one_finding_with_its_remedy(monkeypatch: pytest.MonkeyPatc
 def test_a_good_machine_can_do_all_that_the_environment_offers(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("SPLITBRAIN_BASE_IMAGE", raising=False)
     monkeypatch.setattr("sys.platform", "linux")
-    findings = examine(monkeypatch, FakeEngine(MADE_BASE))
+    findings = examine(monkeypatch, FakeEngine(LOCAL_BASE))
     assert findings["engine"].detail == "Docker 28.2.2, API 1.50, Linux 6.1 on x86_64"
-    assert findings["base image"].detail == f"{MADE_BASE} is on this machine"
+    assert findings["base image"].detail == f"{LOCAL_BASE} is on this machine"
     lacking = lacking_with_loop()
     assert findings.keys() >= general_faults().keys()
     assert {capability for capability, finding in findings.items() if not finding.available} == set(lacking)
@@ -150,7 +150,7 @@ def test_the_base_image_of_the_environment_is_looked_for(
 @pytest.mark.parametrize("kind", ["power", "disk-full", "clock-drift", "packet"])
 def test_an_unavailable_fault_has_a_reason_and_a_remedy(kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("os.geteuid", lambda: 1000)
-    engine = FakeEngine(MADE_BASE)
+    engine = FakeEngine(LOCAL_BASE)
     engine.machine = EngineMachine(architecture="riscv64", kernel="6.1", is_here=True)
     monkeypatch.setattr(
         "splitbrain.harness.environments.docker.availability._why_no_queue_on_engine",
@@ -172,18 +172,18 @@ def test_an_unavailable_fault_has_a_reason_and_a_remedy(kind: str, monkeypatch: 
         ("no image", False, "not tried"),
     ],
 )
-def test_the_way_to_containers_is_what_a_connection_has_shown(
+def test_the_route_to_containers_is_determined_by_a_test_connection(
     way: str, is_obstacle: bool, words: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    finding = examine(monkeypatch, FakeEngine(MADE_BASE, way=way))["container access"]
+    finding = examine(monkeypatch, FakeEngine(LOCAL_BASE, way=way))["container access"]
     assert finding.available == (way in ("direct", "tunnel"))
     assert finding.is_obstacle == is_obstacle
     assert words in finding.detail
 
 
-def test_root_of_another_machine_than_the_engines_breaks_no_disks(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_root_of_another_machine_than_the_engines_gets_no_disk_faults(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("os.geteuid", lambda: 0)
-    engine = FakeEngine(MADE_BASE)
+    engine = FakeEngine(LOCAL_BASE)
     engine.machine = EngineMachine(architecture="x86_64", kernel="6.1", is_here=False)
     assert examine(monkeypatch, engine)["power"].detail == "the harness is not root on the engine's machine"
 

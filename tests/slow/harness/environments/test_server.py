@@ -1,4 +1,4 @@
-"""The keeper of a server, tested with a server whose processes leave its group and session."""
+"""The supervisor of a server, tested with a server whose processes leave its group and session."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ with open(f"{sys.argv[1]}/pid", "w") as file:
     file.write(str(os.getpid()))
 beat("first")
 """
-"""Three processes that beat: in the first session, in a process group, and without a parent in a session of its own."""
+"""Three processes that beat: in the first session, in a process group, and without a parent in its own session."""
 NAMES = ("first", "child", "orphan")
 
 
@@ -67,7 +67,7 @@ def attend(*command: str) -> subprocess.Popen[bytes]:
 
 
 @pytest.fixture
-def keeper(tmp_path: Path) -> Iterator[subprocess.Popen[bytes]]:
+def supervisor(tmp_path: Path) -> Iterator[subprocess.Popen[bytes]]:
     with attend(sys.executable, "-c", FORKING_SERVER, str(tmp_path)) as process:
         try:
             eventually(lambda: all(sizes(tmp_path)) and len(server.find_descendants(process.pid)) == len(NAMES))
@@ -76,44 +76,44 @@ def keeper(tmp_path: Path) -> Iterator[subprocess.Popen[bytes]]:
             server.signal_all(process.pid, signal.SIGKILL)
 
 
-def test_pause_and_resume_reach_every_process(keeper: subprocess.Popen[bytes], tmp_path: Path) -> None:
-    assert server.read_state(keeper.pid) == "running"
-    server.signal_all(keeper.pid, signal.SIGSTOP)
-    assert server.read_state(keeper.pid) == "paused"
+def test_pause_and_resume_reach_every_process(supervisor: subprocess.Popen[bytes], tmp_path: Path) -> None:
+    assert server.read_state(supervisor.pid) == "running"
+    server.signal_all(supervisor.pid, signal.SIGSTOP)
+    assert server.read_state(supervisor.pid) == "paused"
     before = sizes(tmp_path)
     time.sleep(0.1)
     assert sizes(tmp_path) == before
-    server.signal_all(keeper.pid, signal.SIGCONT)
+    server.signal_all(supervisor.pid, signal.SIGCONT)
     for name, beats in zip(NAMES, before, strict=True):
         eventually(lambda name=name, beats=beats: size(tmp_path, name) > beats)
 
 
-def test_a_server_is_running_if_any_of_its_processes_is(keeper: subprocess.Popen[bytes]) -> None:
-    server.signal_all(keeper.pid, signal.SIGSTOP)
-    os.kill(next(iter(server.find_descendants(keeper.pid))), signal.SIGCONT)
-    eventually(lambda: server.read_state(keeper.pid) == "running")
+def test_a_server_is_running_if_any_of_its_processes_is(supervisor: subprocess.Popen[bytes]) -> None:
+    server.signal_all(supervisor.pid, signal.SIGSTOP)
+    os.kill(next(iter(server.find_descendants(supervisor.pid))), signal.SIGCONT)
+    eventually(lambda: server.read_state(supervisor.pid) == "running")
 
 
 @pytest.mark.parametrize("paused", [False, True])
-def test_a_kill_leaves_no_process(paused: bool, keeper: subprocess.Popen[bytes]) -> None:
-    processes = server.find_descendants(keeper.pid)
+def test_a_kill_leaves_no_process(paused: bool, supervisor: subprocess.Popen[bytes]) -> None:
+    processes = server.find_descendants(supervisor.pid)
     assert len(processes) == len(NAMES)
-    assert all(server.is_descendant(pid, keeper.pid) for pid in processes)
-    assert not server.is_descendant(os.getpid(), keeper.pid)
+    assert all(server.is_descendant(pid, supervisor.pid) for pid in processes)
+    assert not server.is_descendant(os.getpid(), supervisor.pid)
     if paused:
-        server.signal_all(keeper.pid, signal.SIGSTOP)
-    server.signal_all(keeper.pid, signal.SIGKILL)
-    assert server.read_state(keeper.pid) == "stopped"
+        server.signal_all(supervisor.pid, signal.SIGSTOP)
+    server.signal_all(supervisor.pid, signal.SIGKILL)
+    assert server.read_state(supervisor.pid) == "stopped"
     for status in map(server.read_stat, processes):
         assert not status or status.state in server.ENDED_STATES
-    assert keeper.wait(120) == 128 + signal.SIGKILL
+    assert supervisor.wait(120) == 128 + signal.SIGKILL
 
 
-def test_all_processes_are_killed_when_the_first_one_exits(keeper: subprocess.Popen[bytes], tmp_path: Path) -> None:
+def test_all_processes_are_killed_when_the_first_one_exits(supervisor: subprocess.Popen[bytes], tmp_path: Path) -> None:
     os.kill(int((tmp_path / "pid").read_text()), signal.SIGKILL)
-    assert keeper.wait(120) == 128 + signal.SIGKILL
-    assert keeper.stdout is not None
-    assert keeper.stdout.read() == b"splitbrain: The server's first process ended, so the 2 others are killed.\n"
+    assert supervisor.wait(120) == 128 + signal.SIGKILL
+    assert supervisor.stdout is not None
+    assert supervisor.stdout.read() == b"splitbrain: The server's first process ended, so the 2 others are killed.\n"
 
 
 def test_a_server_logs_in_utc_whatever_the_zone_of_its_machine(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -172,16 +172,16 @@ time.sleep(600)
 )
 def test_a_stop_reaches_the_server_behind_a_shell_and_waits_for_it(script: str, status: int, tmp_path: Path) -> None:
     (tmp_path / "server.py").write_text(SAVING_SERVER)
-    with attend("sh", "-c", script.format(server=f"{sys.executable} -S {tmp_path}/server.py {tmp_path}")) as keeper:
+    with attend("sh", "-c", script.format(server=f"{sys.executable} -S {tmp_path}/server.py {tmp_path}")) as supervisor:
         try:
             eventually((tmp_path / "ready").exists)
-            keeper.terminate()
-            assert keeper.wait(120) == status
+            supervisor.terminate()
+            assert supervisor.wait(120) == status
         finally:
-            server.signal_all(keeper.pid, signal.SIGKILL)
+            server.signal_all(supervisor.pid, signal.SIGKILL)
     assert (tmp_path / "saved").exists()
 
 
-def test_a_stop_ends_every_process_of_a_server_that_handles_no_signal(keeper: subprocess.Popen[bytes]) -> None:
-    keeper.terminate()
-    assert keeper.wait(120) == 128 + signal.SIGTERM
+def test_a_stop_ends_every_process_of_a_server_that_handles_no_signal(supervisor: subprocess.Popen[bytes]) -> None:
+    supervisor.terminate()
+    assert supervisor.wait(120) == 128 + signal.SIGTERM

@@ -58,7 +58,7 @@ def test_large_input_arrives_complete(new_connection) -> None:
     assert run(new_connection().check(["cat"], stdin=data.encode())) == data
 
 
-def test_output_past_the_bound_is_read_and_thrown_away(new_connection, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_output_past_the_bound_is_read_and_discarded(new_connection, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ssh, "OUTPUT_BYTES_MAX", 70_000)
     assert run(new_connection().check(["cat"], stdin=b"x" * 300_000)) == "x" * 70_000
 
@@ -135,14 +135,14 @@ def test_connecting_is_retried_a_bounded_number_of_times(
     assert 1000 - server.reject_connections == len(ssh.BACKOFF_S)
 
 
-def test_a_deadline_ends_the_tries_to_connect(server: Server, new_connection) -> None:
+def test_a_deadline_ends_the_connection_attempts(server: Server, new_connection) -> None:
     server.reject_connections = 1000
     with pytest.raises(RemoteError):
         run(new_connection().check(["echo"], timeout_s=1.0))
     assert 1 <= 1000 - server.reject_connections < len(ssh.BACKOFF_S)
 
 
-def test_a_rejected_channel_is_asked_for_again_on_the_same_connection(server: Server, new_connection) -> None:
+def test_a_rejected_channel_is_requested_again_on_the_same_connection(server: Server, new_connection) -> None:
     connection = new_connection()
     server.reject_channels = 2
     assert run(connection.check(["echo", "third"])) == "third"

@@ -1,4 +1,4 @@
-"""The faults between clients and servers do what they say to real connections, and their evidence is true."""
+"""The faults between clients and servers work on real connections, and their evidence is accurate."""
 
 import asyncio
 import socket
@@ -61,7 +61,7 @@ def make_fault(kind, cluster, seed=0):
 
 
 async def ask(address, line):
-    """Send a line over a new connection, and return the answer; b"" if the connection ends without one."""
+    """Send a line over a new connection, and return the response; b"" if the connection ends without one."""
     reader, writer = await asyncio.open_connection(*address)
     with closing(writer), suppress(ConnectionResetError):
         writer.write(line)
@@ -84,7 +84,7 @@ async def wait_until(condition):
         ("client-delay", True, True, "requests and answers delayed: 1"),
     ],
 )
-def test_a_fault_hits_the_first_message_and_none_after_it_is_healed(kind, is_received, is_answered, evidence, seed):
+def test_a_fault_affects_the_first_message_and_none_after_it_is_healed(kind, is_received, is_answered, evidence, seed):
     async def main():
         async with proxied_server() as (echo, cluster):
             address = cluster.for_clients().address("n1")
@@ -162,11 +162,11 @@ def test_the_proxy_rejects_connections_while_its_server_is_down():
     asyncio.run(main())
 
 
-def test_the_proxy_listens_only_for_needed_ports_of_called_nodes_and_only_while_it_is_open(monkeypatch):
+def test_the_proxy_listens_only_for_needed_ports_of_client_facing_nodes_and_only_while_it_is_open(monkeypatch):
     start_server = MagicMock(wraps=asyncio.start_server)
     monkeypatch.setattr(asyncio, "start_server", start_server)
     cluster = RunningCluster({"n1": ("app", 1), "n2": ("db", 1)}, {"client": 1, "peer": 2}, key_prefix="")
-    cluster.uncalled = {"n2"}
+    cluster.backend_nodes = {"n2"}
 
     async def main():
         async with ClientProxy.open(cluster, cluster.members, {"client"}) as proxy:
@@ -191,7 +191,7 @@ def test_a_random_target_is_not_a_node_that_clients_have_left():
                     await reader.readline()
                     while len(proxy.connections) > 1:  # noqa: ASYNC110 - the proxy has no event for this
                         await asyncio.sleep(0.01)
-                    assert proxy.called_nodes == {"n2"}
+                    assert proxy.client_facing_nodes == {"n2"}
 
     asyncio.run(main())
 
@@ -221,9 +221,9 @@ def test_a_hunt_leaves_them_out_if_clients_check_the_name_of_the_server(mode, ha
 
 
 @pytest.mark.parametrize(("target", "count"), [("n1", 1), ("n1,n2", 2), ("minority-third", 1), ("leader", 3)])
-def test_in_a_service_only_a_target_behind_the_application_stands_for_all_called_nodes(target, count):
+def test_in_a_service_only_a_target_behind_the_application_stands_for_all_client_facing_nodes(target, count):
     context = MagicMock(target=target, random=Streams(0).stream("faults"))
     context.plan.has_roles = True
-    context.cluster.called = ("n1", "n2", "n3")
-    context.cluster.proxy = MagicMock(ClientProxy, called_nodes=set())
+    context.cluster.client_facing_nodes = ("n1", "n2", "n3")
+    context.cluster.proxy = MagicMock(ClientProxy, client_facing_nodes=set())
     assert len(find_fault("lost-answer").make(context).choose_targets()) == count

@@ -1,4 +1,4 @@
-"""Finding the leader of servers that do not name it, and proving cuts by packet filters."""
+"""Finding the leader of servers that do not name it, and verifying partitions by packet filters."""
 
 import asyncio
 
@@ -51,15 +51,15 @@ def follow(*phases, writer=None):
     return announced
 
 
-def test_the_node_that_talks_to_everybody_is_the_leader():
+def test_the_node_that_talks_to_all_others_is_the_leader():
     assert follow([MESH[0], MESH[2]], [MESH[1], MESH[2]]) == [("n2", "traffic"), ("n3", "traffic")]
 
 
-def test_where_all_talk_to_all_the_node_that_acknowledges_is_the_leader():
+def test_in_a_full_mesh_the_node_that_acknowledges_is_the_leader():
     assert follow(MESH, writer="n3") == [("n3", "answers")]
 
 
-def test_where_no_node_stands_out_faults_take_turns_for_good():
+def test_where_no_node_stands_out_faults_rotate_permanently():
     assert follow(MESH, MESH, [MESH[0]]) == [(None, "turns")]
 
 
@@ -78,7 +78,7 @@ def test_much_traffic_of_a_pair_corrects_a_guess_if_it_is_clear(sent, expected):
 
 
 def cut_in_turn(nodes, count, length_s):
-    """Cut off "the leader" several times. Returns the windows, and the longest time that an injection took."""
+    """Isolate "the leader" several times. Returns the windows, and the longest time that an injection took."""
     faults = [PlannedFault(kind="partition", target="leader")] * count
     nemesis = FaultNemesis(Plan(nodes=3), faults, build_cluster(nodes), unknown_cluster_status)
     events = []

@@ -1,4 +1,4 @@
-"""Every built-in fault is run, checked and shown in the same way under a second name."""
+"""Every built-in fault is run, checked and shown in the same way under an alias."""
 
 import pytest
 
@@ -21,5 +21,5 @@ def test_a_simulated_run_does_not_depend_on_the_name_of_its_fault(name, tmp_path
 
 
 @pytest.mark.parametrize("name", sorted(ALL - SIMULATED))
-def test_the_judgement_of_a_real_fault_does_not_depend_on_its_name(name, damaged_run, tmp_path, monkeypatch):
+def test_the_analysis_of_a_real_fault_does_not_depend_on_its_name(name, damaged_run, tmp_path, monkeypatch):
     compare_judgements(name, damaged_run, tmp_path, monkeypatch)

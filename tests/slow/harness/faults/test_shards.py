@@ -1,4 +1,4 @@
-"""Several leaders, or none: who they are, which one a fault hits, and when none is guessed."""
+"""Several leaders, or none: who they are, which one a fault targets, and when none is guessed."""
 
 import asyncio
 import random
@@ -44,8 +44,8 @@ def test_the_leader_of_each_shard_is_followed_through_partitions_and_kills(seed,
         [new] = [node for node in NODES if truth[node] == old and node != old]
         truth[new] = expected[shard] = new
         is_killed = draw.random() < 0.5
-        shards.update(form({node: truth[node] for node in NODES if not (is_killed and node == old)}), hit={old})
-        shards.update(form(truth))  # it is back, and still believes that it leads
+        shards.update(form({node: truth[node] for node in NODES if not (is_killed and node == old)}), targeted={old})
+        shards.update(form(truth))  # it is back, and still believes that it is the leader
         assert shards.leaders == expected
         truth[old] = new
         shards.update(form(truth))
@@ -55,7 +55,7 @@ def test_the_leader_of_each_shard_is_followed_through_partitions_and_kills(seed,
 def test_a_successor_whose_predecessor_is_unclear_is_linked_to_no_shard():
     shards = Shards()
     shards.update(yes_or_no(CALM))
-    shards.update({"n3": "n3", "n4": "", "n5": "n5", "n6": ""}, hit={"n1", "n2"})
+    shards.update({"n3": "n3", "n4": "", "n5": "n5", "n6": ""}, targeted={"n1", "n2"})
     newest = shards.describe()[-1]
     assert (newest.leader, newest.old_leader, newest.number) == ("n5", None, 4)
 
@@ -69,11 +69,11 @@ def build_cluster():
 
 
 def cut(answers, faults):
-    """Inject and heal these partitions, in a cluster whose nodes always give the same answers."""
+    """Inject and heal these partitions, in a cluster whose nodes always give the same responses."""
     _, cluster = build_cluster()
 
     async def ask():
-        return ClusterStatus.from_answers(answers, len(NODES))
+        return ClusterStatus.from_reported_leaders(answers, len(NODES))
 
     nemesis = FaultNemesis(Plan(nodes=6), faults, cluster, Leaders(cluster, ask).cluster_status)
 
@@ -103,7 +103,7 @@ def test_the_first_shard_depends_on_the_seed():
     assert {cut(CALM, [fault])[0].nodes for fault in faults} == {("n1",), ("n2",), ("n3",)}
 
 
-def test_where_every_node_leads_faults_take_turns_and_name_no_role():
+def test_where_every_node_leads_faults_rotate_and_name_no_role():
     windows = cut({node: node for node in NODES}, [PlannedFault(kind="partition", target="leader")] * 6)
     assert [(window.nodes, window.roles) for window in windows] == [((node,), ()) for node in NODES]
 
@@ -119,13 +119,13 @@ def test_a_fault_waits_for_the_successor_in_its_own_shard():
 
     script = see(script, 1, "n1", "n2")
     script = script._with_state(0, FaultState(stage="starting"))
-    hit = {"planned": 0, "nodes": ["n1"], "roles": ["leader"]}
-    script = script.update(context, Op(process=NEMESIS, type="ok", f="start-kill", time=2, value=hit))
+    targeted = {"planned": 0, "nodes": ["n1"], "roles": ["leader"]}
+    script = script.update(context, Op(process=NEMESIS, type="ok", f="start-kill", time=2, value=targeted))
     assert see(see(script, 3, "n1", "n6"), 4, "n6", "n5").states[0].elected_ns == 4
 
 
 def infer(links, writes):
-    """Return what is announced for servers that cannot be asked. `links` and `writes` are functions of the step."""
+    """Return what is announced for servers that cannot be queried. `links` and `writes` are functions of the step."""
     nodes, cluster = build_cluster()
     announced = []
 
@@ -150,17 +150,17 @@ def star(hub):
     return [(hub, node) for node in NODES if node != hub]
 
 
-def test_the_busiest_shard_is_not_taken_for_the_leader():
+def test_the_busiest_shard_is_not_mistaken_for_the_leader():
     assert infer(lambda _: [("n3", "n4")], lambda _: []) == [None]
     assert infer(lambda _: star("n3"), lambda _: []) == ["n3"]
 
 
-def test_a_guess_is_taken_back_if_each_key_has_its_own_node():
+def test_a_guess_is_retracted_if_each_key_has_its_own_node():
     assert infer(lambda _: star("n3"), lambda step: [(step, f"k{step % 2}", NODES[step % 2])]) == ["n3", None]
     assert infer(lambda _: star("n3"), lambda step: [(step, f"k{step % 3}", NODES[step % 2])]) == ["n3"]
 
 
-def test_a_node_that_only_coordinates_some_requests_is_no_leader():
+def test_a_node_that_only_coordinates_some_requests_is_not_a_leader():
     def write(step):
         return [(step, "k", NODES[step % 6])]
 
@@ -170,27 +170,30 @@ def test_a_node_that_only_coordinates_some_requests_is_no_leader():
     assert infer(lambda step: star(NODES[step // 14]), write) == ["n1", "n2", "n3"]
 
 
-def test_a_guess_that_is_taken_back_leaves_no_roles():
-    hit = Op(process=NEMESIS, type="ok", f="start-kill", value={"nodes": ["n3"], "roles": ["leader"]})
+def test_a_guess_that_is_retracted_leaves_no_roles():
+    targeted = Op(process=NEMESIS, type="ok", f="start-kill", value={"nodes": ["n3"], "roles": ["leader"]})
     retraction = Op(process=NEMESIS, type="info", f=LEADER_SEEN, value={"node": None, "known_by": "turns"})
-    assert [window.roles for window in (*fault_windows([hit]), *fault_windows([hit, retraction]))] == [("leader",), ()]
+    assert [window.roles for window in (*fault_windows([targeted]), *fault_windows([targeted, retraction]))] == [
+        ("leader",),
+        (),
+    ]
 
 
-def test_a_hunt_counts_each_shard_whose_leader_was_hit_once():
-    def learn(*hit_nodes):
+def test_a_hunt_counts_each_shard_whose_leader_was_targeted_once():
+    def learn(*affected_nodes):
         events = []
-        for leaders, node in zip(({"n1": 1, "n2": 2}, {"n5": 1, "n2": 2}), hit_nodes, strict=True):
+        for leaders, node in zip(({"n1": 1, "n2": 2}, {"n5": 1, "n2": 2}), affected_nodes, strict=True):
             seen = {"node": "n2", "known_by": "status", "leaders": leaders}
-            hit = {"fault": node, "nodes": [node], "proven": True}
+            targeted = {"fault": node, "nodes": [node], "proven": True}
             events.append(Op(index=len(events), process=NEMESIS, type="info", f=LEADER_SEEN, value=seen))
-            events.append(Op(index=len(events), process=NEMESIS, type="ok", f="start-kill", value=hit))
+            events.append(Op(index=len(events), process=NEMESIS, type="ok", f="start-kill", value=targeted))
         return learn_profile(events)
 
     assert "the leaders of 1 of 2 shards" in learn("n1", "n5").merge(learn("n6", "n1")).describe()
     assert "the leaders of 2 of 2 shards" in learn("n1", "n5").merge(learn("n6", "n2")).describe()
 
 
-def test_a_leader_that_is_slow_to_respond_at_first_has_a_shard_of_its_own():
+def test_a_leader_that_is_slow_to_respond_at_first_has_its_own_shard():
     shards = Shards()
     shards.update({node: leader for node, leader in CALM.items() if node != "n2"})
     shards.update(CALM)

@@ -91,7 +91,7 @@ def test_a_cluster_that_is_not_ready_says_why(words, message):
 
 
 def test_a_long_wait_is_explained_once(monkeypatch, tmp_path, caplog):
-    monkeypatch.setattr("splitbrain.interfaces.system.SILENT_S", 0)
+    monkeypatch.setattr("splitbrain.interfaces.system.WARN_AFTER_S", 0)
     monkeypatch.chdir(tmp_path)
     third_time = "echo >> {node}; test $(wc -l < {node}) = 3"
     cluster = ClusterAt(ADDRESSES, members=members_at(ADDRESSES, {}))
@@ -137,13 +137,13 @@ def test_a_failed_init_command_is_quoted(listening):
 
 
 def test_the_init_command_has_a_time_limit(listening, monkeypatch):
-    monkeypatch.setattr("splitbrain.harness.products.custom_server.INIT_COMMAND_S", 0.1)
+    monkeypatch.setattr("splitbrain.harness.products.custom_server.INIT_COMMAND_TIMEOUT_S", 0.1)
     with pytest.raises(SetupError, match=r"^--init-command failed: no answer within 0\.1 s$"):
         wait_ready(listening, "--init-command", "sleep 100")
 
 
 def test_a_start_limit_gives_the_init_command_more_time(listening, monkeypatch):
-    monkeypatch.setattr("splitbrain.harness.products.custom_server.INIT_COMMAND_S", 0.01)
+    monkeypatch.setattr("splitbrain.harness.products.custom_server.INIT_COMMAND_TIMEOUT_S", 0.01)
     system = parse_own("--init-command", "sleep 0.2", "--start-limit", "120").system
     asyncio.run(system.form(listening.members, {}))
 

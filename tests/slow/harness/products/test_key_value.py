@@ -24,7 +24,7 @@ def test_a_node_that_does_not_respond_costs_one_deadline_and_does_not_hold_up_th
     table.failures[method] = [lambda: released.wait(20)]
     began = time.monotonic()
     try:
-        answer, after = invoke_all(table, Op(f=f, key="k", value=1), Op(f="read", key="other"), deadline_s=1.0)
+        answer, after = invoke_all(table, Op(f=f, key="k", value=1), Op(f="read", key="other"), timeout_s=1.0)
     finally:
         released.set()
     assert answer.type == outcome

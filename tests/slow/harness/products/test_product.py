@@ -101,7 +101,7 @@ def test_a_cluster_is_prepared_only_once() -> None:
         ({"n1": FOLLOWS, "n2": FOLLOWS}, "there is no leader"),
         ({"n1": LEADS, "n2": LEADS}, "n1 and n2 claim leadership"),
         ({"n1": LEADS, "n2": OSError("refused")}, "n2: refused"),
-        ({"n1": LEADS, "n2": Status(is_leader=False, missing="it replays its log")}, "n2: it replays its log"),
+        ({"n1": LEADS, "n2": Status(is_leader=False, not_ready_reason="it replays its log")}, "n2: it replays its log"),
     ],
 )
 def test_a_readiness_timeout_gives_the_reason(statuses: dict[str, Any], missing: str) -> None:
@@ -111,20 +111,20 @@ def test_a_readiness_timeout_gives_the_reason(statuses: dict[str, Any], missing:
     assert product.prepared == 0
 
 
-def test_a_server_that_ended_is_not_waited_for() -> None:
+def test_a_server_that_exited_is_not_waited_for() -> None:
     product = FakeProduct(n1=OSError("refused"))
     with pytest.raises(SetupError, match=r"^n1: the server exited with code 1: no such setting$"):
         asyncio.run(product.wait_ready(cluster(product, "n1: the server exited with code 1: no such setting"), {}, 60))
 
 
-def test_a_store_server_that_ended_is_not_waited_for() -> None:
+def test_a_store_server_that_exited_is_not_waited_for() -> None:
     fake_cluster = cluster(FakeProduct(n1=LEADS), "n1: the server exited with code 1: no space left")
     fake_cluster.address = lambda _node: ("127.0.0.1", 1)
     with pytest.raises(SetupError, match=r"^n1: the server exited with code 1: no space left$"):
         asyncio.run(STORE.wait_ready(fake_cluster, {}, 1.0))
 
 
-def test_an_installed_version_is_recorded_unless_the_user_asked_for_another() -> None:
+def test_an_installed_version_is_recorded_unless_the_user_requested_another() -> None:
     product = FakeProduct(n1=Status(is_leader=True, version="3.4.23"))
     for wanted in (product, product.at("3.4")):
         assert asyncio.run(wanted.identity(cluster(product))) == {"product": "told", "version": "3.4.23"}
@@ -184,7 +184,7 @@ def test_etcd_listens_where_its_ports_say() -> None:
     }
 
 
-def test_the_first_warning_of_each_kind_is_shown_and_the_others_are_counted(tmp_path: Path) -> None:
+def test_the_first_warning_of_each_type_is_shown_and_the_others_are_counted(tmp_path: Path) -> None:
     gc.collect()  # a task that an earlier test abandoned logs an error when it is collected
     messages: list[str] = []
     with logging_to(tmp_path / "clients.log", messages.append):

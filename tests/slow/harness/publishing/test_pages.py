@@ -11,7 +11,7 @@ from splitbrain.harness.cli import main
 from splitbrain.harness.publishing.html_reports import current_versions
 from splitbrain.harness.publishing.saving import write_reports
 from tests.support import ROOT
-from tests.support.made_runs import result_of, stale_anomaly, stale_history, write_run
+from tests.support.synthetic_runs import result_of, stale_anomaly, stale_history, write_run
 
 STALE = ROOT / "examples" / "histories" / "stale-read.jsonl"
 STRANGE = '{"process":0,"type":"invoke","f":"dance","value":1}\n{"process":0,"type":"ok","f":"dance","value":1}\n'

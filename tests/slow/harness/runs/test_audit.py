@@ -25,7 +25,7 @@ from splitbrain.system_under_test.leader_follower.core.store import StateMachine
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
 from splitbrain.workloads.register import WORKLOAD
 from tests.support.fake_machines import run_virtual
-from tests.support.made_servers import make_servers
+from tests.support.synthetic_servers import make_servers
 
 NODES = ("n1", "n2", "n3")
 NEVER = math.inf
@@ -37,7 +37,7 @@ def now_s():
 
 @dataclass
 class Replica:
-    """Applies each entry of the log after a delay. It skips some for good, or until they are repaired."""
+    """Applies each entry of the log after a delay. It skips some permanently, or until they are repaired."""
 
     delay_s: float = 0.0
     skipped: frozenset[int] = frozenset()
@@ -166,7 +166,7 @@ class Audited:
                 return
             await asyncio.sleep(0.1)
 
-    def strike(self, f):
+    def inject_fault(self, f):
         fault = self.recorder.record(Op(process=NEMESIS, f=f, value={}))
         self.recorder.record(fault.ok({"fault": "kill-1", "kind": "kill", "nodes": ["n2"]}))
 
@@ -225,7 +225,7 @@ ESTIMATED = Lifecycle(start_s=40, recover_s=10, are_estimates=True)
         pytest.param(Own, Replica(stops_at=0), None, "valid", 0, id="a node that never had data is no replica"),
     ],
 )
-def test_the_final_audit_tells_wrong_from_slow(kind, replica, lifecycle, outcome, took_s, tmp_path):
+def test_the_final_audit_distinguishes_divergence_from_lag(kind, replica, lifecycle, outcome, took_s, tmp_path):
     run = audit_at_the_end(kind(Cluster({"n2": replica}), lifecycle), tmp_path)
     [audit] = run.auditor.audits
     assert run.outcome == outcome
@@ -255,10 +255,10 @@ def audit_after_a_kill(system, directory):
         announcements = []
         with closing(run.recorder):
             async with run.auditor.between_scenarios(lambda op: announcements.append((op.value["running"], now_s()))):
-                run.strike("start-kill")
+                run.inject_fault("start-kill")
                 for number in range(10):
                     run.write(f"w{number}", number)
-                run.strike("stop-kill")
+                run.inject_fault("stop-kill")
                 await asyncio.sleep(20)
             await run.audit_finally()
         [(is_held, held_s), (is_still_held, released_s), *_] = announcements
@@ -277,7 +277,7 @@ def audit_after_a_kill(system, directory):
         pytest.param(Replica(skipped=GAP, repair_s=10), "replicas-differ", CONFIRM_S, id="a snapshot repairs it later"),
     ],
 )
-def test_an_audit_after_a_scenario_holds_up_the_next_one_only_briefly(replica, outcome, held_s, tmp_path):
+def test_an_audit_after_a_scenario_delays_the_next_one_only_briefly(replica, outcome, held_s, tmp_path):
     run, actually_held_s = audit_after_a_kill(ByKeys(Cluster({"n2": replica})), tmp_path)
     assert run.outcome == outcome
     assert held_s <= actually_held_s <= held_s + 0.8
@@ -304,8 +304,8 @@ def test_revisions_are_compared_while_clients_change_the_only_key(extra, outcome
             async with run.auditor.between_scenarios(lambda _: None):
                 run.write("k0", 1)
                 run.recorder.record(Op(process=1, f="write", key="k0", value=2))
-                run.strike("start-kill")
-                run.strike("stop-kill")
+                run.inject_fault("start-kill")
+                run.inject_fault("stop-kill")
                 await asyncio.sleep(20)
         return run
 
@@ -317,7 +317,7 @@ def test_revisions_are_compared_while_clients_change_the_only_key(extra, outcome
 @pytest.mark.parametrize("kind", [ByKeys, ByDigests, Own])
 @pytest.mark.parametrize("seed", range(4))
 def test_replicas_are_flagged_exactly_if_their_data_differs_once_all_is_applied(kind, seed, tmp_path):
-    """The oracle applies the whole log on every replica. Writes go on during the audit, and some arrive late."""
+    """The oracle applies the whole log on every replica. Writes continue during the audit, and some arrive late."""
     draw = random.Random(seed)
     replicas = {node: Replica(delay_s=draw.choice([0, 0.3, 4, 9])) for node in NODES[1:]}
     if seed % 2:
@@ -331,8 +331,8 @@ def test_replicas_are_flagged_exactly_if_their_data_differs_once_all_is_applied(
                     key = f"k{number}" if number <= 30 else f"k{draw.randrange(3)}"
                     run.write(key, number, arrives_in_s=draw.choice([None, None, None, draw.uniform(0, 12)]))
                     if number % 10 == 0:
-                        run.strike("start-kill")
-                        run.strike("stop-kill")
+                        run.inject_fault("start-kill")
+                        run.inject_fault("stop-kill")
                     await asyncio.sleep(draw.uniform(0, 1))
             await asyncio.sleep(12)  # until the leader has the last write
             await run.audit_finally()
@@ -346,7 +346,7 @@ def test_replicas_are_flagged_exactly_if_their_data_differs_once_all_is_applied(
     assert outcome == ("replicas-differ" if differs else "valid")
 
 
-# ── whole runs of the practice store ─────────────────────────────────────────────────────────────────────────────────
+# ── whole runs of the leader-follower store ───────────────────────────────────────────────────────────────────────────
 
 PLAN = {"nodes": 3, "time_limit_s": 1.0, "quiet_s": 0.5, "rate": 100.0, "seed": 1, "nemesis": []}
 

@@ -16,7 +16,7 @@ from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.monitors import early_stop
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.resolve import Test
-from splitbrain.history.op import ENDED_EARLY, FINAL_READS, OBSERVATIONS, READS_CUT
+from splitbrain.history.op import ENDED_EARLY, FINAL_READS, FINAL_READS_TIMED_OUT, OBSERVATIONS
 from splitbrain.history.reader import read_history
 from splitbrain.history.servers import ServerExit, find_unready, read_servers
 from splitbrain.interfaces.environment_kind import Environment, environment_traits
@@ -217,7 +217,7 @@ def test_every_written_key_is_read_last(make_controller):
     assert {event.key for event in events[-2 * 10 * len(written) :] if event.f == "read"} == written
 
 
-def test_a_cluster_that_cannot_be_made_is_an_infrastructure_error(make_controller):
+def test_a_cluster_that_cannot_be_created_is_an_infrastructure_error(make_controller):
     controller = make_controller()
     controller.environment.provision_error = InfrastructureError("There is no engine.")
     with pytest.raises(InfrastructureError, match="There is no engine"):
@@ -281,7 +281,7 @@ def test_the_second_interrupt_goes_straight_to_the_exit(make_controller):
     assert len(read_history(controller.directory.history_path).events) == len(controller.observers[0].events)
 
 
-def test_the_signal_handlers_are_put_back(make_controller):
+def test_the_signal_handlers_are_restored(make_controller):
     before = signal.getsignal(signal.SIGINT)
     make_controller().execute()
     assert signal.getsignal(signal.SIGINT) is before
@@ -305,7 +305,7 @@ def test_a_violation_ends_the_main_phase_and_the_later_phases_still_run(make_con
     assert any(op.f == "read" for op in events[stopped.index :])
 
 
-def test_a_watch_that_fails_is_dismissed_and_the_run_goes_on(make_controller, monkeypatch):
+def test_a_watch_that_fails_is_disabled_and_the_run_continues(make_controller, monkeypatch):
     def watch(_op):
         raise ValueError("oh")
 
@@ -428,6 +428,6 @@ def test_a_search_ends_soon_after_its_servers_have_crashed(make_controller, monk
 
     controller.observers = [CrashingObserver()]
     controller.execute()
-    notes = [op.value for op in controller.controls.recorder.events if op.f in (ENDED_EARLY, READS_CUT)]
+    notes = [op.value for op in controller.controls.recorder.events if op.f in (ENDED_EARLY, FINAL_READS_TIMED_OUT)]
     crashed = ["the server of n1 exited.", "none succeeded in 0.1 s without n1, n2"]
     assert notes == ([] if is_normal else crashed)

@@ -1,4 +1,4 @@
-"""Faults from a plan's own commands: what is proven, what is healed, what is rejected, and what is kept."""
+"""Faults from a plan's own commands: verification, healing, validation and the undo log."""
 
 import asyncio
 import os
@@ -7,8 +7,8 @@ import pytest
 
 from splitbrain.archive import trust
 from splitbrain.base.errors import InfrastructureError, PlanError
-from splitbrain.base.ledger import Ledger
 from splitbrain.base.shell import ShellCommand
+from splitbrain.base.undo_log import UndoLog
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.environments.running.environment import RunningCluster
 from splitbrain.harness.faults.nemesis import FaultNemesis
@@ -20,7 +20,7 @@ from splitbrain.plan.plan import build_plan
 from splitbrain.plan.script import PlannedFault
 from splitbrain.reports.counterexample.faults import describe_fault_start
 from tests.support.leftovers import remove_leftovers
-from tests.support.made_evidence import build_evidence
+from tests.support.synthetic_evidence import build_evidence
 
 MARK = {"inject": "touch {node}", "heal": "rm -f {node}", "prove": "test -e {node}"}
 RUNNING = {"system": "etcd", "on": "running", "options": {"addresses": "127.0.0.1:1,127.0.0.1:2"}}
@@ -49,11 +49,11 @@ def perform(verbs, **changes):
         nemesis = FaultNemesis(plan, [PlannedFault(kind="mark", target="n2")], cluster, find_status)
         return [await nemesis.invoke(Op(process=NEMESIS, f=f"{verb}-mark", value={"planned": 0})) for verb in verbs]
 
-    with Ledger("marks") as cluster.ledger:
+    with UndoLog("marks") as cluster.undo_log:
         return asyncio.run(main())
 
 
-def test_a_fault_is_proven_both_ways_and_healed_once(tmp_path):
+def test_a_fault_is_verified_on_injection_and_healing_and_healed_once(tmp_path):
     start, stop = perform(["start", "stop"], heal="rm {node} && echo {node} >> heals")
     assert (start.value["nodes"], start.value["proven"], stop.value["proven"]) == (["n2"], True, True)
     assert "without_proof" not in start.value
@@ -75,12 +75,12 @@ def test_a_fault_that_did_not_happen_is_not_verified(changes, reason):
     assert reason in start.value["evidence"]
 
 
-def test_a_fault_without_a_proof_says_so():
+def test_a_fault_without_a_verification_command_says_so():
     (start,) = perform(["start"], prove="")
     assert start.value["without_proof"]
 
 
-def test_a_command_without_placeholders_hits_no_known_node_and_may_leave_a_program_running():
+def test_a_command_without_placeholders_targets_no_known_node_and_may_leave_a_program_running():
     start, _ = perform(["start", "stop"], inject="sleep 100 & echo $! > pid", heal="kill $(cat pid)", prove="")
     assert (start.value["nodes"], start.value["proven"]) == ([], True)
     fault = build_evidence(fault="mark-1", kind="mark", nodes=(), start_ns=0, stop_ns=1, proven=True)
@@ -103,7 +103,7 @@ def test_a_fault_that_cannot_be_healed_is_left_to_cleanup(tmp_path, monkeypatch)
     assert remove_leftovers("marks") == []
 
 
-def test_a_fault_stays_in_the_ledger_if_every_command_fails():
+def test_a_fault_stays_in_the_undo_log_if_every_command_fails():
     with pytest.raises(InfrastructureError, match="Cannot undo fault mark"):
         perform(["start", "stop"], inject="exit 255", heal="exit 255", prove="exit 255")
 
@@ -122,7 +122,7 @@ def test_nothing_is_injected_after_a_heal_has_failed(tmp_path):
 
 
 @pytest.mark.real_time
-def test_a_fault_stays_in_the_ledger_while_its_proof_succeeds(tmp_path):
+def test_a_fault_stays_in_the_undo_log_while_its_verification_command_succeeds(tmp_path):
     with pytest.raises(InfrastructureError, match="`heal` succeeded, but after 1 s `prove`"):
         perform(["start", "stop"], heal="true", timeout_s=1)
     (tmp_path / "n2").unlink()

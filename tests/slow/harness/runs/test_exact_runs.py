@@ -1,4 +1,4 @@
-"""Exact plans: a recorded run repeats exactly, and removing one element leaves the others unchanged."""
+"""Exact plans: a recorded run reproduces exactly, and removing one element leaves the others unchanged."""
 
 from collections import namedtuple
 
@@ -12,7 +12,7 @@ from splitbrain.history.op import LEADER_SEEN
 from splitbrain.plan import Plan
 from splitbrain.plan.script import PlannedFault, Trigger
 from splitbrain.randomness.timed_draws import format_memory
-from tests.support.planted_bugs import build_plan
+from tests.support.seeded_bugs import build_plan
 
 SHORT = ("partitions and kills", "power loss", "locks", "sessions", "leases, clocks")
 EventSummary = namedtuple("EventSummary", "time process type f key node error")
@@ -27,7 +27,7 @@ def short_plan(setting, seed):
 
 
 @pytest.mark.parametrize("setting", SHORT)
-def test_a_run_repeats_from_its_exact_plan(setting):
+def test_a_run_is_reproduced_from_its_exact_plan(setting):
     drawn = run_plan(short_plan(setting, 3))
     assert drawn.exact is not None
     assert drawn.exact.operations
@@ -42,7 +42,7 @@ def test_a_run_with_readers_and_named_faults_heals_at_the_same_time_from_its_exa
     assert list_events(run_plan(drawn.exact).history) == list_events(drawn.history)
 
 
-def test_a_default_run_repeats_from_its_exact_plan_and_with_its_scenarios_pinned():
+def test_a_default_run_is_reproduced_from_its_exact_plan_and_with_its_scenarios_pinned():
     drawn = run_plan({"options": {"replication": "async"}, "nodes": 3, "rate": 60.0, "time_limit_s": 6.0, "seed": 1})
     assert len({fault.scenario for fault in drawn.exact.faults}) > 2
     again = run_plan(msgspec.json.decode(drawn.exact.to_json(), type=Plan))
@@ -62,7 +62,7 @@ def test_removing_one_fault_leaves_the_others_unchanged():
     assert [(fault.draw, fault.hit) for fault in after.faults if fault.kind == "partition"] == partitions
 
 
-def test_a_kill_at_a_sync_falls_between_an_append_and_its_sync():
+def test_a_kill_at_a_sync_occurs_between_an_append_and_its_sync():
     plan = short_plan("power loss", 1)
     fault = PlannedFault(kind="power", after=Trigger("sync", "leader", count=3), target="there", duration_s=0.2)
     checked = run_plan(msgspec.structs.replace(plan, faults=(fault,), nemesis=("power",)))
@@ -74,7 +74,7 @@ def test_a_kill_at_a_sync_falls_between_an_append_and_its_sync():
     assert len(power_lines) == 1
 
 
-def test_a_fault_after_an_election_hits_the_new_leader():
+def test_a_fault_after_an_election_targets_the_new_leader():
     kill = PlannedFault(kind="kill", at_s=0.2, target="leader", duration_s=0.5)
     cut = PlannedFault(
         kind="partition", after=Trigger("elected", delay_s=0.01), target="there", partition="isolate", duration_s=0.3
@@ -144,7 +144,7 @@ def test_recorded_draws_give_the_same_run_under_any_seed(setting):
 
 
 def unchanged_share(exact):
-    """The share of later operations with the same outcome and time after the middle one is removed."""
+    """The fraction of later operations with the same outcome and time after the middle one is removed."""
     whole = run_plan(exact)
     removed = exact.operations[len(exact.operations) // 2]
     fewer = run_plan(msgspec.structs.replace(exact, operations=[op for op in exact.operations if op is not removed]))

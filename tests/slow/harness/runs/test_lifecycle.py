@@ -21,7 +21,7 @@ from splitbrain.history.servers import Overrun
 from splitbrain.interfaces.lifecycle import OPTIONS, Lifecycle
 from splitbrain.plan import Plan
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
-from tests.support.made_servers import make_servers
+from tests.support.synthetic_servers import make_servers
 
 SHORT = {"nodes": 3, "concurrency": 2, "rate": 20.0, "time_limit_s": 4.0, "quiet_s": 0.2}
 KILL = {"kind": "kill", "at_s": 3.0, "duration_s": 0.3, "target": "n3"}
@@ -81,7 +81,7 @@ def test_a_slow_server_is_checked_by_its_limit(tmp_path, slow_start, lifecycle, 
         (Lifecycle(are_estimates=True), "violation", ["anomalies"]),
     ],
 )
-def test_a_kill_at_a_limit_that_nobody_set_is_not_held_against_the_server(tmp_path, lifecycle, outcome, culprits):
+def test_a_kill_at_a_default_limit_is_not_a_violation(tmp_path, lifecycle, outcome, culprits):
     buggy = {
         "nodes": 3,
         "time_limit_s": 1.0,
@@ -103,7 +103,7 @@ def test_a_plan_stores_only_the_settings_that_it_changes():
     assert not {option.name for option in OPTIONS} & set(resolve(Plan()).plan.options)
 
 
-def test_every_setting_reaches_the_system_and_the_command_that_repeats_the_run():
+def test_every_setting_reaches_the_system_and_the_reproduce_command():
     limits = "--start-limit 1 --recovery-limit 2 --stop-limit 3 --election-time 4 --elects false"
     _, test = parse(f"--on local --nemesis kill {limits} --normal-exits 75 --crash-log BUG --harmless-log fine".split())
     lifecycle = test.system.lifecycle
@@ -136,7 +136,7 @@ def test_a_value_that_would_flag_every_server_or_means_nothing_is_rejected(optio
         resolve({"options": options})
 
 
-def test_the_lines_that_the_harness_adds_to_a_log_are_no_crash(tmp_path):
+def test_the_lines_that_the_harness_adds_to_a_log_are_not_a_crash(tmp_path):
     (tmp_path / "n1").mkdir()
     log = tmp_path / "n1" / "server.log"
     log.write_text("splitbrain: The server's first process ended, so the 1 others are killed.\n")

@@ -199,7 +199,7 @@ options = { replication = "async" }
 """
 
 
-def test_a_run_that_stops_at_a_violation_is_the_same_in_a_replay_and_at_nightly(
+def test_a_run_that_stops_at_a_violation_is_the_same_in_a_replay_and_in_a_nightly_run(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     file = tmp_path / "stop-on-violation.toml"

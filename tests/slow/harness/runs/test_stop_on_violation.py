@@ -38,7 +38,7 @@ def test_an_anomaly_that_the_settings_allow_does_not_stop_a_run(tmp_path, capsys
     assert result["truncated"] == ""
 
 
-def test_a_system_that_keeps_its_guarantee_runs_to_the_end(tmp_path, capsys):
+def test_a_system_that_satisfies_its_guarantee_runs_to_the_end(tmp_path, capsys):
     words = ["--on", "sim", "--seed", "3", "--time-limit", "3", "--nemesis", "none", "--json", "--store", str(tmp_path)]
     assert main(["run", "--stop-on-violation", *words]) == 0
     assert json.loads(capsys.readouterr().out)["truncated"] == ""

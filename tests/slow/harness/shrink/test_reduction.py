@@ -47,7 +47,7 @@ def test_a_finding_is_reduced_to_its_fault_and_both_runs_say_what_was_tried(find
     assert main(["run", f"{printed['run']}/plan.json"]) == 1
 
 
-def test_a_finding_that_has_no_time_to_repeat_is_still_a_finding(finding, capsys):
+def test_a_finding_that_has_no_time_to_reproduce_is_still_a_finding(finding, capsys):
     assert main(["shrink", "--time-limit", "0.001", "--json"]) == 1
     printed = json.loads(capsys.readouterr().out)
     assert (printed["run"], printed["outcome"]) == (str(finding.path), "violation")

@@ -108,7 +108,7 @@ def test_a_run_over_its_time_limit_reports_that_and_cleans_up(capfd, tmp_path):
     assert capfd.readouterr() == ("", "")
 
 
-def test_a_run_that_breaks_nothing_is_rejected(tmp_path, capsys):
+def test_a_run_without_a_violation_is_rejected(tmp_path, capsys):
     words = "run --seed 2 --time-limit 0.3 --nodes 3 --nemesis none"
     main([*words.split(), "--store", str(tmp_path), "--json"])
     assert main(["shrink", str(tmp_path / "latest"), "--store", str(tmp_path)]) == 254

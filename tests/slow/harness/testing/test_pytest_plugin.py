@@ -22,7 +22,7 @@ def run_pytest(directory, *words):
     return subprocess.run(command, cwd=directory, capture_output=True, text=True, timeout=300).stdout
 
 
-def test_the_example_finds_the_bug_shrinks_it_and_finds_nothing_in_the_honest_store():
+def test_the_example_finds_the_bug_shrinks_it_and_finds_nothing_in_the_correct_store():
     _, command = documents.commands(Path("docs/how-to/pytest.md"), "pytest")
     program = Path(sys.executable).with_name("pytest")  # `python -m pytest` would put the current directory on the path
     environment = {**os.environ, "PYTEST_ADDOPTS": "-p no:cacheprovider"}

@@ -22,7 +22,7 @@ def recorded(events: list[Op], header: Header) -> History:
 
 @some_and_many(1_500)
 @pytest.mark.parametrize(("model", "initial"), [("register", None), ("register", 0), ("cas-register", None)])
-def test_a_read_that_missed_a_finished_write_is_not_linearizable(model: str, initial: Any, seeds: Seeds) -> None:
+def test_a_read_that_missed_an_acknowledged_write_is_not_linearizable(model: str, initial: Any, seeds: Seeds) -> None:
     with_examples = 0
     for seed in seeds:
         random = Random(seed)

@@ -18,7 +18,7 @@ from splitbrain.harness.runs.resolve import resolve
 from splitbrain.plan import Plan
 from splitbrain.system_under_test.leader_follower.bugs import BUGS, BugSetting
 from tests.support.counterexample_facts import find_false_claims
-from tests.support.planted_bugs import build_plan
+from tests.support.seeded_bugs import build_plan
 
 WEAK = {
     "async, leader partitioned": ("register", {"replication": "async"}, ("partition",), "leader"),
@@ -34,7 +34,7 @@ WEAK = {
     "reads of followers": ("register", {"read": "follower"}, ("partition",), "leader"),
     "reads of old leaders": ("register", {"read": "leader-local"}, ("partition", "pause"), "leader"),
 }
-"""Configurations that do not guarantee what is asked of them: workload, options, faults, target."""
+"""Configurations that do not guarantee what is checked: workload, options, faults, target."""
 
 
 def weak_plans(seeds: range) -> Iterator[tuple[str, Plan]]:
@@ -44,7 +44,7 @@ def weak_plans(seeds: range) -> Iterator[tuple[str, Plan]]:
             yield f"{name}, seed {seed}", resolve(setting.as_fields("", seed)).plan
 
 
-def planted_plans(seeds: range) -> Iterator[tuple[str, Plan]]:
+def seeded_plans(seeds: range) -> Iterator[tuple[str, Plan]]:
     for name, bug in BUGS.items():
         for seed in seeds:
             yield f"{name}, seed {seed}", build_plan(bug.setting, name, seed)
@@ -55,7 +55,7 @@ def check_counterexample(plan: Plan, directory: Path) -> tuple[Any, list[str]]:
     directory.mkdir()
     run = Run(directory)
     finished = execute(resolve(plan), directory, cpu_limit_s=choose_limit_s(plan))
-    if finished.exact is None:  # a planted bug may keep the cluster from starting
+    if finished.exact is None:  # a seeded bug may keep the cluster from starting
         return "failed", []
     result, _ = write_result(run, finished.result)
     if result.outcome != "violation":
@@ -79,13 +79,13 @@ def test_a_counterexample_says_only_what_the_files_show(name: str, tmp_path: Pat
     ("bug", "seed", "steps"),
     [
         ("stale-hints", 2, ("isolates n1, the leader, from", "partition heals", "did not succeed")),
-        ("longest-log-wins", 1, ("n1 is elected, whose log lacks 202",)),
+        ("longest-log-wins", 1, ("n1 is elected; its log lacks 202",)),
     ],
 )
 def test_a_counterexample_reaches_to_the_operation_that_shows_the_bug(
     bug: str, seed: int, steps: tuple[str, ...], tmp_path: Path
 ) -> None:
-    """After a slow recovery, that is the first success. After a change without an answer, it is a read of its value."""
+    """After a slow recovery, that is the first success. After a write without a response, it is a read of its value."""
     plan = build_plan(BUGS[bug].setting, bug, seed)
     assert check_counterexample(plan, tmp_path / "run") == ("violation", [])
     counterexample = (tmp_path / "run" / "counterexample.json").read_text(encoding="utf-8")
@@ -96,7 +96,7 @@ def test_a_counterexample_reaches_to_the_operation_that_shows_the_bug(
 def test_the_counterexamples_of_more_than_a_hundred_failed_runs_are_true(tmp_path: Path) -> None:
     failed = 0
     problems = []
-    for number, (name, plan) in enumerate([*weak_plans(range(1, 13)), *planted_plans(range(1, 7))]):
+    for number, (name, plan) in enumerate([*weak_plans(range(1, 13)), *seeded_plans(range(1, 7))]):
         outcome, false_claims = check_counterexample(plan, tmp_path / str(number))
         if outcome == "violation":
             failed += 1

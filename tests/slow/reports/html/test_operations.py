@@ -1,4 +1,4 @@
-"""A history survives packing for the page. The unpacking here mirrors assets/data.js."""
+"""A history survives packing for the HTML report. The unpacking here mirrors assets/data.js."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from hypothesis import strategies as st
 from splitbrain.history.operations import OK
 from splitbrain.reports.html.operations import BINS, RUNNING, SLICES, pack_operations, select_rows
 from splitbrain.reports.html.packing import Blobs
-from tests.support.made_runs import MS, Header, History, Op, busy_history, in_order, stale_history
+from tests.support.synthetic_runs import MS, Header, History, Op, busy_history, in_order, stale_history
 
 Row = dict[str, Any]
 

@@ -9,7 +9,7 @@ from rich.console import Console
 
 from splitbrain.plan import Plan
 from splitbrain.reports.terminal.live import LivePanel
-from tests.support.made_runs import SECOND, busy_history
+from tests.support.synthetic_runs import SECOND, busy_history
 
 PLAN = Plan(seed=7, nemesis=("partition", "kill"))
 
@@ -27,7 +27,7 @@ class FakeClock:
 EVENT_US_MAX = 40  # about 1 µs on an idle core; the bound is for a machine that is busy with other tests
 
 
-def test_an_event_costs_next_to_nothing() -> None:
+def test_an_event_has_negligible_cost() -> None:
     clock = FakeClock()
     events = list(busy_history(20_000).events)
     panel = LivePanel(

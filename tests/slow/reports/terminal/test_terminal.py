@@ -6,8 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.support.made_evidence import build_evidence
-from tests.support.made_runs import (
+from tests.support.synthetic_evidence import build_evidence
+from tests.support.synthetic_runs import (
     MS,
     History,
     Result,

@@ -14,7 +14,7 @@ from splitbrain.harness.cli.history_report import check_file
 from splitbrain.harness.cli.show import load_run, make_history_viewer, make_viewer
 from splitbrain.reports.viewer.app import Viewer
 from tests.support import ROOT
-from tests.support.made_runs import result_of, stale_anomaly, stale_history, write_run
+from tests.support.synthetic_runs import result_of, stale_anomaly, stale_history, write_run
 
 
 @pytest.fixture(scope="module")

@@ -1,4 +1,4 @@
-"""Planted bugs are found on the simulated environment, and nothing is found where none is planted.
+"""Seeded bugs are found on the simulated environment, and nothing is found where none is seeded.
 
 A few here, by the first seeds that show them; all of them, and more of the correct store, under the mark `torture`.
 """
@@ -16,7 +16,7 @@ from splitbrain.harness.runs.resolve import resolve
 from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS
 from splitbrain.verdicts.verdict import flatten_verdicts
 from tests.support import ROOT
-from tests.support.planted_bugs import build_plan
+from tests.support.seeded_bugs import build_plan
 from tests.support.torture import many
 
 QUICK = {
@@ -64,7 +64,7 @@ def test_nothing_is_found_where_nothing_is_seeded(setting):
 
 
 def _expected(setting):
-    """With corrupt reads, nodes refuse to start: then it is not proven that the fault was healed."""
+    """With corrupt reads, nodes refuse to start: so it is not verified that the fault was healed."""
     return {"untested", "valid"} if "corrupt reads" in setting else {"valid"}
 
 
@@ -74,7 +74,7 @@ def test_runs_use_the_world_of_their_setting():
 
 
 def test_the_benchmark_says_what_it_found():
-    command = [sys.executable, ROOT / "benchmarks/runs/planted_bugs.py", "cas-outside-log", "--searches", "2"]
+    command = [sys.executable, ROOT / "benchmarks/runs/seeded_bugs.py", "cas-outside-log", "--searches", "2"]
     command += ["--correct", "2", "--jobs", "1"]
     done = subprocess.run(command, capture_output=True, text=True, env={**os.environ, "PYTHONHASHSEED": "0"})
     assert done.returncode == 0, done.stdout + done.stderr

@@ -1,4 +1,4 @@
-"""Every way to elect and every way to read, in whole runs on the simulated environment, under all faults at once."""
+"""Every way to elect and every way to read, in whole runs on the simulated environment, under all faults together."""
 
 import asyncio
 import json
@@ -58,14 +58,14 @@ def failed_checkers(result):
 
 @pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.torture)])
 @pytest.mark.parametrize("name", SAFE)
-def test_promised_guarantees_hold_under_all_faults(name, seed, run_json):
+def test_declared_guarantees_hold_under_all_faults(name, seed, run_json):
     rare = ("--interval", "2", "--fault-duration", "0.5")  # with more faults, three nodes would hardly ever serve
     code, result = run_json(*SAFE[name], *ALL_FAULTS, seed=seed, seconds=12, timing=rare)
     assert (code, result["outcome"]) == (0, "valid"), describe(result)
     assert {fault["kind"] for fault in result["faults"]} & {"clock-skew", "partition", "pause", "kill", "power"}
 
 
-def test_a_lease_on_the_wall_clock_is_broken_by_jumps(run_json):
+def test_a_wall_clock_lease_is_violated_by_clock_jumps(run_json):
     timing = ("--interval", "0.3", "--fault-duration", "3")
     runs = (run_json(*WALL, seed=seed, seconds=15, timing=timing) for seed in range(1, 31))
     assert any(code == 1 and failed_checkers(result) == {"linearizability"} for code, result in runs)
@@ -76,13 +76,13 @@ def test_unconfirmed_reads_of_a_leader_that_was_isolated_are_stale(run_json):
     assert any(code == 1 and failed_checkers(result) == {"linearizability"} for code, result in runs)
 
 
-def test_bounded_reads_break_the_session_guarantees(run_json):
+def test_bounded_reads_violate_the_session_guarantees(run_json):
     runs = (run_json(*BOUNDED, "--max-lag-ms", "300", seed=seed) for seed in range(1, 7))
     assert any(code == 1 and "read-your-writes" in failed_checkers(result) for code, result in runs)
 
 
 @pytest.mark.parametrize("election", ["raft", "paxos"])
-def test_nodes_are_added_and_removed_and_leadership_is_handed_over(election):
+def test_nodes_are_added_and_removed_and_leadership_is_transferred(election):
     environment = simulated(7, None)
     options = {option.name: option.default for option in SYSTEM.options}
     options |= {"members": "n1,n2,n3", "election": election, "lease": "monotonic"}
@@ -91,7 +91,7 @@ def test_nodes_are_added_and_removed_and_leadership_is_handed_over(election):
         async with environment.cluster(SYSTEM, ("n1", "n2", "n3", "n4"), options, "run") as cluster:
 
             async def ask(f, key=None, value=None):
-                """Send a request to the leader. Returns the leader, and the error or status of its answer."""
+                """Send a request to the leader. Returns the leader, and the error or status of its response."""
                 leader = await SYSTEM.leader(cluster)
                 request = {"f": f, "key": key, "value": value}
                 answer = await request_once(cluster.address(leader), request, 3)
@@ -120,7 +120,7 @@ def test_nodes_are_added_and_removed_and_leadership_is_handed_over(election):
 
 @many(least=2)
 @pytest.mark.parametrize("name", SAFE)
-def test_promised_guarantees_hold_for_many_seeds(name, run_json, seeds):
+def test_declared_guarantees_hold_for_many_seeds(name, run_json, seeds):
     for seed in seeds:
         code, result = run_json(*SAFE[name], *ALL_FAULTS, seed=seed, seconds=30)
         assert (code, result["outcome"]) == (0, "valid"), describe(result)

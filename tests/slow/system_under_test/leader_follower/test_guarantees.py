@@ -87,7 +87,7 @@ def test_more_faults_never_mean_more_guarantees() -> None:
 @pytest.mark.parametrize(
     ("name", "safest"), [(name, values[0]) for name, values in DIMENSIONS.items() if name != "read"]
 )
-def test_the_safest_value_of_a_switch_breaks_nothing_that_another_keeps(name, safest) -> None:
+def test_the_safest_value_of_a_switch_loses_no_guarantee_of_another_value(name, safest) -> None:
     """Two exceptions: without elections no leader is replaced, and `--read lease` needs a lease."""
     for configuration in possible_configurations():
         safer = configuration | {name: safest}
@@ -104,7 +104,7 @@ def test_without_durability_nothing_is_guaranteed() -> None:
             assert not any(GUARANTEES.status(configuration, faults, name).holds for name in GUARANTEE_NAMES)
 
 
-def test_each_of_the_ten_dangers_is_the_reason_of_some_row_and_every_row_has_a_reason() -> None:
+def test_each_of_the_ten_hazards_is_the_reason_of_some_row_and_every_row_has_a_reason() -> None:
     reasons = {
         GUARANTEES.status(configuration, faults, guarantee)
         for configuration, faults, guarantee in product(possible_configurations(), FAULTS, GUARANTEE_NAMES)

@@ -1,7 +1,7 @@
 """The store's guarantees on the simulated environment, whole runs from command to verdict.
 
 The guarantees of `quorum` and `sync` must hold under every fault; what `async` and reads from followers do not
-guarantee must be *seen* broken. A handful of seeds here, many under the mark `torture`.
+guarantee must be *observed* to fail. A handful of seeds here, many under the mark `torture`.
 """
 
 import json
@@ -68,7 +68,7 @@ def test_quorum_and_leader_reads_are_linearizable_under_partitions_and_kills(see
 
 
 @pytest.mark.parametrize("name", SAFE)
-def test_guaranteed_guarantees_hold(name, run_json):
+def test_declared_guarantees_hold(name, run_json):
     code, result = run_json(*SAFE[name], seed=1)
     assert (code, result["outcome"]) == (0, "valid"), describe(result)
 
@@ -90,7 +90,7 @@ def test_a_log_that_is_not_synced_loses_acknowledged_writes_when_all_power_fails
     assert len(lost) >= 2, [describe(result) for _, result in results]
 
 
-def test_reads_from_followers_break_both_session_guarantees(run_json):
+def test_reads_from_followers_violate_both_session_guarantees(run_json):
     results = [run_json(*STALE, seed=seed) for seed in range(1, 4)]
     broken = [result for code, result in results if {"read-your-writes", "monotonic-reads"} <= failed_checkers(result)]
     assert len(broken) >= 2, [describe(result) for _, result in results]
@@ -110,7 +110,7 @@ def test_equal_seeds_give_equal_histories(tmp_path, capsys):
 
 @many(least=2)
 @pytest.mark.parametrize("name", SAFE)
-def test_guaranteed_guarantees_hold_for_many_seeds(name, run_json, seeds):
+def test_declared_guarantees_hold_for_many_seeds(name, run_json, seeds):
     for seed in seeds:
         code, result = run_json(*SAFE[name], seed=seed, seconds=30)
         assert (code, result["outcome"]) == (0, "valid"), describe(result)
@@ -121,7 +121,7 @@ def test_guaranteed_guarantees_hold_for_many_seeds(name, run_json, seeds):
     ("words", "broken"),
     [(ASYNC, {"durability", "linearizability"}), (STALE, {"read-your-writes", "monotonic-reads"})],
 )
-def test_unguaranteed_guarantees_break_on_nearly_all_seeds(words, broken, run_json):
+def test_properties_without_a_guarantee_are_violated_on_nearly_all_seeds(words, broken, run_json):
     seen = 0
     for seed in range(100, 120):
         _, result = run_json(*words, seed=seed, seconds=30)

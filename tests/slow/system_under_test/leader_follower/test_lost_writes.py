@@ -1,4 +1,4 @@
-"""The durability checker against what the servers of the practice store really dropped."""
+"""The durability checker against what the servers of the leader-follower store really dropped."""
 
 import pytest
 

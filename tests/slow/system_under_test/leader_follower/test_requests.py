@@ -1,4 +1,4 @@
-"""Any JSON frame is either refused with a short message or can be applied safely.
+"""Any JSON frame is either rejected with a short message or can be applied safely.
 
 Valid frames are mutated: a part is replaced, removed, duplicated or nested. The state machine must be able to apply
 every frame that passes validation.
@@ -37,7 +37,7 @@ COMMANDS = (
 
 
 def make_request(f, key, *arguments):
-    """Return the frame in which a client asks for a command."""
+    """Return the frame in which a client sends a command."""
     if f == "cas":
         value = list(arguments)
     elif arguments:

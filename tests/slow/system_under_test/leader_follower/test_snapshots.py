@@ -1,4 +1,4 @@
-"""Whole runs of the store with small snapshots and segments: every promise holds, and snapshots are really sent."""
+"""Whole runs of the store with small snapshots and segments: safety holds, and snapshots are really sent."""
 
 import json
 from pathlib import Path

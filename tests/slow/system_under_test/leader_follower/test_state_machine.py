@@ -1,6 +1,6 @@
 """Random commands on the state machine, compared with a reference model that shares no code with it.
 
-There are few keys and values, so that every operation meets every kind of object. Some commands are repeated, as a
+There are few keys and values, so that every operation meets every type of object. Some commands are repeated, as a
 client's retry would be. At a random point, the state passes through a dump and JSON into a new store.
 """
 
@@ -29,11 +29,11 @@ KIND_OF = {
     "dequeue": "queue",
     "release": "lock",
 }
-"""The kind of object that each operation works on. The order determines what a seed draws."""
+"""The type of object that each operation works on. The order determines what a seed generates."""
 
 
 class RefusedError(Exception):
-    """The model rejects a command. The arguments are its answer: (error, value)."""
+    """The model rejects a command. The arguments are its response: (error, value)."""
 
 
 class ReferenceModel:
@@ -92,7 +92,7 @@ class ReferenceModel:
         self.objects[key] = (kind, content)
         return answer
 
-    # One method for each operation. Each returns the new content and the answer.
+    # One method for each operation. Each returns the new content and the response.
 
     def write(self, content, value, index):
         return value, value

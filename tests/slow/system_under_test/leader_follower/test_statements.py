@@ -1,4 +1,4 @@
-"""The practice store shows what the pattern Leader and Followers claims (docs/explanation/leader-follower.md).
+"""The leader-follower store shows what the pattern Leader and Followers claims (docs/explanation/leader-follower.md).
 
 Each test has the settings that show its effect best.
 """
@@ -12,7 +12,7 @@ from tests.support.figures import measure
 
 MODES = ("sync", "quorum", "async")
 BLOCKED_SHARE = 0.2
-"""A cluster is blocked if its write rate falls below this share, and unaffected if it falls by less than this share."""
+"""A cluster is blocked if its write rate falls below this fraction, and unaffected if it falls by less."""
 FAILOVER = "--nemesis partition --target leader"
 SPACED_FAILOVER = f"{FAILOVER} --interval 2 --time-limit 9"
 SESSIONS = {"read-your-writes", "monotonic-reads"}
@@ -41,7 +41,8 @@ def test_one_slow_node_blocks_only_a_cluster_that_replicates_synchronously(mode)
         assert share > 1 - BLOCKED_SHARE
 
 
-# Synchronous replication serves nobody during a cut, so it needs time between the cuts to acknowledge writes.
+# Synchronous replication serves no client during a partition, so it needs time between partitions to acknowledge
+# writes.
 @pytest.mark.parametrize("options", [f"--replication sync {SPACED_FAILOVER}", f"--replication quorum {FAILOVER}"])
 def test_replication_to_all_or_to_a_majority_loses_no_acknowledged_write(options):
     figures = run(options)
@@ -59,7 +60,7 @@ def test_a_majority_survives_the_loss_of_a_minority():
     assert figures.acked_per_s_in_faults > 0
 
 
-def test_reads_from_followers_break_the_session_guarantees_and_a_version_restores_them():
+def test_reads_from_followers_violate_the_session_guarantees_and_a_version_restores_them():
     assert run("--workload session --nemesis partition --read follower").broken >= SESSIONS
     assert not run("--workload session --nemesis partition --read session").broken
 
@@ -71,14 +72,14 @@ def test_without_fencing_two_leaders_are_accepted():
     assert run(f"{rivals} --fencing false").deposed_acks_clear > 0
 
 
-def test_a_leader_that_does_not_ask_whether_it_still_leads_serves_stale_reads():
+def test_a_leader_that_does_not_confirm_its_leadership_serves_stale_reads():
     # Many failovers and many reads, because an old leader serves stale data only briefly before it steps down.
     frequent = f"{FAILOVER} --interval 0.3 --fault-duration 0.6 --time-limit 12 --rate 400"
     assert not run(f"{frequent} --read leader").broken
     assert "linearizability" in run(f"{frequent} --read leader-local").broken
 
 
-def test_a_lease_keeps_a_second_leader_away_but_not_on_a_clock_that_can_be_set():
+def test_a_lease_prevents_a_second_leader_but_not_on_a_clock_that_can_be_set():
     # The followers are isolated and their clocks jump ahead, so their promises expire before the leader's lease.
     jumps = (
         "--nemesis clock-skew,partition --combine --target followers --interval 0.5 --fault-duration 1.2"
@@ -88,7 +89,7 @@ def test_a_lease_keeps_a_second_leader_away_but_not_on_a_clock_that_can_be_set()
     assert "linearizability" in run(f"{jumps} --read lease --lease-ms 1500 --lease wall").broken
 
 
-def test_only_what_is_synced_before_it_is_acknowledged_survives_a_loss_of_power():
+def test_only_writes_synced_before_their_acknowledgement_survive_a_power_loss():
     power_cuts = "--nemesis power --target all --fault-duration 0.7"
     assert not run(f"{power_cuts} --fsync always").broken
     assert "durability" in run(f"{power_cuts} --fsync never").broken

@@ -1,4 +1,4 @@
-"""The autopilot under random schedules: it changes the members, and the store keeps every promise."""
+"""The autopilot under random schedules: it changes the members, and the store satisfies all safety properties."""
 
 import pytest
 
@@ -6,7 +6,7 @@ from tests.support.leader_follower.store_pump import Pump
 
 
 @pytest.mark.parametrize("election", ["raft", "paxos"])
-def test_random_schedules_keep_every_promise_while_the_autopilot_changes_members(election):
+def test_random_schedules_satisfy_all_safety_properties_while_the_autopilot_changes_members(election):
     changed = 0
     for seed in range(12):
         pump = Pump(seed, nodes=5, election=election, autopilot_ms=80).run()

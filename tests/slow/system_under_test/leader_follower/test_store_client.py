@@ -1,4 +1,4 @@
-"""How the client interprets answers. It never resends a request that may have taken effect."""
+"""How the client interprets responses. It never resends a request that may have taken effect."""
 
 import asyncio
 import json
@@ -50,7 +50,7 @@ def test_a_mismatch_fails_and_returns_the_current_value():
     assert op.version == (2, 7)
 
 
-def test_a_node_that_is_down_is_a_failure_and_another_is_asked_next():
+def test_a_node_that_is_down_is_a_failure_and_another_is_tried_next():
     ops, requests = run_client(OK, up=("n2", "n3"), ops=3)
     assert [op.error or op.type for op in ops] == ["unreachable: n1", "ok", "ok"]
     assert [node for node, _ in requests] == ["n2", "n2"]
@@ -109,7 +109,7 @@ def test_a_read_goes_to_the_node_that_the_operation_names():
         assert (op.node, requests[0][0]) == ("n3", "n3")
 
 
-def test_a_late_response_is_not_taken_for_the_next():
+def test_a_late_response_is_not_mistaken_for_the_next():
     async def run():
         async with ScriptedNodes(SILENCE) as script:
             client = StoreClient(script, "n1", {"wait_ms": 5000})
@@ -197,7 +197,7 @@ def test_a_value_that_cannot_be_encoded_is_rejected_before_it_is_sent(value):
     assert op.error.startswith("bad-request: ")
 
 
-def test_with_forwarding_writes_stay_at_home_though_the_leader_is_known():
+def test_with_forwarding_writes_go_to_the_home_node_though_the_leader_is_known():
     ops, requests = run_client(OK | {"node": "n3"}, ops=2, options={"forward": True})
     assert [op.type for op in ops] == ["ok", "ok"]
     assert [node for node, _ in requests] == ["n1", "n1"]

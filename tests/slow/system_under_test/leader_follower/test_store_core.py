@@ -1,4 +1,4 @@
-"""The pure node under hundreds of random schedules, and proof that these schedules would notice a mistake."""
+"""The pure node under hundreds of random schedules, and proof that these schedules would detect a bug."""
 
 import pytest
 
@@ -11,13 +11,13 @@ from tests.support.torture import gate_or_torture
 
 
 @pytest.mark.parametrize("block", gate_or_torture(range(6), in_gate=(0, 1)))
-def test_quorum_keeps_every_promise(block):
+def test_quorum_satisfies_all_safety_properties(block):
     for seed in range(block * 50, block * 50 + 50):
         nodes = 5 if seed % 10 == 0 else 3
         Pump(seed, nodes=nodes).run().check_end()
 
 
-def test_sync_keeps_every_promise_and_acknowledges_only_what_all_hold():
+def test_sync_satisfies_all_safety_properties_and_acknowledges_only_fully_replicated_writes():
     acknowledged = 0
     for seed in range(60):
         pump = Pump(seed, replication="sync").run()
@@ -57,7 +57,7 @@ def test_a_fixed_leader_leads_forever():
         assert set(pump.leaders.values()) == {"n1"}
 
 
-# Each of these functions plants one mistake in the store.
+# Each of these functions seeds one bug in the store.
 
 
 def no_up_to_date_check(patch):

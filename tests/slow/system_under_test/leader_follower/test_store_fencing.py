@@ -62,7 +62,7 @@ def test_with_the_seeded_bug_a_client_follows_a_redirect_loop_until_it_times_out
     assert {node for node, _ in requests} == {"n1", "n3"}
 
 
-def test_clients_fence_in_random_schedules_and_every_promise_is_kept():
+def test_clients_fence_in_random_schedules_and_all_safety_properties_hold():
     fenced = 0
     for seed in range(300, 360):
         pump = Pump(seed).run()

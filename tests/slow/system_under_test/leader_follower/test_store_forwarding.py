@@ -7,7 +7,7 @@ from tests.support.leader_follower.loopback import LoopCluster, do
 from tests.support.leader_follower.store_pump import Pump
 
 
-def test_random_schedules_with_forwarding_keep_every_promise():
+def test_random_schedules_with_forwarding_satisfy_all_safety_properties():
     forwarded_count = 0
     for seed in range(60):
         pump = Pump(seed, forward=True).run()

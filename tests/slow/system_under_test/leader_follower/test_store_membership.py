@@ -1,4 +1,4 @@
-"""Membership changes under random schedules, and proof that these schedules would notice a mistake."""
+"""Membership changes under random schedules, and proof that these schedules would detect a bug."""
 
 import pytest
 
@@ -8,7 +8,7 @@ from tests.support.leader_follower.store_pump import Pump
 
 
 @pytest.mark.parametrize(("election", "lease"), [("raft", "off"), ("raft", "monotonic"), ("paxos", "monotonic")])
-def test_every_promise_is_kept_while_members_and_leaders_are_changed(election, lease):
+def test_all_safety_properties_hold_while_members_and_leaders_are_changed(election, lease):
     changed = 0
     for seed in range(60):
         options = {"election": election, "lease": lease, "modes": ("write", "cas", "leader", "session")}

@@ -26,7 +26,7 @@ EMPTY = {"status": "failed", "error": "empty", "value": None, "version": [0, 0],
 def run_client(*script, f="increment", value=1, ops=1, wait_ms=400, up=("n1", "n2", "n3")):
     """Run `ops` operations. Returns the completions and the requests that the nodes received.
 
-    Opening a session succeeds. The nth other request gets `script[n]`, and the last answer repeats.
+    Opening a session succeeds. The nth other request gets `script[n]`, and the last response repeats.
     """
     unused_answers = list(script)
 
@@ -106,7 +106,7 @@ def test_after_a_session_expired_another_is_opened():
     assert [request["f"] for _, request in requests] == ["open", "increment", "increment", "open", "increment"]
 
 
-def test_without_a_session_nothing_is_asked():
+def test_without_a_session_no_request_is_sent():
     (op,), requests = run_client(OK, up=())
     assert op.type == "fail"
     assert op.error == "no-session: unreachable: n1"
@@ -134,7 +134,7 @@ def test_a_new_leader_responds_to_a_retry_without_applying_it_again():
 
 
 async def ask_leader(cluster, request):
-    """Wait for a leader and return its answer."""
+    """Wait for a leader and return its response."""
     async with asyncio.timeout(5):
         while True:
             leader = await SYSTEM.leader(cluster)
@@ -159,7 +159,7 @@ class CountingPump(Pump):
         self.numbers = [0] * self.CLIENTS  # of each client's current request; request 0 opens the session
         self.origins = {}  # reference → (client, number)
         self.answers = {}  # (client, number) → the first (value, version)
-        self.repeated = 0  # how often an increment was answered again
+        self.repeated = 0  # how often an increment got a repeated response
 
     def client(self, end):
         for client_id in range(self.CLIENTS):

@@ -1,4 +1,4 @@
-"""Election by Paxos under random schedules, and proof that these schedules would notice a mistake."""
+"""Election by Paxos under random schedules, and proof that these schedules would detect a bug."""
 
 import pytest
 
@@ -7,7 +7,7 @@ from tests.support.leader_follower.store_pump import Pump
 
 
 @pytest.mark.parametrize("lease", ["off", "monotonic"])
-def test_paxos_keeps_every_promise(lease):
+def test_paxos_satisfies_all_safety_properties(lease):
     generations_with_a_leader = set()
     for seed in range(80):
         nodes = 5 if seed % 8 == 0 else 3

@@ -228,7 +228,7 @@ def frame(value):
     return len(data).to_bytes(4, "big") + data
 
 
-def test_a_full_disk_rejects_writes_until_there_is_room_and_reads_go_on():
+def test_a_full_disk_rejects_writes_until_there_is_room_and_reads_continue():
     async def run():
         async with LoopCluster(count=1) as cluster:
             client = cluster.client()
@@ -289,7 +289,7 @@ async def never_answer(reader, writer):
     writer.close()
 
 
-def test_an_isolated_leader_goes_on_acknowledging_in_async_mode_only():
+def test_an_isolated_leader_keeps_acknowledging_in_async_mode_only():
     """Both followers are killed, so the leader is alone."""
 
     async def run(replication):
@@ -392,7 +392,7 @@ def test_packaged_nodes_survive_sigkill_without_any_package_installed(tmp_path, 
             cluster.kill(node)
 
 
-def test_a_server_that_cannot_start_says_why_in_one_sentence(tmp_path):
+def test_a_server_that_cannot_start_says_why_in_one_line(tmp_path):
     def run_server(*arguments):
         command = [
             sys.executable,

@@ -13,7 +13,7 @@ from tests.support.leader_follower.store_pump import Pump
 
 
 @pytest.mark.parametrize("options", [{}, {"replication": "sync"}, {"election": "paxos"}], ids=str)
-def test_clusters_with_small_snapshots_keep_every_promise(options):
+def test_clusters_with_small_snapshots_satisfy_all_safety_properties(options):
     taken = installed = 0
     for seed in range(40):
         pump = Pump(seed, snapshot_entries=4, **options).run()

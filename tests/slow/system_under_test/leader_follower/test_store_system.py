@@ -1,4 +1,4 @@
-"""Which node the store's system calls the leader, asked over real sockets."""
+"""Which node the store's system reports as the leader, queried over real sockets."""
 
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from tests.support import idle_time

@@ -44,7 +44,7 @@ options = { replication = "async" }
 """
 
 
-def test_a_row_of_the_table_holds_on_containers(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_row_of_the_matrix_holds_on_containers(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     calm = [cell for cell in list_rows("leader-follower", "docker") if cell.workload == "register" and not cell.faults]
     row = next(cell.describe() for cell in calm if all(guarantee.holds for guarantee in cell.guarantees.values()))
     words = ["run", "leader-follower", "--matrix", "--on", "docker", "--only", row, "--time-limit", "3"]
@@ -54,7 +54,7 @@ def test_a_row_of_the_table_holds_on_containers(tmp_path: Path, capsys: pytest.C
 
 
 @pytest.mark.torture
-def test_the_store_keeps_its_guarantees_under_faults(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_store_satisfies_its_guarantees_under_faults(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (tmp_path / "nightly.toml").write_text(NIGHTLY)
     code = main(["nightly", str(tmp_path / "nightly.toml"), "--store", str(tmp_path / "store")])
     assert code == 0, capsys.readouterr().out

@@ -1,4 +1,4 @@
-"""`splitbrain init`: what it writes is a product that runs at once."""
+"""`splitbrain init`: what it writes is a product that runs without changes."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def test_a_new_product_is_known_by_its_name(installed: Path) -> None:
 
 @pytest.mark.docker
 @pytest.mark.parametrize(("read", "outcome"), [("primary", "valid"), ("replica", "violation")])
-def test_a_new_product_runs_at_once_without_being_installed(
+def test_a_new_product_runs_immediately_without_being_installed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, read: str, outcome: str
 ) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))

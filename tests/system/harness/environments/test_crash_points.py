@@ -50,7 +50,7 @@ FORK = "import os\nif os.fork(): os.wait(); os._exit(1)\n"
 
 
 class Saving(CountingSystem):
-    """Saves a snapshot whenever it is asked to, each time on a new thread."""
+    """Saves a snapshot on request, each time on a new thread."""
 
     def __init__(self, python: str) -> None:
         super().__init__()
@@ -80,7 +80,7 @@ def up(request: pytest.FixtureRequest) -> Iterator[Up]:
 
 
 async def ask_to_save(cluster, request: bytes = b".") -> bytes:
-    """The server's answer; nothing if it dies first."""
+    """The server's response; nothing if it dies first."""
     while True:
         try:
             reader, writer = await asyncio.open_connection(*cluster.address("n1"))

@@ -16,7 +16,7 @@ from splitbrain.harness.environments.ssh.environment import SshEnvironment
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.protocols import Cluster, LinkShape, ShapesLinks
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
-from tests.support.somebodys_machines import somebodys_machines
+from tests.support.ssh_hosts import ssh_hosts
 
 NODES = ("n1", "n2", "n3")
 LINKS = [(one, other) for one in NODES for other in NODES if one != other]
@@ -52,7 +52,7 @@ def check_contract(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[C
     elif request.param == "docker":
         yield lambda contract: on(DockerEnvironment(None), contract, disk="loop")
     else:
-        with somebodys_machines(tmp_path, NODES) as machines:
+        with ssh_hosts(tmp_path, NODES) as machines:
             yield lambda contract: on(SshEnvironment(), contract, **machines.options)
 
 
@@ -141,7 +141,7 @@ def test_one_clock_jumps_and_no_other(check_contract: Callable[[Contract], None]
 
 
 @pytest.mark.parametrize("check_contract", [SIM, DOCKER], indirect=True)
-def test_power_off_ends_the_process_and_a_start_comes_back_on_what_was_synced(
+def test_power_off_ends_the_process_and_a_start_recovers_the_synced_data(
     check_contract: Callable[[Contract], None],
 ) -> None:
     async def contract(cluster: Cluster) -> None:

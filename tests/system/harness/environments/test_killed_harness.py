@@ -1,7 +1,7 @@
-"""The harness is killed at any moment of a run: what it left is removed, and what it recorded is readable.
+"""The harness is killed at any point of a run: its leftovers are removed, and its history is readable.
 
-A moment is drawn between the start of the command and the end of its main phase: in the middle of an image, of a
-network, of a fault, of an injection. The sample is small here; `make torture` takes a hundred moments.
+The kill time is sampled between the start of the command and the end of its main phase: in the middle of an image, of a
+network, of a fault, of an injection. The sample is small here; `make torture` samples a hundred times.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ import msgspec
 import pytest
 
 from splitbrain.archive.store import Run
-from splitbrain.base.ledger import LedgerEntry
+from splitbrain.base.undo_log import UndoEntry
 from splitbrain.history.reader import read_history
 from tests.support.containers import made_by
 
@@ -44,7 +44,7 @@ CLEANUP_S = 60
 
 
 @pytest.fixture(autouse=True)
-def own_ledgers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def own_undo_logs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
 
 
@@ -113,10 +113,10 @@ def traces(run_id: str) -> list[str]:
     return leftovers
 
 
-def ledger_entries(run_id: str = "") -> list[LedgerEntry]:
-    """The entries of one run's ledgers, or of all. Those of a concurrent run could vanish while they are read."""
-    ledgers = Path(os.environ["XDG_STATE_HOME"], "splitbrain").glob(f"{run_id}*.jsonl")
-    return [msgspec.json.decode(line, type=LedgerEntry) for path in ledgers for line in path.read_bytes().splitlines()]
+def undo_log_entries(run_id: str = "") -> list[UndoEntry]:
+    """The entries of one run's undo logs, or of all. Those of a concurrent run could vanish while they are read."""
+    undo_logs = Path(os.environ["XDG_STATE_HOME"], "splitbrain").glob(f"{run_id}*.jsonl")
+    return [msgspec.json.decode(line, type=UndoEntry) for path in undo_logs for line in path.read_bytes().splitlines()]
 
 
 def kill_at(store: Path, after_s: float, environment: str, *words: str) -> int:
@@ -124,11 +124,11 @@ def kill_at(store: Path, after_s: float, environment: str, *words: str) -> int:
     run = killed_run(store, after_s, "--on", environment, *words)
     if run is None:
         return 0
-    links = [entry.name for entry in ledger_entries(run.name) if entry.kind == "link"]
+    links = [entry.name for entry in undo_log_entries(run.name) if entry.kind == "link"]
     clean_run(run.name, environment)
     assert clean_run(run.name, environment) == f"Nothing was left behind under the run ID {run.name!r}.\n"
     assert traces(run.name) == [], f"killed after {after_s:.2f} s"
-    assert ledger_entries(run.name) == []
+    assert undo_log_entries(run.name) == []
     assert [link for link in links if Path("/sys/class/net", link).exists()] == []
     if environment == "docker":
         assert made_by(run.name) == [], f"killed after {after_s:.2f} s"
@@ -180,7 +180,7 @@ def test_simulations_that_are_killed_leave_nothing_behind(
         leftovers += len(list(temporary.iterdir()))
         wait_for(lambda: clean_all() and not any(temporary.iterdir()))  # workers die a moment later
     assert leftovers > 0, "nothing was there to be removed"
-    assert ledger_entries() == []
+    assert undo_log_entries() == []
 
 
 @pytest.mark.docker
@@ -200,5 +200,5 @@ def test_a_harness_on_docker_with_disks_that_is_killed_leaves_no_loop_device(tmp
 @pytest.mark.docker
 @pytest.mark.namespaces
 @pytest.mark.parametrize("environment", ["local", "docker"])
-def test_a_hundred_moments(tmp_path: Path, environment: str) -> None:
+def test_a_hundred_kill_times(tmp_path: Path, environment: str) -> None:
     kill_at_moments(tmp_path, 100, 16.0, 14, environment)

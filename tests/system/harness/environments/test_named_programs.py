@@ -1,4 +1,4 @@
-"""Every environment executes the same `Start`, supervises several programs, and aims faults at one of them.
+"""Every environment executes the same `Start`, supervises several programs, and targets faults at one of them.
 
 The tests of one environment share a node, and each leaves it with both programs running.
 """
@@ -26,7 +26,7 @@ from splitbrain.plan import Plan
 from tests.support import ROOT
 from tests.support.containers import Up, eventually
 from tests.support.oracle.single_faults import SingleFaults
-from tests.support.somebodys_machines import somebodys_machines
+from tests.support.ssh_hosts import ssh_hosts
 from tests.support.two_programs import TwoPrograms, ask, count_starts
 
 SYSTEM = TwoPrograms()
@@ -48,7 +48,7 @@ def up(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory)
             environment = DockerEnvironment(None)
         elif request.param == "ssh":
             environment = SshEnvironment()
-            options = stack.enter_context(somebodys_machines(tmp_path_factory.mktemp("access"), ["n1"])).options
+            options = stack.enter_context(ssh_hosts(tmp_path_factory.mktemp("access"), ["n1"])).options
         elif request.param == "loopback":
             environment.no_net = "not asked for"
         runner = stack.enter_context(asyncio.Runner())
@@ -69,7 +69,7 @@ def wait_until(up: Up, holds: Any) -> bool:
     return up.do(asyncio.to_thread(eventually, holds))
 
 
-def test_programs_and_commands_get_what_their_start_says(up: Up, node: Node) -> None:
+def test_programs_and_commands_are_started_as_declared(up: Up, node: Node) -> None:
     store = ask(node, "store")
     assert store["uid"] != 0
     assert (store["greeting"], store["directory"]) == ("hello", node.data)
@@ -96,7 +96,7 @@ def test_a_fault_affects_only_the_program_that_it_names(up: Up, node: Node, kind
     assert wait_until(up, lambda: count_starts(node, "helper") == before + starts)
 
 
-def test_a_fault_without_a_name_hits_all_programs(up: Up, node: Node) -> None:
+def test_a_fault_without_a_name_affects_all_programs(up: Up, node: Node) -> None:
     faults = SingleFaults(Plan(nodes=1, target="n1"), up.cluster)
     assert up.do(faults.do("start-kill")).value["evidence"] == "n1 stopped"
     for program in SYSTEM.programs:

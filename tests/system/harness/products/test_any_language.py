@@ -16,7 +16,7 @@ import pytest
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
 from tests.support import ROOT
-from tests.support.somebodys_machines import somebodys_machines
+from tests.support.ssh_hosts import ssh_hosts
 from tests.support.torture import gate_or_torture
 
 EXAMPLES = ROOT / "examples" / "any-language"
@@ -51,14 +51,14 @@ def test_a_server_and_its_files_are_brought_to_containers_and_machines(environme
     options = ["--on", environment, "--server-files", "store.py", "--nemesis", "partition", "--target", "n1"]
     with ExitStack() as stack:
         if environment == "ssh":
-            options += stack.enter_context(somebodys_machines(tmp_path, ("n1", "n2", "n3"))).flags()
+            options += stack.enter_context(ssh_hosts(tmp_path, ("n1", "n2", "n3"))).flags()
         else:
             options += ["--image", build_node_image(stack.enter_context(connect()), None, lambda: False)]
         assert check(tmp_path / "examples", "python3 store.py", "python3 client.py", *options) == "invalid"
 
 
 @pytest.mark.user_namespaces
-def test_a_user_without_root_and_without_sbin_on_the_path_can_cut_links(tmp_path: Path) -> None:
+def test_a_user_without_root_and_without_sbin_on_the_path_can_partition_the_network(tmp_path: Path) -> None:
     as_user = ["unshare", "--user", "--map-user=1000", "--map-group=1000", "env", "PATH=/usr/bin:/bin"]
     server, client, faults = STORES["python"]
     words = ["run", "--server", f"{server} {{node}} {{port}} {{peers}} {{data}}", "--client", client, *faults]

@@ -1,4 +1,4 @@
-"""A random canary is planted in each way in. Servers, clients and commands echo it, and no file or output has it."""
+"""A random canary is placed in every input. Servers, clients and commands echo it, and no file or output has it."""
 
 import base64
 import json
@@ -89,7 +89,7 @@ def test_the_secrets_of_a_plan(tmp_path, options):
         },
     }
     output = canaries.run(plan, *options)
-    assert "May still be in effect: fault echo" in output  # so the ledger is still there, and is searched too
+    assert "May still be in effect: fault echo" in output  # so the undo log is still there, and is searched too
     canaries.assert_absent(output, copy.read_text())
 
 

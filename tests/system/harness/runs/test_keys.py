@@ -51,7 +51,7 @@ def terminal(tmp_path: Path) -> Iterator[tuple[subprocess.Popen[bytes], int, lis
     os.close(ours)
 
 
-def test_keys_show_the_open_operations_and_end_the_run(terminal, tmp_path: Path) -> None:
+def test_keys_show_the_pending_operations_and_end_the_run(terminal, tmp_path: Path) -> None:
     run, ours, shown = terminal
 
     def wait_for(condition, what: str) -> None:

@@ -16,7 +16,7 @@ from splitbrain.history.op import Op
 from splitbrain.history.reader import read_history
 from tests.support import ROOT
 from tests.support.fault_evidence import assert_faults_are_proven
-from tests.support.somebodys_machines import somebodys_machines
+from tests.support.ssh_hosts import ssh_hosts
 
 EXAMPLES = ROOT / "examples"
 CONTAINERS = pytest.param("docker", marks=pytest.mark.docker)
@@ -40,7 +40,7 @@ def run(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Iterator[Run]:
 def test_the_same_plan_runs_on_every_environment(environment: str, run: Run, tmp_path: Path) -> None:
     short = ("--time-limit", "10", "--quiet-period", "2")
     if environment == "ssh":
-        with somebodys_machines(tmp_path, [f"n{number}" for number in range(1, 6)]) as machines:
+        with ssh_hosts(tmp_path, [f"n{number}" for number in range(1, 6)]) as machines:
             code, result, _ = run("plan.toml", "--on", "ssh", *short, *machines.flags())
     else:
         code, result, _ = run("plan.toml", "--on", environment, *short)

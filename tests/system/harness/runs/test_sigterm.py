@@ -26,7 +26,7 @@ RUN = [
     "300",
 ]
 KILLS = ("--nodes", "3", "--nemesis", "kill", "--seed", "1")
-ENDS_S = 10.0
+EXIT_TIMEOUT_S = 10.0
 
 
 @contextmanager
@@ -40,13 +40,13 @@ def terminated_run(store: Path, at: str, *words: str) -> Iterator[subprocess.Pop
         assert any(re.search(at, line) for line in lines), "it ended before"
         run.send_signal(signal.SIGTERM)
         signalled_at = time.monotonic()
-        run.wait(timeout=6 * ENDS_S)
-        assert time.monotonic() - signalled_at < ENDS_S
+        run.wait(timeout=6 * EXIT_TIMEOUT_S)
+        assert time.monotonic() - signalled_at < EXIT_TIMEOUT_S
         yield run
 
 
 @pytest.fixture(autouse=True)
-def own_ledgers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+def own_undo_logs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
     yield
     assert not list((tmp_path / "splitbrain").glob("*")), "something was left"

@@ -52,7 +52,7 @@ def test_the_example_finds_the_bug_and_passes_without_it(tmp_path):
     assert main(["check", str(page.parent)]) == 1
 
 
-def test_a_test_without_evidence_fails_and_leaves_a_page(tmp_path):
+def test_a_test_without_evidence_fails_and_leaves_an_html_report(tmp_path):
     (tmp_path / "test_it.py").write_text(MISTAKES)
     output = run_pytest(tmp_path, tmp_path / "store").stdout
     assert "3 failed" in output

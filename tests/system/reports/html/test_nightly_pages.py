@@ -1,4 +1,4 @@
-"""The pages of two real nightly runs, the second with a planted bug: what they link to and show, and what axe finds."""
+"""The pages of two real nightly runs, the second with a seeded bug: what they link to and show, and what axe finds."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def store(tmp_path_factory: pytest.TempPathFactory) -> Path:
     directory = tmp_path_factory.mktemp("nights")
     (directory / "plan.toml").write_text(PLAN)
 
-    def run(*words: str) -> int:  # in a process of its own, since the browser's driver has this thread's event loop
+    def run(*words: str) -> int:  # in a separate process, since the browser's driver has this thread's event loop
         return subprocess.run(
             [Path(sys.executable).with_name("splitbrain"), *words], cwd=directory, timeout=300
         ).returncode

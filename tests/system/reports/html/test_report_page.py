@@ -7,8 +7,8 @@ import pytest
 
 from splitbrain.harness.publishing import saving
 from tests.support.browser import LANES_Y, page_of
-from tests.support.made_evidence import build_evidence
-from tests.support.made_runs import (
+from tests.support.synthetic_evidence import build_evidence
+from tests.support.synthetic_runs import (
     MS,
     Anomaly,
     Header,
@@ -38,7 +38,7 @@ def test_the_finding_and_its_counterexample_are_on_the_first_screen(opened) -> N
     assert page.locator(".picture .op").count() == 4
 
 
-def test_a_line_of_the_counterexample_lights_up_in_the_picture(opened) -> None:
+def test_a_line_of_the_counterexample_is_highlighted_in_the_picture(opened) -> None:
     page = opened.page
     number = page.locator(".steps li").last.get_attribute("data-n")
     mark = page.locator(f'.picture .n[data-n="{number}"]')
@@ -47,7 +47,7 @@ def test_a_line_of_the_counterexample_lights_up_in_the_picture(opened) -> None:
     assert mark.get_attribute("class") == "n bad on"
 
 
-def test_the_page_makes_no_network_request(opened) -> None:
+def test_the_html_report_makes_no_network_request(opened) -> None:
     assert len(opened.requests) == 1
     assert opened.requests[0].startswith("file:")
 
@@ -83,7 +83,7 @@ def test_a_small_screen_needs_no_sideways_scrolling(watched, run_of_6000, width:
     assert page.locator("#canvas").bounding_box()["width"] > 250
 
 
-def test_on_paper_controls_are_gone_and_the_counterexample_stays(opened) -> None:
+def test_in_print_controls_are_hidden_and_the_counterexample_stays(opened) -> None:
     page = opened.page
     page.emulate_media(media="print")
     assert not page.locator("#toolbar").is_visible()
@@ -137,7 +137,7 @@ def test_hostile_values_are_shown_as_text(watched, tmp_path) -> None:
     assert page.title() == title
 
 
-def test_the_policy_of_the_page_stops_a_script_that_gets_in(watched, run_of_6000, tmp_path) -> None:
+def test_the_content_security_policy_blocks_an_injected_script(watched, run_of_6000, tmp_path) -> None:
     broken = tmp_path / "broken.html"
     text = run_of_6000[0].read_text(encoding="utf-8")
     broken.write_text(text.replace("</main>", "<script>document.title='owned'</script></main>"), encoding="utf-8")
@@ -185,7 +185,7 @@ FRAME_MS_MAX = 30
 
 
 def test_a_hundred_thousand_operations_are_small_and_quick(watched, run_of_100000) -> None:
-    """Times are of the page's own thread, on the processor: a machine that is busy with other things is no failure."""
+    """Times are CPU time of the page's thread, so a busy machine does not fail the test."""
     assert run_of_100000[0].stat().st_size <= BYTES_MAX
     opened = watched()
     used_ms = opened.stopwatch()
@@ -214,7 +214,7 @@ def test_one_indeterminate_operation_among_a_hundred_thousand_stays_visible(watc
     assert opened.colours(LANES_Y - 20, LANES_Y + 220).get("c9590a", 0) >= 6
 
 
-def test_the_page_of_a_very_long_run_says_that_it_is_a_sample(watched, tmp_path, monkeypatch) -> None:
+def test_the_html_report_of_a_very_long_run_says_that_it_is_a_sample(watched, tmp_path, monkeypatch) -> None:
     monkeypatch.setattr("splitbrain.reports.html.operations.ROWS_MAX", 500)
     history = busy_history(2000)
     opened = watched()
@@ -224,7 +224,7 @@ def test_the_page_of_a_very_long_run_says_that_it_is_a_sample(watched, tmp_path,
 
 
 def test_the_rate_of_a_very_long_run_is_that_of_all_operations(watched, tmp_path, monkeypatch) -> None:
-    """The page keeps all around an anomaly and little of the rest: drawn from that alone, the rate would peak there."""
+    """The report samples densely around an anomaly, so a rate computed from the sample would peak there."""
     events = []
     for number in range(20_000):
         invoked = Op(0, number * 3 * MS, number % 10, "invoke", "read", "k")

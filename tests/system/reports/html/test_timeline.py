@@ -13,7 +13,7 @@ from splitbrain.harness.cli import main
 from splitbrain.harness.cli.show import load_run
 from splitbrain.reports.viewer.filters import select_operations
 from tests.support.browser import FAULTS_Y, LANES_Y, OPERATIONS, SCRIPT_AT_S, page_of
-from tests.support.made_runs import MS, Anomaly, History, busy_history, result_of
+from tests.support.synthetic_runs import MS, Anomaly, History, busy_history, result_of
 
 pytestmark = pytest.mark.browser
 
@@ -55,7 +55,7 @@ def test_the_culprit_is_one_click_away(opened) -> None:
     assert opened.colours(LANES_Y).get("b3261e", 0) > 200, "outlined in the colour of anomalies"
 
 
-def test_an_operation_says_where_it_took_effect_and_an_impossible_answer_why(opened) -> None:
+def test_an_operation_says_where_it_took_effect_and_an_illegal_response_says_why(opened) -> None:
     page = opened.page
     page.locator("#show-example").click()
     opened.until("document.getElementById('details').textContent.includes('Impossible here')")
@@ -109,7 +109,7 @@ def test_keys_zoom_pan_and_show_everything_again(opened) -> None:
     assert opened.window() == whole
 
 
-def test_dragging_pans_and_dragging_with_shift_marks_a_stretch(opened) -> None:
+def test_dragging_pans_and_dragging_with_shift_selects_an_interval(opened) -> None:
     page, canvas = opened.page, opened.page.locator("#canvas")
     page.keyboard.press("w")
     before = opened.window()
@@ -196,7 +196,7 @@ def test_filters_keep_the_matching_operations(opened, run_of_6000) -> None:
     assert opened.kept("anomaly:slow|1") == len({at for anomaly in anomalies for at in anomaly.ops})
 
 
-def test_the_viewer_in_the_terminal_filters_as_the_page_does(opened, run_of_6000) -> None:
+def test_the_viewer_in_the_terminal_filters_as_the_html_report_does(opened, run_of_6000) -> None:
     run = load_run(run_of_6000[0].parent)
     more = ["anomaly:1", "anomaly:slow|1", "v:17", "lat:<2ms t:..3", "s:unknown", "p12", "k:", "i:0", "k:k17 with:0"]
     for text in [*FILTERS, *more]:
@@ -238,7 +238,7 @@ def test_rows_by_key_and_the_table_agree_with_the_history(opened, run_of_6000) -
     assert page.locator("#table [aria-current] button:focus").count() == 1, "drawing again keeps the focus"
 
 
-def test_keys_step_through_anomalies_trouble_and_faults(opened) -> None:
+def test_keys_step_through_anomalies_errors_and_faults(opened) -> None:
     page = opened.page
     page.locator("#canvas").focus()
     page.keyboard.press("n")
@@ -310,7 +310,7 @@ def test_a_fault_in_the_table_and_on_the_timeline_leads_to_its_window(opened) ->
     assert [text.split()[0] for text in ends.all_text_contents()] == ["start-kill:", "stop-kill:"]
 
 
-def test_faults_are_switched_off_singly_and_by_kind(opened) -> None:
+def test_faults_are_switched_off_singly_and_by_type(opened) -> None:
     page = opened.page
     kill = page.get_by_role("checkbox", name="Show kill n3 on the timeline")
     kill.uncheck()

@@ -34,7 +34,7 @@ async def ask(cluster: Cluster, home: str, op: Op) -> Op:
 
 
 async def until_ok(cluster: Cluster, home: str, op: Op) -> Op:
-    """Ask again while an election is on."""
+    """Retry during an election."""
     async with asyncio.timeout(READY_S):
         while (answer := await ask(cluster, home, op)).type != "ok":  # noqa: ASYNC110 (another process; it sends no event)
             await asyncio.sleep(0.1)

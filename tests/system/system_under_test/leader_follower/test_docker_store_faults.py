@@ -65,7 +65,7 @@ POWER = (
 )
 
 
-def test_without_fsync_a_loss_of_power_everywhere_loses_acknowledged_writes(run_store: Any) -> None:
+def test_without_fsync_a_power_loss_everywhere_loses_acknowledged_writes(run_store: Any) -> None:
     code, result = run_store(*POWER, "--fsync", "never", "--seed", "3")
     assert (code, result["outcome"]) == (1, "violation"), result
     violated = {verdict["checker"] for verdict in result["verdicts"] if verdict["answer"] == "invalid"}
@@ -73,14 +73,14 @@ def test_without_fsync_a_loss_of_power_everywhere_loses_acknowledged_writes(run_
     assert_faults_are_proven(result)
 
 
-def test_with_fsync_a_loss_of_power_everywhere_loses_nothing(run_store: Any) -> None:
+def test_with_fsync_a_power_loss_everywhere_loses_nothing(run_store: Any) -> None:
     code, result = run_store(*POWER, "--fsync", "always", "--seed", "3")
     assert (code, result["outcome"]) == (0, "valid"), result
     assert_faults_are_proven(result)
 
 
-def test_the_store_keeps_its_guarantees_under_faults_of_all_families(run_store: Any) -> None:
-    """As many kinds as fit into half a minute, of all but those that no store with fsync could survive."""
+def test_the_store_satisfies_its_guarantees_under_faults_of_all_families(run_store: Any) -> None:
+    """As many fault types as fit into half a minute, of all but those that no store with fsync could survive."""
     kinds = ("bandwidth", "clog", "disk-hung", "latency", "packet-corrupt", "port", "stop")
     timing = ("--time-limit", "30", "--interval", "0.2", "--fault-duration", "0.5", "--target", "one", "--seed", "12")
     code, result = run_store("--nemesis", ",".join(kinds), *timing)
@@ -125,7 +125,7 @@ async def wait_for_new_leader(cluster: Cluster, old: str, within_s: float) -> st
 
 
 async def read_of_a_deposed_leader(jump: bool) -> tuple[Op, Recording, dict[str, float]]:
-    """Cut off one follower until its guarantee is over, then the leader from all, and jump the other follower's clock.
+    """Isolate one follower until its lease promise expires, then the leader, and jump the other follower's clock.
 
     With two of three free to elect, what the old leader serves by its lease is stale; without the jump, nobody is
     elected before the lease is over.
@@ -176,7 +176,7 @@ def test_while_no_clock_jumps_a_lease_read_is_not_stale() -> None:
     assert max(map(abs, offsets.values())) < 0.05
 
 
-def test_a_node_is_taken_out_of_the_cluster_and_added_again() -> None:
+def test_a_node_is_removed_from_the_cluster_and_added_again() -> None:
     async def scenario() -> tuple[Op, Op]:
         run_id = f"test-members-{os.getpid()}"
         async with DockerEnvironment(None).cluster(SYSTEM, NODES, DEFAULTS, run_id) as cluster:

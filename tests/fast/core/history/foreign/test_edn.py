@@ -34,7 +34,7 @@ from splitbrain.history.reader import read_history
 )
 def test_a_value_is_read(text, value):
     edn = read_edn(text)
-    assert (edn.values, edn.cut_at) == ([value], None)
+    assert (edn.values, edn.truncated_at) == ([value], None)
     assert type(edn.values[0]) is type(value)
 
 
@@ -52,7 +52,7 @@ def test_equal_sets_are_equal_lists():
 
 
 def test_nesting_depth_is_limited():
-    assert read_edn("[" * DEPTH_MAX + "]" * DEPTH_MAX).cut_at is None
+    assert read_edn("[" * DEPTH_MAX + "]" * DEPTH_MAX).truncated_at is None
     with pytest.raises(EdnError, match=f"more than {DEPTH_MAX} brackets"):
         read_edn("[" * 50_000 + "]" * 50_000)
 
@@ -76,7 +76,7 @@ def test_a_number_is_kept_exactly_or_as_it_is_written(text, value):
     assert parsed == value
 
 
-def test_a_number_longer_than_python_takes_is_rejected():
+def test_a_number_longer_than_python_allows_is_rejected():
     with pytest.raises(EdnError, match="a number of 5,000 digits"):
         read_edn("9" * 5_000)
 
@@ -85,7 +85,7 @@ def test_a_number_longer_than_python_takes_is_rejected():
 def test_truncated_text_keeps_its_complete_values(text):
     edn = read_edn(text)
     assert edn.values[0][:1] == [1]
-    assert edn.cut_at == len(text)
+    assert edn.truncated_at == len(text)
 
 
 @pytest.mark.parametrize(("text", "offset"), [("1 ]", 2), ("[1 }", 3), ("{1}", 0), ("12x", 0), ("1/0", 0)])
@@ -109,7 +109,7 @@ def test_maps_whose_keys_are_strings_are_operations_too(form, tmp_path):
 
 
 @pytest.mark.parametrize("colon", [":", " :", ": ", " : "])
-def test_json_with_spaces_around_a_colon_is_not_taken_for_edn(colon, tmp_path):
+def test_json_with_spaces_around_a_colon_is_not_mistaken_for_edn(colon, tmp_path):
     file = tmp_path / "history"
     file.write_text('{"value"%strue,"type"%s"invoke","f"%s"write","process"%s0}\n'.replace("%s", colon))
     (event,) = read_history(file).events

@@ -69,7 +69,7 @@ def test_an_interrupted_run_is_not_reported_for_a_read_that_lags(name, check):
     assert check({name: FORMS[name](BROADCASTS)})[0] == 2
 
 
-def test_a_pause_in_which_an_operation_runs_is_no_time_to_converge(check):
+def test_a_pause_with_a_pending_operation_is_not_convergence_time(check):
     slow = [(0, 2, "invoke", "read", "nil", ""), (10, 2, "info", "read", "nil", "")]
     events = [*BROADCASTS, *slow, *operation(1, "read", "nil", "[]", at_s=10)]
     assert check({"history.edn": as_edn(events)})[0] == 2
@@ -93,7 +93,7 @@ def test_a_model_is_required_only_if_the_candidates_disagree(reads, code, check)
     assert check({"history.edn": as_edn(events)})[0] == code
 
 
-def test_the_figures_of_the_results_tell_the_model(check):
+def test_the_model_is_inferred_from_the_figures_of_the_results(check):
     assert check({"history.edn": LAGGING_SET, "results.edn": "{:valid? true, :stable-count 1}"})[0] == 0
 
 
@@ -123,7 +123,7 @@ def test_a_directory_is_checked_by_the_level_that_its_log_specifies(log, code, c
     assert check({"history.edn": STALE, "jepsen.log": log})[0] == code
 
 
-def test_an_option_wins_over_the_directory_and_both_verdicts_are_shown(check):
+def test_an_option_overrides_the_directory_and_both_verdicts_are_shown(check):
     files = {"history.edn": STALE, "jepsen.log": ":consistency-models [:serializable]", "results.edn": "{:valid? true}"}
     code, result = check(files, "--check", "strict-serializable")
     assert code == 1
@@ -145,16 +145,16 @@ def test_the_verdict_of_a_directory_is_the_outermost_one(results, note, check):
     assert note in result["notes"][0]
 
 
-def test_fields_that_a_jepsen_client_added_are_not_taken_for_ours(check):
+def test_fields_that_a_jepsen_client_added_are_not_mistaken_for_ours(check):
     assert check({"history.edn": as_edn(operation(0, "generate", "nil", "1", more=':version 3 :token "a"'))})[0] == 0
 
 
-def test_an_empty_history_gives_way_to_the_log(check):
+def test_an_empty_history_falls_back_to_the_log(check):
     assert check({"history.edn": "", "jepsen.log": as_log(operation(0, "generate", "nil", "1"))})[0] == 0
 
 
 @pytest.mark.parametrize(("other", "code"), [("[[:r 0 1] [:r 1 1]]", 0), ("[[:r 0 nil] [:r 1 1]]", 1)])
-def test_reads_and_writes_of_steps_are_the_long_fork_workload(other, code, check):
+def test_read_and_write_micro_ops_are_the_long_fork_workload(other, code, check):
     asked = "[[:r 0 nil] [:r 1 nil]]"
     events = [
         *operation(0, "write", "[[:w 0 1]]"),
@@ -165,7 +165,7 @@ def test_reads_and_writes_of_steps_are_the_long_fork_workload(other, code, check
     assert check({"history.edn": as_edn(events)})[0] == code
 
 
-def test_jepsens_kafka_becomes_ours(tmp_path):
+def test_jepsens_kafka_workload_is_translated(tmp_path):
     events = [
         *operation(0, "send", "[[:send 3 10]]", "[[:send 3 [0 10]]]"),
         *operation(1, "crash", "nil", outcome="info"),
@@ -305,7 +305,7 @@ MISSED_PUT = as_edn([*operation(0, "put", '"a"', more=":key 1"), *operation(0, "
     ],
     ids=range(8),
 )
-def test_what_would_be_ignored_is_applied_or_rejected(history, options, code, check):
+def test_a_setting_that_would_be_ignored_is_applied_or_rejected(history, options, code, check):
     assert check({"history.edn": history}, *options.split())[0] == code
 
 
@@ -320,7 +320,7 @@ def test_set_full_loses_an_element_that_only_a_read_had_shown(check):
     assert check({"history.edn": as_edn(events), "results.edn": results})[0] == 1
 
 
-def test_an_unordered_queue_that_was_not_drained_is_no_false_positive(check):
+def test_an_unordered_queue_that_was_not_drained_is_not_a_false_positive(check):
     events = [*operation(0, "enqueue", "1"), *operation(0, "enqueue", "2"), *operation(0, "dequeue", "nil", "2")]
     assert check({"history.edn": as_edn(events), "results.edn": "{:final-queue #a.UnorderedQueue{}}"})[0] in (0, 2)
 

@@ -45,19 +45,19 @@ def test_faults_keep_their_process(tmp_path):
     assert read(tmp_path, LOG).events[2].process == "nemesis"
 
 
-def test_a_value_that_is_no_edn_is_rejected_with_its_line(tmp_path):
+def test_a_value_that_is_not_edn_is_rejected_with_its_line(tmp_path):
     broken_log = LOG.replace(":invoke\t:write\t1", ":invoke\t:write\t)")
     with pytest.raises(HistoryError, match=r"etcd\.log, line 2: its value is not EDN"):
         read(tmp_path, broken_log)
 
 
-def test_a_completion_that_fits_nothing_that_runs_is_rejected(tmp_path):
+def test_a_completion_without_a_pending_invocation_is_rejected(tmp_path):
     lines = ("0\t:invoke\t:write\t3", "0\t:ok\t:read\t3", "0\t:ok\t:read\t3")
     with pytest.raises(HistoryError, match="line 2: process 0 invoked write and completes read"):
         read(tmp_path, "".join(f"INFO  jepsen.util - {line}\n" for line in lines))
 
 
-def test_a_remark_behind_a_value_is_no_error(tmp_path):
+def test_a_comment_after_a_value_is_not_an_error(tmp_path):
     (event,) = read(tmp_path, "INFO  jepsen.util - 6 \t:invoke :write \t38 \t:hint 0\n").events
     assert event.f == "write"
     assert event.value == 38
@@ -92,7 +92,7 @@ def test_the_table_and_the_logs_of_all_years_give_the_same_history(prefix, end, 
     assert history.events[4].error.startswith("indeterminate: 5xx }")
 
 
-def test_a_table_with_a_line_that_is_no_event_is_rejected(tmp_path):
+def test_a_table_with_a_line_that_is_not_an_event_is_rejected(tmp_path):
     with pytest.raises(HistoryError, match="line 2: found hello; expected a process"):
         read(tmp_path, "0\t:invoke\t:write\t1\nhello\n0\t:ok\t:write\t1\n")
 

@@ -1,4 +1,4 @@
-"""What a change answered is used, named in the report or refused. It never gives the opposite verdict."""
+"""The result of a write is used, mentioned in the report, or rejected. It never gives the opposite verdict."""
 
 import json
 import re
@@ -13,7 +13,7 @@ GET = {"op": "get", "result": "x"}
 
 @pytest.fixture
 def check(tmp_path, capsys):
-    """Check operations that ran one after another. Returns the exit code, and the output with single blanks."""
+    """Check operations that ran one after another. Returns the exit code, and the output with whitespace collapsed."""
 
     def run(operations, *options):
         records = [{"start": 2 * row, "end": 2 * row + 1} | fields for row, fields in enumerate(operations)]

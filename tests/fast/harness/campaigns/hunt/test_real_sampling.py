@@ -24,7 +24,7 @@ def sample_plans(fields, runs):
     plans = []
     for seed in range(1, runs + 1):
         plan, sample = swarm.sample(seed, 20.0)
-        swarm.learn(plan, sample, HuntRunFacts(operations=1, happened=frozenset(sample.faults)), is_decided=True)
+        swarm.learn(plan, sample, HuntRunFacts(operations=1, took_effect=frozenset(sample.faults)), is_decided=True)
         plans.append(plan)
     return plans
 
@@ -102,16 +102,16 @@ def test_crashes_leave_runs_for_repeatedly_partitioning_the_leader_of_registers(
 @pytest.mark.parametrize(("other", "warns"), [("partition", True), ("kill", False)])
 def test_disk_errors_without_kills_get_a_warning(other, warns):
     swarm = Swarm({"system": "etcd", "nemesis": (other, "disk-full"), "options": {"disk": "loop"}})
-    assert any("add kill to --nemesis" in sentence for sentence in swarm.describe_blind_spots()) == warns
+    assert any("add kill to --nemesis" in sentence for sentence in swarm.describe_undetectable_bugs()) == warns
 
 
 def test_the_scenario_that_a_run_interrupted_gets_its_turn_back(monkeypatch):
     given_back = []
-    monkeypatch.setattr(Balancer, "give_back", lambda _, name: given_back.append(name))
+    monkeypatch.setattr(Balancer, "refund_turn", lambda _, name: given_back.append(name))
     swarm = Swarm({"system": "etcd", "nemesis": ("partition", "kill")})
     plan, sample = swarm.sample(1, 20.0)
     swarm.learn(
-        plan, sample, HuntRunFacts(happened=frozenset(sample.faults), unfinished=sample.faults[-1]), is_decided=True
+        plan, sample, HuntRunFacts(took_effect=frozenset(sample.faults), unfinished=sample.faults[-1]), is_decided=True
     )
     assert given_back == [sample.faults[-1]]
 

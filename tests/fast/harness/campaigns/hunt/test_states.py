@@ -8,7 +8,7 @@ from splitbrain.harness.campaigns.hunt.balancer import Balancer
 from splitbrain.harness.campaigns.hunt.crash_points import CrashPointCatalog
 from splitbrain.harness.campaigns.hunt.crashes import CrashSampler
 from splitbrain.harness.campaigns.hunt.faults import choose_kinds
-from splitbrain.harness.campaigns.hunt.hunt_run import BrokenGuarantee, HuntRunFacts, Sample
+from splitbrain.harness.campaigns.hunt.hunt_run import HuntRunFacts, Sample, ViolatedGuarantee
 from splitbrain.harness.campaigns.hunt.states import LAGGED, SENT_SNAPSHOT, ReachedStates, find_states, name_crash
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.faults.schedule.scenarios import LAG_WRITES, find_scenario, sample_scenarios
@@ -32,7 +32,7 @@ def sample_runs(operations, count):
     return [samples.choose(number, KINDS, SCENARIOS, [], nodes=1) for number in range(1, count + 1)]
 
 
-def test_before_anything_is_learned_runs_crash_at_any_file_in_every_phase_and_cause_it():
+def test_the_first_runs_cause_every_phase_and_crash_at_any_file_in_it():
     phases = set()
     for crashes, scenarios in sample_runs((), 4):
         awaited = {crash.trigger.phase for crash in crashes} - {""}
@@ -94,7 +94,7 @@ def test_a_system_that_must_keep_its_majority_crashes_one_node_at_a_time(system)
     assert {(fault.target, fault.scenario, fault.after.phase) for fault in second.faults} == {("there", "", "")}
 
 
-def test_a_hunt_puts_off_what_leads_to_a_finding_that_it_has():
+def test_a_hunt_defers_crashes_that_lead_to_an_existing_finding():
     def count_runs(facts):
         swarm = Swarm({"system": "etcd"})
         runs = 0
@@ -104,12 +104,12 @@ def test_a_hunt_puts_off_what_leads_to_a_finding_that_it_has():
             swarm.learn(plan, sample, facts if plan.workload == "watch" else HuntRunFacts(), is_decided=True)
         return runs
 
-    gap = BrokenGuarantee(anomaly="resume-gap", guarantee="", headline="", sentence="")
-    assert count_runs(HuntRunFacts(broken=(gap,))) < count_runs(HuntRunFacts())
+    gap = ViolatedGuarantee(anomaly="resume-gap", guarantee="", headline="", sentence="")
+    assert count_runs(HuntRunFacts(violations=(gap,))) < count_runs(HuntRunFacts())
 
 
 def test_a_loss_on_a_single_node_is_another_finding_but_an_exit_with_the_same_reason_is_not():
-    loss = BrokenGuarantee(anomaly="lost-write", guarantee="", headline="", sentence="")
+    loss = ViolatedGuarantee(anomaly="lost-write", guarantee="", headline="", sentence="")
     server_exit = replace(loss, anomaly="server-exit", signature="panic")
     assert replace(loss, is_of_single_node=True).identity != loss.identity
     assert replace(server_exit, is_of_single_node=True).identity == server_exit.identity
@@ -119,7 +119,7 @@ def test_a_fault_that_was_written_for_a_known_bug_is_not_sampled():
     kinds = choose_kinds(resolve({"system": "etcd"}), (), uses_scenarios=True)
     assert "etcd-defragment" in kinds
     assert "etcd-defragment-crash" not in kinds
-    assert "etcd-defragment-crash" not in " ".join(Swarm({"system": "etcd"}).describe_blind_spots())
+    assert "etcd-defragment-crash" not in " ".join(Swarm({"system": "etcd"}).describe_undetectable_bugs())
 
 
 def test_no_run_has_both_crash_points_and_a_member_that_starts_empty():
@@ -133,13 +133,13 @@ def test_no_run_has_both_crash_points_and_a_member_that_starts_empty():
     assert (True, True) not in mixes
 
 
-def test_the_sync_of_the_log_is_tried_at_once_however_many_calls_are_rarer():
+def test_the_sync_of_the_log_is_tried_immediately_however_many_calls_are_rarer():
     rare = [FileOperation("rename", f"file-{letter}", 1) for letter in "abcdefghijklmnopqrstuvwxyz"]
     [(crashes, _)] = sample_runs([*rare, FileOperation("sync", "log", 5000)], 1)
     assert "power loss of all nodes just before `log` is synced" in [crash.describe() for crash in crashes]
 
 
-def test_in_a_phase_its_own_calls_come_before_those_that_servers_always_make():
+def test_calls_specific_to_a_phase_come_before_routine_calls():
     catalog = CrashPointCatalog()
     everywhere = [FileOperation("rename", "state", 1, phase) for phase in ("serving", "stop")]
     catalog.learn([*everywhere, FileOperation("remove", "lock", 3, "stop")], ())
@@ -150,7 +150,7 @@ def test_in_a_phase_its_own_calls_come_before_those_that_servers_always_make():
     assert catalog.is_ordinary("start")
 
 
-def test_a_word_that_is_different_in_every_run_is_left_open():
+def test_a_token_that_differs_in_every_run_becomes_a_wildcard():
     catalog = CrashPointCatalog()
     for word in ("qwxzkv", "plmokn", "zzyqwe", "hgfdsa"):
         files = (f"groups/{word}/vote", "first", "other", "third")
@@ -194,9 +194,9 @@ def test_a_single_node_crashes_where_its_start_empties_a_file_although_a_cluster
     for nodes in (3, 1):
         crashes, _ = samples.choose(2, KINDS, ["kill-all"], [], nodes=nodes)
         faults = samples.plan(crashes, 30.0, Streams(1).stream("crashes"))
-        happened = frozenset(fault.after.describe() for fault in faults)
-        assert "just after `log` is truncated during a start" in happened
-        samples.learn(Plan(nodes=nodes, faults=tuple(faults)), Sample(), HuntRunFacts(happened=happened))
+        took_effect = frozenset(fault.after.describe() for fault in faults)
+        assert "just after `log` is truncated during a start" in took_effect
+        samples.learn(Plan(nodes=nodes, faults=tuple(faults)), Sample(), HuntRunFacts(took_effect=took_effect))
 
 
 @pytest.mark.parametrize(("calls", "expected"), [([], ["power-all"]), ([FileOperation("sync", "log", 5000)], [])])

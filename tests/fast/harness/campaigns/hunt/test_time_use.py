@@ -67,7 +67,7 @@ def test_each_second_of_a_run_belongs_to_one_part(now_s):
     }
 
 
-def test_the_summary_has_the_faults_a_minute_and_the_largest_share_first(now_s, tmp_path):
+def test_the_summary_has_faults_per_minute_and_the_largest_part_first(now_s, tmp_path):
     def take_time(_run, _store):
         now_s[0] += 30
         facts = HuntRunFacts(faults=4, time_use={"pauses": 6.0, "under faults": 21.0})
@@ -82,10 +82,10 @@ def test_the_summary_has_the_faults_a_minute_and_the_largest_share_first(now_s, 
 @pytest.mark.parametrize(
     ("fields", "executor", "expected"),
     [
-        (custom_server("db {data}"), None, JobRange(least=2, most=6)),
+        (custom_server("db {data}"), None, JobRange(minimum=2, maximum=6)),
         (custom_server("db"), None, None),  # two clusters would use the same files
         (custom_server("db {data}"), "dask://scheduler:8786", None),
-        ({"system": "etcd"}, None, JobRange(least=1, most=6)),
+        ({"system": "etcd"}, None, JobRange(minimum=1, maximum=6)),
         ({"nodes": 3}, None, None),
     ],
 )
@@ -94,7 +94,7 @@ def test_real_runs_are_concurrent_only_if_they_share_nothing(fields, executor, e
     assert Hunt(fields, HuntOptions()).choose_jobs(executor) == expected
 
 
-def test_the_first_run_has_time_for_a_system_that_says_that_it_elects_slowly():
+def test_the_first_run_has_time_for_a_system_that_declares_slow_elections():
     fields = custom_server("db {data}")
     fields["options"]["election_time"] = 12.0
     assert Hunt(fields, HuntOptions()).next_run().plan.time_limit_s == 48

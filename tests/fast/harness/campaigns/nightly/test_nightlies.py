@@ -9,7 +9,7 @@ import pytest
 
 from splitbrain.base.errors import PlanError, UsageError
 from splitbrain.harness.campaigns.nightly.campaign import Nightly
-from splitbrain.harness.campaigns.nightly.file import SEEDS_A_NIGHTLY, first_seed, read_nightly
+from splitbrain.harness.campaigns.nightly.file import SEEDS_PER_NIGHTLY, first_seed, read_nightly
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.cli import main
 from splitbrain.harness.cli.nightly import parse_configurations
@@ -22,7 +22,7 @@ def list_plans(nightly, words, seed, shard=WHOLE):
     return [planned_run.plan for planned_run in iter(campaign.next_run, None)]
 
 
-def test_a_nightly_has_every_configuration_under_every_fault_with_seeds_of_its_own(
+def test_a_nightly_has_every_configuration_under_every_fault_with_its_own_seeds(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.delenv("SPLITBRAIN_SEED", raising=False)
@@ -42,11 +42,11 @@ def test_a_nightly_has_every_configuration_under_every_fault_with_seeds_of_its_o
     assert {plan.nodes for plan in plans} == {3}
     assert {plan.nodes for plan in list_plans(nightly, ["--nodes", "7"], 1)} == {7}
     later = list_plans(nightly, [], first_seed(date(2026, 12, 19)))
-    assert {plan.seed for plan in later} == {plan.seed + SEEDS_A_NIGHTLY for plan in plans}
+    assert {plan.seed for plan in later} == {plan.seed + SEEDS_PER_NIGHTLY for plan in plans}
 
 
 @pytest.mark.parametrize("count", [2, 5, 13])
-def test_the_shards_make_every_run_once_and_evenly(count: int) -> None:
+def test_the_shards_execute_every_run_once_and_evenly(count: int) -> None:
     nightly = read_nightly(ROOT / "examples" / "nightly.toml")
     shards = [list_plans(nightly, [], 1, Shard(number, count)) for number in range(1, count + 1)]
     whole = list_plans(nightly, [], 1)

@@ -37,7 +37,7 @@ def test_clients_call_some_services_and_faults_affect_others() -> None:
     entries = selection.select(PROJECT)
     plan = Plan(nodes=3, services=tuple(map(selection.describe, entries)))
     assert list(map(get_service_name, entries)) == ["web", "db", "worker"]
-    assert (plan.called_nodes(), plan.hit_nodes(), plan.has_roles) == (("n1",), ("n2",), True)
+    assert (plan.client_facing_nodes(), plan.fault_targets(), plan.has_roles) == (("n1",), ("n2",), True)
     assert choose_network(entries, selection) == "back"
 
 
@@ -54,7 +54,7 @@ def test_each_service_has_its_own_port() -> None:
         ServiceSelection.parse({"call": "worker"}).find_port(WORKER, 0)
 
 
-def test_different_servers_are_not_taken_for_one_cluster() -> None:
+def test_different_servers_are_not_mistaken_for_one_cluster() -> None:
     assert "--call SERVICE" in ServiceSelection.parse({}).why_roles_are_needed(PROJECT)
     assert not ServiceSelection.parse({"call": "web"}).why_roles_are_needed(PROJECT)
     assert not ServiceSelection.parse({}).why_roles_are_needed([DB, container("standby", 5432)])
@@ -82,7 +82,7 @@ def resolve_with_services(monkeypatch: pytest.MonkeyPatch, **fields: Any) -> Any
     """Resolve a plan for the service web, which is n1, and db, which is n2 and n3."""
     db = Service(name="db", is_called=False, is_hit=True)
     services = (Service(name="web", is_called=True, is_hit=False), db, db)
-    monkeypatch.setattr(ComposeEnvironment, "refused", lambda _self, _options: None)
+    monkeypatch.setattr(ComposeEnvironment, "explain_unusable", lambda _self, _options: None)
     monkeypatch.setattr(ComposeEnvironment, "register_secrets", lambda _self, _options: None)
     monkeypatch.setattr(ComposeEnvironment, "count", lambda _self, _options: 3)
     monkeypatch.setattr(ComposeEnvironment, "list_services", lambda _self, _options: services)
@@ -112,7 +112,7 @@ def test_a_trigger_may_name_a_service_that_has_one_node(monkeypatch: pytest.Monk
         find_node("webb")
 
 
-def test_a_mistyped_target_is_told_the_service(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_mistyped_target_gets_the_service_as_a_suggestion(monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(PlanError, match="Did you mean 'web'"):
         resolve_with_services(monkeypatch, target="webb")
 
@@ -129,7 +129,7 @@ def test_a_test_may_name_a_service_that_has_one_node(monkeypatch: pytest.MonkeyP
         cluster.address("wbe")
 
 
-def test_one_sentence_says_what_running_containers_cannot_show() -> None:
+def test_the_error_says_what_running_containers_cannot_show() -> None:
     [sentence] = list_not_tested(ComposeEnvironment(None), {})
     assert "a missing fsync" in sentence
     assert "--on local" not in sentence

@@ -37,7 +37,7 @@ def test_the_log_of_the_last_server_is_kept_however_much_earlier_ones_wrote(
 ) -> None:
     monkeypatch.setattr(node, "BoundedLog", lambda: BoundedLog(max_bytes=80))
     with closing(node_whose_servers_wrote([b"chatter\n"] * 100, [b"panic: out of range\n"])) as docker_node:
-        monkeypatch.setattr(node, "make_product_container", lambda *_: "container")
+        monkeypatch.setattr(node, "create_product_container", lambda *_: "container")
         for _ in range(2):
             docker_node._replace_container("server", Start(["serve"]))
         docker_node.write_logs(tmp_path)

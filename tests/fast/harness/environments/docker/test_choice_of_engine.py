@@ -78,7 +78,7 @@ def test_a_context_behind_ssh_gets_few_calls_concurrently(monkeypatch: pytest.Mo
     assert find_concurrency_limit() == SESSIONS_MAX
 
 
-def test_a_missing_or_damaged_context_is_one_sentence(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_a_missing_or_damaged_context_gives_a_one_line_error(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     for file in tmp_path.rglob("meta.json"):
         file.write_text("{")
     with pytest.raises(InfrastructureError, match=r"^Docker's settings in .* cannot be used: "):
@@ -89,7 +89,7 @@ def test_a_missing_or_damaged_context_is_one_sentence(monkeypatch: pytest.Monkey
 
 
 @pytest.mark.parametrize("by_context", [True, False])
-def test_the_engines_authority_wins_over_the_bundle_of_requests(
+def test_the_engines_authority_overrides_the_bundle_of_requests(
     by_context: bool, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     directory = tmp_path / "contexts" / "tls" / hashlib.sha256(b"tcp").hexdigest() / "docker"

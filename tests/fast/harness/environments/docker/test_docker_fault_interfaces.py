@@ -60,7 +60,7 @@ def test_rules_replace_the_chain_as_a_whole() -> None:
     ]
 
 
-def test_a_fault_of_one_type_leaves_those_of_others_in_force(nodes: MemoryNodes) -> None:
+def test_a_fault_of_one_type_leaves_those_of_others_active(nodes: MemoryNodes) -> None:
     net = IptablesNet(nodes.control())
     run(net.cut([("n1", "n2")]))
     run(net.resets([("n3", "n2")]))
@@ -105,7 +105,7 @@ def test_the_first_reply_to_a_duplicated_ping_gives_its_time_and_both_are_listed
 
 @settings(max_examples=20, deadline=None)
 @given(rounds=st.lists(st.sets(st.sampled_from(LINKS)), min_size=1, max_size=3))
-def test_exactly_the_last_partitions_are_in_force_whatever_was_before(rounds: list[set[tuple[str, str]]]) -> None:
+def test_exactly_the_last_partitions_are_active_whatever_was_before(rounds: list[set[tuple[str, str]]]) -> None:
     nodes = MemoryNodes(NODES)
     net = IptablesNet(nodes.control())
     for cuts in rounds:
@@ -210,7 +210,7 @@ def test_other_commands_are_not_repeated_after_a_lost_connection(nodes: MemoryNo
         run(nodes.control().run("n1", ["rm", "-"]))
 
 
-def test_the_engine_is_not_asked_about_nodes_that_respond(nodes: MemoryNodes) -> None:
+def test_the_engine_is_not_queried_about_nodes_that_respond(nodes: MemoryNodes) -> None:
     control = nodes.control()
     for _ in range(5):
         run(control.run("n1", ["rm", "-"]))

@@ -1,4 +1,4 @@
-"""The parts of the docker environment that need no engine: archives, names, owners, probes, and errors as sentences."""
+"""The parts of the docker environment that need no engine: archives, names, owners, probes, and error messages."""
 
 from __future__ import annotations
 
@@ -88,8 +88,8 @@ class FakeEngine:
 @pytest.mark.parametrize(
     ("present", "registry", "named", "expected", "pulled"),
     [
-        ({images.DEFAULT_BASE, images.MADE_BASE}, set(), None, images.DEFAULT_BASE, []),
-        ({images.MADE_BASE}, {images.DEFAULT_BASE}, None, images.MADE_BASE, []),
+        ({images.DEFAULT_BASE, images.LOCAL_BASE}, set(), None, images.DEFAULT_BASE, []),
+        ({images.LOCAL_BASE}, {images.DEFAULT_BASE}, None, images.LOCAL_BASE, []),
         (set(), {images.DEFAULT_BASE}, None, images.DEFAULT_BASE, [images.DEFAULT_BASE]),
         ({images.DEFAULT_BASE, "own:1"}, set(), "own:1", "own:1", []),
         ({images.DEFAULT_BASE}, {"own:1"}, "own:1", "own:1", ["own:1"]),
@@ -107,7 +107,7 @@ def test_the_base_image_is_the_named_one_else_a_local_one_else_pulled(
     ("named", "remedy"), [(None, "Build splitbrain-base:bookworm with .ci/base-image, or"), ("own:1", "Correct it, or")]
 )
 def test_an_unavailable_base_image_comes_with_a_remedy(named: str | None, remedy: str) -> None:
-    present = {images.MADE_BASE} if named else set()
+    present = {images.LOCAL_BASE} if named else set()
     with pytest.raises(InfrastructureError) as caught:
         images.find_base(FakeEngine(present), named, lambda: False)
     assert str(caught.value) == (
@@ -116,7 +116,7 @@ def test_an_unavailable_base_image_comes_with_a_remedy(named: str | None, remedy
     )
 
 
-def test_a_pull_that_nobody_waits_for_is_given_up() -> None:
+def test_a_cancelled_pull_is_abandoned() -> None:
     with pytest.raises(InfrastructureError, match="was cancelled"):
         images.find_base(FakeEngine(set(), {"own:1"}), "own:1", lambda: True)
 
@@ -200,7 +200,7 @@ def test_the_official_image_comes_first_and_a_local_one_takes_its_place_where_no
     assert obtain_image_name(with_neither, make_product(v1=RECIPE)).startswith("splitbrain-some")
 
 
-def test_a_fall_back_is_announced_with_its_reason_and_is_not_remembered(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_fallback_is_announced_with_its_reason_and_is_not_remembered(caplog: pytest.LogCaptureFixture) -> None:
     engine = FakeBuildingEngine()
     for _ in range(2):
         caplog.clear()
@@ -211,7 +211,7 @@ def test_a_fall_back_is_announced_with_its_reason_and_is_not_remembered(caplog: 
     assert obtain_image_name(engine, make_product(v1=RECIPE)) == "registry/store:1"
 
 
-def test_official_and_recipe_forbid_a_fall_back(caplog: pytest.LogCaptureFixture) -> None:
+def test_official_and_recipe_forbid_a_fallback(caplog: pytest.LogCaptureFixture) -> None:
     engine = FakeBuildingEngine()
     engine.present.add("registry/store:1")
     assert obtain_image_name(engine, make_product(v1=RECIPE), "recipe").startswith("splitbrain-some")
@@ -251,7 +251,7 @@ def test_the_error_for_an_unavailable_version_lists_those_that_can_be_built() ->
         obtain_image_name(FakeBuildingEngine(), make_product(v2=RECIPE))
 
 
-def test_a_product_without_recipes_says_in_one_sentence_that_it_needs_its_image() -> None:
+def test_a_product_without_recipes_says_in_one_line_that_it_needs_its_image() -> None:
     with pytest.raises(
         InfrastructureError, match=r"needs --image here, .* registry/store:1 cannot be pulled: [^.]*\.$"
     ):
@@ -321,7 +321,7 @@ def test_images_are_removed_children_first_and_those_in_use_or_of_a_user_are_lef
 
 
 @pytest.mark.parametrize("named", ["", "x", "another-machine/7/7", "/7/7", "lock.another-file/7/"])
-def test_a_process_of_which_nothing_can_be_known_counts_as_alive(named: str) -> None:
+def test_a_process_whose_state_is_unknown_counts_as_alive(named: str) -> None:
     assert owner.is_alive(named)
 
 
@@ -353,7 +353,7 @@ def test_logs_stay_in_their_directory_whatever_a_node_names_them(tmp_path: Path)
     assert [path.name for path in tmp_path.iterdir()] == ["nodes"]
 
 
-def test_of_a_log_that_is_too_long_the_end_is_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_oversized_log_keeps_its_tail(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert LOG_BYTES_MAX >= 1 << 20
     monkeypatch.setattr("splitbrain.harness.environments.docker.cluster.LOG_BYTES_MAX", 4)
     unpack_logs(pack_tar(("server.log", b"begin end\n")), tmp_path)
@@ -398,7 +398,7 @@ def test_a_node_without_logs_is_reported_in_a_file(tmp_path: Path) -> None:
         (b"", False),
     ],
 )
-def test_only_probes_are_noted(datagram: bytes, is_probe: bool, tmp_path: Path) -> None:
+def test_only_probes_are_recorded(datagram: bytes, is_probe: bool, tmp_path: Path) -> None:
     assert probe_listener.record_probe(datagram, tmp_path) is is_probe
     expected_names = [datagram] if is_probe else []
     assert [path.name.encode() for path in tmp_path.iterdir()] == expected_names
@@ -418,7 +418,7 @@ def use_engine() -> None:
 
 
 @pytest.mark.parametrize("use", [use_engine, leftovers.remove_leftovers], ids=["connect", "cleanup"])
-def test_no_engine_is_one_sentence_with_the_remedy(use, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_no_engine_gives_a_one_line_error_with_the_remedy(use, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/none")
     with pytest.raises(InfrastructureError) as caught:
         use()
@@ -439,7 +439,7 @@ def test_a_socket_that_may_not_be_used_is_distinguished(monkeypatch: pytest.Monk
         use_engine()
 
 
-def test_an_engine_that_is_named_wrongly_is_a_sentence_too(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_engine_that_is_misnamed_gives_an_error_message(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DOCKER_HOST", "tcp://127.0.0.1:1")
     with pytest.raises(
         InfrastructureError, match=r"^The Docker engine at tcp://127\.0\.0\.1:1 does not respond: .*DOCKER_HOST"
@@ -454,7 +454,7 @@ def test_an_error_of_the_engine_becomes_one_line_of_bounded_length() -> None:
     assert len(format_error(ValueError("x" * 5000))) == 500
 
 
-def test_making_the_environment_asks_no_engine(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_creating_the_environment_contacts_no_engine(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DOCKER_HOST", "unix:///nowhere")
     monkeypatch.setenv("SPLITBRAIN_BASE_IMAGE", "own:1")
     assert DockerEnvironment(None).base_image == "own:1"

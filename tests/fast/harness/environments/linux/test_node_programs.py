@@ -70,7 +70,7 @@ def test_jitter_stays_within_its_bounds_and_keeps_the_order() -> None:
     assert max(delays_ns.values()) - min(delays_ns.values()) > 10 * MS
 
 
-def test_loss_and_damage_take_their_share_and_no_more() -> None:
+def test_loss_and_corruption_match_their_configured_rates() -> None:
     links = make_shaper(loss=0.2, corrupt=0.25)
     verdicts = [verdict for number in range(2000) for verdict in links.arrive(number, make_packet(), 0)]
     lost = sum(not is_accepted for _, is_accepted, _ in verdicts)
@@ -91,7 +91,7 @@ def test_reordered_packets_skip_the_delay() -> None:
     assert at_once + links.count_waiting() == 200
 
 
-def test_a_fraction_of_packets_comes_again_as_late_as_the_first_time_and_undamaged() -> None:
+def test_a_fraction_of_packets_is_duplicated_with_the_same_delay_and_uncorrupted() -> None:
     links = make_shaper(delay_ms=20, duplicate=0.5)
     for number in range(200):
         assert links.arrive(number, make_packet() + bytes([number]), number) == []
@@ -113,7 +113,7 @@ def test_without_a_delay_the_copy_comes_immediately() -> None:
     assert links.take_copies(5) == [make_packet()]
 
 
-def test_what_is_lost_or_held_is_not_doubled_and_what_waits_is_forgotten_when_the_link_changes() -> None:
+def test_lost_or_held_packets_are_not_duplicated_and_queued_copies_are_dropped_when_the_link_changes() -> None:
     for shape in ({"loss": 1.0}, {"hold": True}):
         links = make_shaper(duplicate=1.0, **shape)
         links.arrive(1, make_packet(), 0)
@@ -124,7 +124,7 @@ def test_what_is_lost_or_held_is_not_doubled_and_what_waits_is_forgotten_when_th
     assert links.take_copies(10**15) == []
 
 
-def test_a_narrow_link_lets_through_what_its_bandwidth_allows_and_loses_what_its_buffer_does_not_hold() -> None:
+def test_a_rate_limited_link_respects_its_bandwidth_and_drops_packets_when_its_buffer_is_full() -> None:
     links = make_shaper(rate_kbit=800)  # 100 bytes take a millisecond
     released_ns = []
     for number in range(500):
@@ -136,7 +136,7 @@ def test_a_narrow_link_lets_through_what_its_bandwidth_allows_and_loses_what_its
     assert released_ns[99] == pytest.approx(100 * MS, abs=2 * MS)
 
 
-def test_what_is_held_goes_on_in_order_once_it_is_released() -> None:
+def test_held_packets_are_delivered_in_order_on_release() -> None:
     links = make_shaper(hold=True)
     for number in (4, 5, 6):
         assert links.arrive(number, make_packet(), 0) == []
@@ -146,7 +146,7 @@ def test_what_is_held_goes_on_in_order_once_it_is_released() -> None:
     assert links.count_waiting() == 0
 
 
-def test_what_waits_on_a_link_that_did_not_change_goes_on_waiting() -> None:
+def test_packets_queued_on_an_unchanged_link_stay_queued() -> None:
     links = make_shaper(delay_ms=20)
     links.arrive(1, make_packet(), 0)
     assert links.configure({PEER: {"delay_ms": 20}, "10.0.0.3": {"loss": 1.0}}, 3) == []
@@ -201,7 +201,7 @@ def test_a_jump_of_a_clock_that_is_held_is_seen() -> None:
     assert process_clocks.compute_reading_ns(jumped, 10**19) == 10**18 + 5
 
 
-def test_calls_that_were_answered_for_the_kernel_are_found_in_the_trace(tmp_path: Path) -> None:
+def test_injected_system_call_results_are_found_in_the_trace(tmp_path: Path) -> None:
     assert sync_faults.Strace(tmp_path).list_changed_calls() == []
     lines = ("14 fsync(3) = 0", "14 fdatasync(9)  = -1 EIO (Input/output error) (INJECTED)", "15 +++ exited with 1 +++")
     (tmp_path / "sync.trace").write_text("\n".join(lines))
@@ -236,7 +236,7 @@ def test_bits_are_flipped_at_the_reported_places(tmp_path: Path) -> None:
     assert [bin(data[place]).count("1") for place in damage["places"]] == [1, 1, 1]
 
 
-def test_space_that_is_only_reserved_is_not_what_gets_damaged(tmp_path: Path) -> None:
+def test_preallocated_space_is_not_corrupted(tmp_path: Path) -> None:
     (tmp_path / "wal").write_bytes(b"abcdef" + bytes(3 * disk_tool.BLOCK_BYTES))
     assert max(disk_tool.damage(tmp_path, "wal", "bitflip", 3, seed=5)["places"]) < 6
     assert disk_tool.damage(tmp_path, "wal", "truncate", 4, seed=1)["places"] == [2]
@@ -260,7 +260,7 @@ def test_a_file_is_truncated_by_the_given_bytes_until_it_is_empty(tmp_path: Path
         ({"a": b"ab"}, {"a": b"abcd", "c": b"1"}, 0),
     ],
 )
-def test_what_a_loss_of_power_took_is_counted(before: dict[str, bytes], after: dict[str, bytes], lost: int) -> None:
+def test_data_lost_in_a_power_loss_is_counted(before: dict[str, bytes], after: dict[str, bytes], lost: int) -> None:
     assert count_lost_bytes(before, after) == lost
 
 
@@ -273,7 +273,7 @@ def test_captured_packets_are_truncated_and_keep_their_length() -> None:
     assert len(record) == 16 + capture.SNAP_BYTES
 
 
-def test_ssh_packets_are_told_from_others() -> None:
+def test_ssh_packets_are_distinguished_from_others() -> None:
     def make_segment(source: int, destination: int, protocol: int = 6) -> bytes:
         ip = struct.pack("!BBHHHBBH4s4s", 0x45, 0, 40, 0, 0, 64, protocol, 0, bytes(4), bytes(4))
         return bytes(12) + b"\x08\x00" + ip + struct.pack("!HH", source, destination)
@@ -300,7 +300,7 @@ def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def test_a_process_number_counts_only_for_the_container_that_it_belongs_to(machine: Path) -> None:
+def test_a_pid_counts_only_for_the_container_that_it_belongs_to(machine: Path) -> None:
     assert ContainerOnHost("n1", "abc", 7).is_here()
     assert not ContainerOnHost("n1", "other", 7).is_here()
     assert not ContainerOnHost("n1", "abc", 8).is_here()

@@ -1,4 +1,4 @@
-"""What a power loss keeps of unsynced writes: anything that POSIX allows, and nothing else."""
+"""Which unsynced writes survive a power loss: anything that POSIX allows, and nothing else."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Each node sleeps, waits and measures by a clock of its own; harness and clients go by virtual time."""
+"""Each node sleeps, waits and measures by its own clock; harness and clients use virtual time."""
 
 import asyncio
 import random
@@ -9,14 +9,14 @@ import pytest
 
 from splitbrain.harness.environments.simulation.clock import MonotonicClock
 from splitbrain.harness.environments.simulation.world import World
-from tests.support.little import NO_DRIFT, simulate
+from tests.support.simulation import NO_DRIFT, simulate
 
 FAST_AND_SLOW = World(drift_ppm=100_000)
 """10 %: unrealistic, but easy to measure."""
 
 
 def sleeping_program(notes, seconds=10.0, rounds=3):
-    """Sleeps by its own clock, and notes what that clock and virtual time showed."""
+    """Sleeps by its own clock, and records what that clock and virtual time showed."""
 
     async def program(machine, addresses):
         loop = asyncio.get_running_loop()
@@ -61,7 +61,7 @@ def test_clocks_drift_a_little_in_an_ordinary_world():
     assert len(set(drifts.values())) == 3
 
 
-def test_timeouts_and_every_way_to_ask_for_the_time_go_by_the_same_clock():
+def test_timeouts_and_all_time_functions_use_the_same_clock():
     spreads = []
 
     async def program(machine, addresses):
@@ -81,7 +81,7 @@ def test_timeouts_and_every_way_to_ask_for_the_time_go_by_the_same_clock():
     assert all(spread < 1e-6 for _, spread in spreads)
 
 
-def test_a_deadline_is_over_when_its_timer_fires_whatever_the_drift():
+def test_a_deadline_has_expired_when_its_timer_fires_whatever_the_drift():
     lateness_s = []
 
     async def program(machine, addresses):
@@ -103,7 +103,7 @@ def test_a_deadline_is_over_when_its_timer_fires_whatever_the_drift():
     assert all(0 <= delay_s < 1e-6 for delay_s in lateness_s)
 
 
-def test_virtual_ns_is_the_first_moment_at_which_a_clock_shows_a_time():
+def test_virtual_ns_is_the_first_time_at_which_a_clock_shows_a_time():
     rng = random.Random(1)
     for _ in range(2000):
         virtual = SimpleNamespace(virtual_ns=0)

@@ -7,7 +7,7 @@ import itertools
 import pytest
 
 from splitbrain.interfaces.protocols import LinkShape
-from tests.support.little import run, simulate
+from tests.support.simulation import run, simulate
 
 
 class Receiver(asyncio.DatagramProtocol):
@@ -35,7 +35,7 @@ async def bind(port=0, **more):
 
 
 def counting_program(seen, count=400, every_s=0.0005):
-    """n1 sends numbered datagrams to n2, who notes them."""
+    """n1 sends numbered datagrams to n2, which records them."""
 
     async def program(machine, addresses):
         _host, port = addresses[machine.name]
@@ -70,7 +70,7 @@ def send_with_shape(shape, **more):
     return received_numbers(seen)
 
 
-def test_datagrams_go_there_and_back():
+def test_datagrams_make_a_round_trip():
     async def main(loop):
         sender, first = await bind(5)
         _, second = await bind(6)

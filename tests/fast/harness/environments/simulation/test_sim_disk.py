@@ -119,7 +119,7 @@ def test_the_reported_loss_equals_the_missing_bytes():
     assert {0, 7} <= losses
 
 
-def test_a_second_loss_of_power_takes_nothing_more():
+def test_a_second_power_loss_loses_nothing_more():
     for seed in SEEDS:
         disk = SimDisk(Random(seed))
         disk.append("log", b"abcdef")
@@ -129,7 +129,7 @@ def test_a_second_loss_of_power_takes_nothing_more():
         assert read_log(disk) == left
 
 
-def test_a_full_disk_takes_what_fits_and_reports_it():
+def test_a_full_disk_accepts_a_partial_write_and_reports_it():
     disk = SimDisk(Random(1), capacity_bytes=10)
     disk.append("log", b"12345678")
     with pytest.raises(OSError, match="log") as caught:
@@ -149,7 +149,7 @@ def test_a_full_disk_takes_what_fits_and_reports_it():
     assert disk.list() == ["log", "more"]
 
 
-def test_a_loss_of_power_makes_room_on_a_full_disk():
+def test_a_power_loss_makes_room_on_a_full_disk():
     rooms = set()
     for seed in SEEDS:
         disk = SimDisk(Random(seed), capacity_bytes=10)
@@ -212,7 +212,7 @@ def prepare_appends(*pieces):
     return prepare
 
 
-def test_on_ext4_a_size_can_be_there_before_its_bytes():
+def test_on_ext4_a_size_can_persist_before_its_data():
     results = after_power_loss(prepare_appends(b"cd", b"ef"), read_log, World(survivors="ext4"), range(4000))
     # Any prefix survives. Zeros may extend it to the size that the file had after a later append.
     expected = set()
@@ -223,7 +223,7 @@ def test_on_ext4_a_size_can_be_there_before_its_bytes():
     assert b"ab\0\0\0\0" in results
 
 
-def test_as_a_subset_later_pieces_survive_without_earlier_ones():
+def test_in_subset_mode_later_writes_survive_without_earlier_ones():
     sectors = World(survivors="subset", torn="sector")
     parts = [b"c" * 510, b"d" * 512, b"e"]  # one for each sector
     results = after_power_loss(prepare_appends(*parts), read_log, sectors)
@@ -238,13 +238,13 @@ def test_as_a_subset_later_pieces_survive_without_earlier_ones():
     assert results == expected
 
 
-def test_writes_tear_at_sectors_where_the_world_reports_it():
+def test_writes_tear_at_sectors_if_the_world_allows_it():
     world = World(survivors="prefix", torn="sector")
     results = after_power_loss(prepare_appends(b"x" * 2000), read_log, world, range(400))
     assert {len(data) for data in results} == {2, 512, 1024, 1536, 2002}
 
 
-def test_a_truncation_may_get_lost_while_what_was_appended_after_it_stays():
+def test_a_truncation_may_get_lost_while_later_appends_survive():
     def prepare(disk):
         disk.append("log", b"abcdef")
         disk.sync("log")
@@ -254,7 +254,7 @@ def test_a_truncation_may_get_lost_while_what_was_appended_after_it_stays():
     assert b"abXYef" in after_power_loss(prepare, read_log, World(survivors="subset"))
 
 
-def test_names_may_survive_out_of_order_where_the_world_reports_it():
+def test_directory_entries_may_survive_out_of_order_if_the_world_allows_it():
     def prepare(disk):
         disk.write("one", b"1")
         disk.sync("one")

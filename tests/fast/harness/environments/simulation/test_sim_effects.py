@@ -8,13 +8,13 @@ import pytest
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.world import World
 from splitbrain.interfaces.protocols import ObservesNodes
-from tests.support.little import ProgramSystem, ask, simulate
+from tests.support.simulation import ProgramSystem, ask, simulate
 
 STEPS = ("append", "append done", "sync", "sync done", "rename", "rename done", "send", "sent")
 
 
 def storing_server(marks):
-    """A server that writes each line aside, syncs, renames and answers. Its `finally` block tries to do harm."""
+    """A server that writes, syncs, renames and responds for each line. Its `finally` block tries to do harm."""
 
     async def program(machine, addresses):
         disk = machine.disk
@@ -59,7 +59,7 @@ def crash_at(step, marks, power=False):
         def listener(node, event, text):
             events.append((node, event))
             if event == step:
-                cluster.strike("n1", power=power)
+                cluster.crash_now("n1", power=power)
 
         cluster.listen(listener)
         with contextlib.suppress(OSError):
@@ -80,7 +80,7 @@ def crash_at(step, marks, power=False):
 
 
 @pytest.mark.parametrize("step", STEPS)
-def test_a_kill_can_fall_on_each_side_of_each_effect(step):
+def test_a_kill_can_occur_before_or_after_each_effect(step):
     marks = []
     events = [event for _, event in crash_at(step, marks) if event != "log"]
     assert events == list(STEPS[: STEPS.index(step) + 1])
@@ -99,7 +99,7 @@ def test_a_kill_can_fall_on_each_side_of_each_effect(step):
     assert ("harm", None) not in marks
 
 
-def test_a_loss_of_power_between_append_and_sync_may_take_what_was_appended():
+def test_a_power_loss_between_append_and_sync_may_lose_the_append():
     survivors = set()
     for seed in range(30):
         marks = []
@@ -107,7 +107,7 @@ def test_a_loss_of_power_between_append_and_sync_may_take_what_was_appended():
         async def test(cluster, loop, marks=marks):
             def cut_power_before_sync(node, event, text):
                 if event == "sync":
-                    cluster.strike(node, power=True)
+                    cluster.crash_now(node, power=True)
 
             cluster.listen(cut_power_before_sync)
             with pytest.raises(TimeoutError):
@@ -172,7 +172,7 @@ def test_a_listener_gets_log_lines_and_can_kill_at_one():
         def listener(node, event, text):
             lines.append(text)
             if text == "step 5":
-                cluster.strike(node, power=False)
+                cluster.crash_now(node, power=False)
 
         cluster.listen(listener)
         await asyncio.sleep(3)
@@ -285,7 +285,7 @@ def test_a_partition_before_a_message_holds_it_back_and_a_partition_after_it_let
             if name == event and text == "n2":
                 messages.append(name)
                 if len(messages) == 2:
-                    cluster.sever([("n1", "n2"), ("n2", "n1")])
+                    cluster.block_links_now([("n1", "n2"), ("n2", "n1")])
 
         cluster.listen(listener)
         await asyncio.sleep(1)

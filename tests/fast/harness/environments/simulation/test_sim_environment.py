@@ -8,7 +8,7 @@ import pytest
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.interfaces.protocols import CAPABILITIES
-from tests.support.little import ProgramSystem, ask, echo
+from tests.support.simulation import ProgramSystem, ask, echo
 
 
 class Product:
@@ -25,11 +25,11 @@ def test_the_environment_lists_its_capabilities():
     assert environment.faults == {"net", "processes", "disks", "clocks", "crash-points", *CAPABILITIES}
     assert environment.now_ns() == 0
     assert environment.digest() == ""
-    assert environment.refused({}) is None
-    assert set(environment.lacking({})) == {"memory limit"}
+    assert environment.explain_unusable({}) is None
+    assert set(environment.find_unavailable({})) == {"memory limit"}
 
 
-def test_a_new_loop_begins_anew():
+def test_a_new_loop_starts_fresh():
     environment = SimEnvironment(1)
     digests = []
     for _ in range(2):
@@ -70,7 +70,7 @@ def test_a_cluster_lives_on_its_environments_own_loop():
 
 
 @pytest.mark.parametrize("how", ["orderly", "failing", "cancelled"])
-def test_leaving_ends_every_node_and_leaves_nothing_behind(how):
+def test_closing_stops_every_node_and_leaves_nothing_behind(how):
     environment = SimEnvironment(1)
     loop = environment.new_event_loop()
     cleaned = []

@@ -20,7 +20,7 @@ from splitbrain.harness.environments.simulation.clock import EPOCH_NS
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.rejections import RejectedCallError
 from splitbrain.harness.environments.simulation.world import World
-from tests.support.little import ProgramSystem, simulate
+from tests.support.simulation import ProgramSystem, simulate
 
 
 def in_a_node(act, world=None, seed=1, nodes=("n1",)):
@@ -90,7 +90,7 @@ def test_random_values_depend_on_the_seed_and_the_node():
     assert stdlib_values() != stdlib_values(seed=2)
 
 
-def test_a_generator_with_a_seed_of_its_own_is_left_alone():
+def test_a_generator_with_its_own_seed_is_not_touched():
     assert in_a_node(lambda: random.Random(5).random()) == [random.Random(5).random()]
 
 

@@ -1,4 +1,4 @@
-"""Links that are slow, lossy, narrow, clogged, reset: on connections, handshakes and datagrams."""
+"""Links that are slow, lossy, rate-limited, clogged, reset: on connections, handshakes and datagrams."""
 
 import asyncio
 import statistics
@@ -10,7 +10,7 @@ from splitbrain.harness.environments.simulation.link import make_delay_sampler
 from splitbrain.harness.environments.simulation.world import DelayDistribution, World
 from splitbrain.interfaces.protocols import ClogsLinks, CutsPorts, LinkShape, ShapesLinks
 from splitbrain.randomness.streams import Streams
-from tests.support.little import ProgramSystem, ask, echo, simulate
+from tests.support.simulation import ProgramSystem, ask, echo, simulate
 
 FORWARD = ("n1", "n2")
 BACK = ("n2", "n1")
@@ -137,7 +137,7 @@ def test_loss_shows_on_a_connection_as_waiting_and_nothing_is_missing():
     assert max(latencies(received)) > 0.55
 
 
-def test_a_narrow_link_takes_time_for_each_byte():
+def test_a_rate_limited_link_takes_time_for_each_byte():
     received = []
 
     async def test(cluster, loop):
@@ -203,7 +203,7 @@ def test_a_reset_ends_the_sender_immediately_and_leaves_the_other_side_half_open
         return seen, tried
 
     seen, tried = simulate(send_numbers(received), test)
-    assert tried == ["refused", "silent", "open"]  # the answer of n1 is dropped
+    assert tried == ["refused", "silent", "open"]  # the response of n1 is dropped
     numbers = [number for _, _, number in received]
     assert len(numbers) > seen
     assert numbers[seen] > seen  # data on the reset connection is lost

@@ -1,4 +1,4 @@
-"""The simulated event loop: virtual time, deterministic order, and refused calls."""
+"""The simulated event loop: virtual time, deterministic order, and rejected calls."""
 
 import asyncio
 import contextvars
@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.rejections import DeadlockError, RejectedCallError, SimulationError
 from splitbrain.randomness.streams import Streams
-from tests.support.little import run
+from tests.support.simulation import run
 
 
 def test_an_hour_of_sleep_takes_no_time():
@@ -58,7 +58,7 @@ def test_ready_callbacks_run_first_in_first_out_before_the_clock_moves():
 @given(deadline=st.floats(0, 1e7))
 @example(deadline=2459180.8966355682)  # times 1e9 it rounds down
 @example(deadline=9007199.806640625)  # beyond 2**53 ns
-def test_a_deadline_is_over_when_its_timer_rings(deadline):
+def test_a_deadline_has_expired_when_its_timer_fires(deadline):
     async def main(loop):
         fired = loop.create_future()
         loop.call_at(deadline, lambda: fired.set_result(loop.time()))
@@ -162,14 +162,14 @@ def order_of_cancellations(number):
     return result, loop.trace.digest()
 
 
-def test_sets_of_tasks_are_walked_in_the_same_order_in_every_run():
+def test_sets_of_tasks_are_iterated_in_the_same_order_in_every_run():
     first = order_of_cancellations(0)
     assert all(order_of_cancellations(number) == first for number in range(1, 12))
     (cancelled, _), _ = first
     assert sorted(cancelled) == list(range(8))
 
 
-def test_task_names_are_numbered_anew_on_every_loop():
+def test_task_names_are_renumbered_on_every_loop():
     async def main(loop):
         return asyncio.create_task(asyncio.sleep(0)).get_name()
 
@@ -228,7 +228,7 @@ def test_polling_without_sleeping_is_an_error(monkeypatch):
         run(main)
 
 
-def test_executors_run_inline_and_errors_come_back():
+def test_executors_run_inline_and_errors_propagate():
     async def main(loop):
         thread = await asyncio.to_thread(threading.get_ident)
         with pytest.raises(ZeroDivisionError):
@@ -409,7 +409,7 @@ def test_asyncio_runner_accepts_the_loop():
         assert runner.run(main()) == 5.0
 
 
-def test_garbage_collection_and_clocks_are_as_they_were_afterwards():
+def test_garbage_collection_and_clocks_are_restored_afterwards():
     clock = time.time
     rng = os.urandom
     run(lambda loop: asyncio.sleep(1))

@@ -1,4 +1,4 @@
-"""TCP in the simulated network, with and without cuts."""
+"""TCP in the simulated network, with and without partitions."""
 
 import asyncio
 import errno
@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.harness.environments.simulation.link import SLOW_SPAN_NS
 from splitbrain.harness.environments.simulation.pipe import RETRANSMISSIONS_MAX
-from tests.support.little import ask, echo, run, simulate
+from tests.support.simulation import ask, echo, run, simulate
 
 BOTH_WAYS = [("n1", "n2"), ("n2", "n1")]
 
@@ -37,7 +37,7 @@ def calling_program(state, to="n2"):
     return program
 
 
-def test_streams_go_there_and_back():
+def test_streams_make_a_round_trip():
     async def test(cluster, loop):
         return [await ask(cluster, node) for node in cluster.nodes]
 
@@ -88,7 +88,7 @@ def test_writes_of_one_instant_arrive_together():
     assert run(main)[0] == [b"abcde", b"f"]
 
 
-def test_links_draw_their_delays_from_streams_of_their_own():
+def test_each_link_samples_its_delays_from_its_own_stream():
     async def measure_round_trip(cluster, loop, chatter):
         for _ in range(chatter):
             await ask(cluster, "n2")
@@ -149,7 +149,7 @@ def test_names_resolve_to_themselves():
     assert run(main)[0] == (socket.AF_INET, socket.SOCK_STREAM, ("control", 80), ("control", "80"))
 
 
-def test_half_a_connection_can_be_closed():
+def test_a_connection_can_be_half_closed():
     async def main(loop):
         async def count(reader, writer):
             writer.write(b"%d" % len(await reader.read()))
@@ -171,7 +171,7 @@ def test_half_a_connection_can_be_closed():
     assert run(main)[0] == b"4"
 
 
-def test_writing_to_a_closed_end_brings_a_reset():
+def test_writing_to_a_closed_end_causes_a_reset():
     async def main(loop):
         async def hang_up(reader, writer):
             writer.close()
@@ -206,7 +206,7 @@ def test_abort_resets_the_other_end():
     assert run(main)[0] < 0.1
 
 
-def test_a_slow_reader_holds_up_the_writer_and_gets_all():
+def test_a_slow_reader_applies_backpressure_and_receives_everything():
     async def main(loop):
         received = loop.create_future()
         may_read = asyncio.Event()
@@ -353,8 +353,8 @@ def test_data_sent_into_a_partition_arrives_after_it_heals():
 
 
 @pytest.mark.parametrize("cut", BOTH_WAYS)
-def test_a_connection_needs_both_ways(cut):
-    """If only the way back is cut, the first data arrives. Then the sender stalls without acknowledgements."""
+def test_a_connection_needs_both_directions(cut):
+    """If only the return path is blocked, the first data arrives. Then the sender stalls without acknowledgements."""
     received = []
 
     async def program(machine, addresses):
@@ -392,7 +392,7 @@ def test_a_connection_needs_both_ways(cut):
     assert [line for _, line in received] == [b"%d\n" % number for number in range(100)]
 
 
-def test_a_partition_that_lasts_kills_the_connection():
+def test_a_long_partition_kills_the_connection():
     state = {}
 
     async def test(cluster, loop):

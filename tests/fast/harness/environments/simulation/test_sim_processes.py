@@ -1,4 +1,4 @@
-"""Killing, pausing and restarting simulated processes, and cutting their power."""
+"""Killing, pausing and restarting simulated processes, and power loss."""
 
 import asyncio
 import contextlib
@@ -9,10 +9,10 @@ import pytest
 
 from splitbrain.harness.environments.simulation.clock import EPOCH_NS
 from splitbrain.harness.environments.simulation.world import World
-from tests.support.little import NO_DRIFT, ask, echo, simulate
+from tests.support.simulation import NO_DRIFT, ask, echo, simulate
 
 
-def beating_server(notes, every_s=0.1):
+def heartbeat_server(notes, every_s=0.1):
     """A server that listens, and adds (node, "beat", seconds) to `notes` every `every_s` seconds."""
 
     async def program(machine, addresses):
@@ -34,13 +34,13 @@ def beats(notes, node="n1"):
     return [time for name, kind, time in notes if (name, kind) == (node, "beat")]
 
 
-def test_nodes_come_up_one_after_the_other_within_a_moment():
+def test_nodes_start_in_quick_succession():
     notes = []
 
     async def test(cluster, loop):
         return sorted(time for _, kind, time in notes if kind == "up")
 
-    times = simulate(beating_server(notes), test)
+    times = simulate(heartbeat_server(notes), test)
     assert len(set(times)) == 3
     assert times[-1] < 0.05
 
@@ -66,7 +66,7 @@ def test_a_killed_process_runs_no_further_and_cleans_nothing_up():
         assert len(beats(notes, "n2")) > 90
         return killed_s
 
-    killed_s = simulate(beating_server(notes), test)
+    killed_s = simulate(heartbeat_server(notes), test)
     assert states == ["running", "stopped", "stopped"]
     assert killed_s < 0.2
 
@@ -78,7 +78,7 @@ def test_cleanup_code_of_a_dead_process_has_no_effect(tmp_path):
         await cluster.processes.kill("n1")
         await cluster.collect_logs(tmp_path)
 
-    simulate(beating_server(notes), test)
+    simulate(heartbeat_server(notes), test)
     assert "cleaned up" not in (tmp_path / "n1" / "server.log").read_text()
 
 
@@ -117,7 +117,7 @@ def test_a_killed_node_restarts_with_its_port_free_and_once_only():
         await asyncio.sleep(5)
         return await cluster.processes.state("n1")
 
-    assert simulate(beating_server(notes), test) == "running"
+    assert simulate(heartbeat_server(notes), test) == "running"
     assert [kind for name, kind, _ in notes if name == "n1" and kind == "up"] == ["up", "up"]
     assert len(beats(notes)) < 60
 
@@ -199,7 +199,7 @@ def test_the_timers_of_a_paused_process_fire_when_it_resumes():
         await asyncio.sleep(1)
         return before, resumed_s
 
-    before, resumed_s = simulate(beating_server(notes), test, world=NO_DRIFT)
+    before, resumed_s = simulate(heartbeat_server(notes), test, world=NO_DRIFT)
     assert beats(notes)[before] == resumed_s
     assert len(beats(notes)) - before == pytest.approx(11, abs=1)
 
@@ -248,11 +248,11 @@ def test_a_paused_process_can_be_killed():
         await asyncio.sleep(1)
         return len(beats(notes)) - before
 
-    assert simulate(beating_server(notes), test) == 0
+    assert simulate(heartbeat_server(notes), test) == 0
 
 
 @pytest.mark.parametrize("how", ["returns", "raises"])
-def test_a_server_that_ends_is_stopped_with_all_that_it_left_running(how, tmp_path):
+def test_a_server_that_exits_is_stopped_with_all_its_tasks(how, tmp_path):
     notes = []
 
     async def program(machine, addresses):
@@ -350,7 +350,7 @@ def test_a_kill_loses_no_written_data(sync):
 
 
 def cut_power_repeatedly(sync, cuts=25):
-    """Cut the power of n1 repeatedly. Returns the reported losses, and the file's content at each start."""
+    """Power off n1 repeatedly. Returns the reported losses, and the file's content at each start."""
     contents_by_node = {}
     lost = []
 
@@ -375,11 +375,11 @@ def test_a_power_loss_loses_unsynced_data():
         assert content in (counting_bytes(len(content)), content.rstrip(b"\0").ljust(len(content), b"\0"))
 
 
-def test_a_power_loss_leaves_what_was_synced_but_strikes_between_write_and_sync():
+def test_a_power_loss_keeps_synced_data_but_can_occur_between_write_and_sync():
     lost, contents = cut_power_repeatedly(sync=True)
     sizes = [len(content) for content in contents]
     assert sizes == sorted(sizes)
-    assert set(lost) == {0, 1}  # one: the byte that was written when the power went, and not yet synced
+    assert set(lost) == {0, 1}  # one: the byte that was written at the power loss, and not yet synced
 
 
 def test_a_killed_process_cannot_catch_the_kill():
@@ -410,7 +410,7 @@ def test_a_killed_process_cannot_catch_the_kill():
     simulate(program, test, nodes=("n1",))
 
 
-def test_power_off_of_a_stopped_node_loses_what_the_kill_had_left():
+def test_power_off_of_a_stopped_node_loses_its_unsynced_data():
     contents_by_node = {}
 
     async def test(cluster, loop):

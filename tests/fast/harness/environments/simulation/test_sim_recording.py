@@ -9,7 +9,7 @@ from splitbrain.harness.environments.simulation.compare import compare
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.history.op import Op
 from splitbrain.interfaces.recording import RecordedEvent, Recording
-from tests.support.little import ProgramSystem, ask, echo
+from tests.support.simulation import ProgramSystem, ask, echo
 
 
 def play(environment, program=echo, extra=None):
@@ -106,7 +106,7 @@ def test_an_environment_that_does_not_record_reports_it():
         SimEnvironment(1).streams()
 
 
-def test_the_digest_covers_what_clients_saw():
+def test_the_digest_covers_client_responses():
     def digest(value):
         async def extra(cluster):
             environment.note(Op(process=1, type="ok", f="read", key="x", value=value))
@@ -117,7 +117,7 @@ def test_the_digest_covers_what_clients_saw():
     assert digest(1) == digest(1) != digest(2)
 
 
-def test_the_digest_covers_what_is_synced():
+def test_the_digest_covers_synced_data():
     def digest(data):
         async def program(machine, addresses):
             machine.disk.append("log", data)
@@ -129,7 +129,7 @@ def test_the_digest_covers_what_is_synced():
     assert digest(b"a") == digest(b"a") != digest(b"b")
 
 
-def test_a_recording_is_bounded_and_says_what_it_left_out():
+def test_a_recording_is_bounded_and_reports_omitted_events():
     recording = Recording(limit=2)
     for number in range(5):
         recording.add(number, "n1", "log", "x")

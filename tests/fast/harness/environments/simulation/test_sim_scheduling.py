@@ -10,7 +10,7 @@ from splitbrain.harness.environments.simulation.environment import SimEnvironmen
 from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.world import DelayDistribution, World, read_world
 from splitbrain.randomness.streams import Streams
-from tests.support.little import ProgramSystem, ask, echo
+from tests.support.simulation import ProgramSystem, ask, echo
 
 
 def run(main, scheduler, seed=1, depth=3):
@@ -69,7 +69,7 @@ def test_pct_switches_tasks_only_when_priorities_change():
 
 
 def hit_rate(depth, seeds=400, steps=24):
-    """The share of runs in which all of b falls between two given steps of a. That takes two ordering constraints."""
+    """The fraction of runs in which all of b falls between two given steps of a. It takes two ordering constraints."""
     matches = 0
     for seed in range(seeds):
         order = []

@@ -18,7 +18,7 @@ from splitbrain.harness.environments.ssh.machines import SshMachine, key_by_name
         ("10.0.0.1", SshMachine("10.0.0.1")),
     ],
 )
-def test_a_machine_has_a_host_and_perhaps_user_and_port(text, machine):
+def test_a_machine_has_a_host_and_optional_user_and_port(text, machine):
     assert parse_machine(text) == machine
 
 
@@ -65,11 +65,15 @@ def test_options_set_the_machines_and_the_login(tmp_path):
 
 def test_an_environment_without_machines_or_with_unreadable_files_is_rejected_before_it_starts(tmp_path):
     environment = SshEnvironment()
-    assert "no machines" in (environment.refused({}) or "")
-    assert "known hosts cannot be read" in (environment.refused({"machines": "a", "known_hosts": "/nowhere"}) or "")
-    assert "configuration cannot be read" in (environment.refused({"machines": "a", "ssh_config": "/nowhere"}) or "")
+    assert "no machines" in (environment.explain_unusable({}) or "")
+    assert "known hosts cannot be read" in (
+        environment.explain_unusable({"machines": "a", "known_hosts": "/nowhere"}) or ""
+    )
+    assert "configuration cannot be read" in (
+        environment.explain_unusable({"machines": "a", "ssh_config": "/nowhere"}) or ""
+    )
     (tmp_path / "config").write_text("Host a\n  HostName 127.0.0.9\n  Port 2022\n  User eve\n")
-    assert environment.refused({"machines": "a", "ssh_config": str(tmp_path / "config")}) is None
+    assert environment.explain_unusable({"machines": "a", "ssh_config": str(tmp_path / "config")}) is None
 
 
 def test_two_machines_at_one_address_are_distinguished_by_their_ports() -> None:

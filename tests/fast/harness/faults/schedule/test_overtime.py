@@ -37,7 +37,7 @@ def test_faults_that_keep_their_times_need_no_overtime():
     assert [f for _, f in events if f != "read"] == ["start-kill", "stop-kill", "start-pause", "stop-pause"]
 
 
-def test_clients_go_on_until_a_late_fault_type_was_healed():
+def test_clients_continue_until_a_late_fault_type_was_healed():
     events = invocations(4.0)
     faults = [(at_s, f) for at_s, f in events if f != "read"]
     assert [f for _, f in faults] == ["start-kill", "stop-kill", "start-pause", "stop-pause"]
@@ -52,7 +52,7 @@ def test_overtime_is_as_long_as_the_main_phase_at_most(kinds):
     assert 19 < last_invocation_s(invocations(60.0, kinds)) < 20
 
 
-def test_clients_go_on_until_an_injection_has_ended():
+def test_clients_continue_until_an_injection_has_ended():
     events = invocations(13.0, ("kill",), awaits_injection=True)
     assert [(at_s, f) for at_s, f in events if f != "read"] == [(1.0, "start-kill")]
     assert 12 < last_invocation_s(events) <= 14

@@ -1,4 +1,4 @@
-"""Scenarios: what is drawn, and how the script keeps pace with a fake cluster."""
+"""Scenarios: how they are sampled, and how the script keeps pace with a fake cluster."""
 
 from dataclasses import dataclass, field
 
@@ -30,7 +30,7 @@ def draw(names, length_s=30.0):
 
 @dataclass
 class FakeCluster:
-    """A cluster that elects `election_s` after its leader is hit, and is down for `recovery_s` after each fault.
+    """A cluster that elects `election_s` after a fault on its leader, and is down for `recovery_s` after each fault.
 
     Two nodes take writes in turn, but one of them only `lagging_s` after the recovery.
     """
@@ -95,7 +95,7 @@ class FakeCluster:
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_a_scenario_is_a_valid_plan_of_the_kinds_that_it_declares(name):
+def test_a_scenario_is_a_valid_plan_of_the_fault_types_that_it_declares(name):
     faults = draw([name], 3.0)
     check_lists(Plan(nodes=3, faults=faults), System(), observed=False)
     assert {fault.kind for fault in faults} == SCENARIOS[name].kinds
@@ -167,7 +167,7 @@ def test_a_new_real_cluster_takes_some_writes_before_its_first_fault(is_real, wr
     assert cut.start_ns / TICK_NS == pytest.approx(writes, abs=2)
 
 
-def test_a_kill_is_given_up_where_no_partition_replaces_the_leader():
+def test_a_kill_is_abandoned_where_no_partition_replaces_the_leader():
     cluster = FakeCluster(election_s=float("inf"))
     faults = draw(["partition-then-kill"])
     windows = cluster.run(faults[:2], 30.0)
@@ -183,7 +183,7 @@ def test_the_end_of_a_run_does_not_restart_a_forgetful_leader_before_the_electio
     assert all(window.start_ns / 1e9 + 0.5 < length_s for window in kills)
 
 
-def test_the_recorded_plan_keeps_what_the_run_waited_for():
+def test_the_recorded_plan_keeps_the_wait_conditions_of_the_run():
     cluster = FakeCluster(election_s=0.5)
     faults = draw(["partition-leader"])
     started = len(cluster.run(faults, 5.0))

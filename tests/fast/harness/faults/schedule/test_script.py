@@ -34,7 +34,7 @@ def test_operations_of_missing_workers_are_skipped():
     assert invocations(clients(ClientScript.of([PlannedOp(worker=7, f="read")], 2))) == []
 
 
-def test_a_fault_is_healed_its_duration_after_it_took_hold():
+def test_a_fault_is_healed_its_duration_after_it_took_effect():
     script = build_script([PlannedFault(kind="kill", at_s=1.0, duration_s=0.5)])
     assert invocations(nemesis(script)) == [(1.0, NEMESIS, "start-kill"), (1.5, NEMESIS, "stop-kill")]
 
@@ -115,7 +115,7 @@ def test_every_fault_type_is_sampled_however_short_the_run(combine, time_limit_s
     ("verb", "error"),
     [("start", "no-target: nobody is leader now"), ("stop", "not-now: every link of partition-1 has no power")],
 )
-def test_a_refused_fault_operation_is_retried(verb, error):
+def test_a_rejected_fault_operation_is_retried(verb, error):
     """A partition whose links have no power cannot be healed; it must not stay for the rest of the run."""
     script = build_script([PlannedFault(kind="partition", at_s=1.0, duration_s=1.0)], overlap=True)
     rejections = 2
@@ -134,7 +134,7 @@ def test_a_refused_fault_operation_is_retried(verb, error):
     assert done == ["start-partition", "stop-partition"], history
 
 
-def test_kinds_that_may_overlap_keep_their_own_time():
+def test_fault_types_that_may_overlap_keep_their_own_time():
     kills = [fault.at_s for fault in sample_faults(Plan(nemesis=("kill",), combine=True), Streams(3))]
     both = sample_faults(Plan(nemesis=("kill", "pause"), combine=True), Streams(3))
     assert [fault.at_s for fault in both if fault.kind == "kill"] == kills
@@ -183,7 +183,7 @@ def test_a_fault_without_a_target_waits_as_long_as_an_election_may_take(rejectio
     [{}, {"workload": "session"}, {"faults": [{"kind": "kill", "at_s": 0.05, "duration_s": 0.01}]}],
     ids=["scenarios", "scenarios without readers", "an earlier fault"],
 )
-def test_a_run_sends_a_first_operation_that_is_listed_for_later(fields):
+def test_a_run_sends_a_first_operation_that_is_scheduled_for_later(fields):
     write = {"at_s": 0.1, "f": "write", "key": "k", "value": 1}
     finished = run_plan({"nodes": 3, "seed": 1, "time_limit_s": 4, "quiet_s": 0.2, "operations": [write], **fields})
     finished.assert_no_violation()

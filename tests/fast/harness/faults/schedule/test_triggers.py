@@ -20,10 +20,10 @@ class FakeCluster:
     def listen(self, listener):
         self.listener = listener
 
-    def strike(self, node, *, power):
+    def crash_now(self, node, *, power):
         self.struck.append((node, power))
 
-    def sever(self, cuts):
+    def block_links_now(self, cuts):
         self.severed.append(tuple(cuts))
 
     def observe(self, node):
@@ -97,7 +97,7 @@ def test_kills_and_exact_partitions_take_effect_directly_at_a_message():
         cluster.listener("n1", event, "n2")
     assert cluster.severed == [(("n1", "n2"), ("n2", "n1"))]
     assert cluster.struck == [("n1", False)]
-    assert watch.struck == [(1, "n1"), (0, "n1")]
+    assert watch.injected == [(1, "n1"), (0, "n1")]
     assert len(announced) == 2
 
 
@@ -107,7 +107,7 @@ def test_partitions_of_roles_and_shapes_are_left_to_the_nemesis():
     watch, cluster, announced = start_watch(roles, shape)
     cluster.listener("n1", "send", "n2")
     assert len(announced) == 2
-    assert cluster.severed == watch.struck == []
+    assert cluster.severed == watch.injected == []
 
 
 def test_no_trigger_fires_after_the_main_phase():

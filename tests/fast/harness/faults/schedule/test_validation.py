@@ -17,7 +17,7 @@ AIMED = (
 
 
 @pytest.mark.parametrize("plan", AIMED)
-def test_the_lock_holder_is_rejected_where_nobody_takes_locks(plan: Plan) -> None:
+def test_the_lock_holder_is_rejected_in_a_workload_without_locks(plan: Plan) -> None:
     with pytest.raises(PlanError, match=r"^The target 'lock-holder' needs .* 'register' takes none"):
         check_targets(plan, {"read", "write"})
     check_targets(plan, {"acquire", "release"})

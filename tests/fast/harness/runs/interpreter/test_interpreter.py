@@ -1,4 +1,4 @@
-"""The interpreter with clients that answer, reject, raise, hang and lie."""
+"""The interpreter with clients that respond, reject, raise, hang and lie."""
 
 import asyncio
 from collections import Counter
@@ -30,7 +30,7 @@ READ = Op(f="read", key="k")
 
 
 class FakeClient:
-    """Answers each operation with `await behave(op)`."""
+    """Responds to each operation with `await behave(op)`."""
 
     def __init__(self, behave, lifecycle):
         self.behave = behave
@@ -156,7 +156,7 @@ def test_a_client_that_cannot_be_opened_fails_the_operation(tmp_path):
     assert [op.error for op in events if op.type == "fail"] == ["no-client: nobody there"] * 2
 
 
-def test_a_client_that_never_responds_costs_its_deadline_not_the_run(tmp_path):
+def test_a_client_that_never_responds_times_out_without_ending_the_run(tmp_path):
     async def hang(op):
         if op.process == 0:
             await asyncio.Event().wait()
@@ -231,7 +231,7 @@ def test_the_pace_of_the_generator_is_kept(tmp_path):
     assert 0.3 < events[-1].time / 1e9 < 1.2
 
 
-def test_runs_go_on_where_the_last_one_ended(tmp_path):
+def test_a_run_continues_where_the_last_one_ended(tmp_path):
     async def answer_info(op):
         return op.info("?")
 
@@ -255,7 +255,7 @@ def test_stop_starts_nothing_new_and_waits_for_operations_in_flight(tmp_path):
     assert count_types(idle_time.run(main())) == {"invoke": 3, "ok": 3}
 
 
-def test_stop_drops_an_operation_that_was_taken_from_the_generator_for_a_later_moment(tmp_path):
+def test_stop_drops_an_operation_that_was_taken_from_the_generator_for_a_later_time(tmp_path):
     async def main():
         harness = Harness(tmp_path, succeed)
         stop = asyncio.Event()
@@ -301,7 +301,7 @@ class FakeNemesis:
         pass
 
 
-def test_faults_are_carried_out_by_the_nemesis_which_is_never_retired(tmp_path):
+def test_faults_are_executed_by_the_nemesis_which_is_never_retired(tmp_path):
     faults = nemesis([Op(f="start-kill"), Op(f="stop-kill")])
     _, events = run_interpreter(tmp_path, succeed, phases(faults, clients(READ)), nemesis_=FakeNemesis())
     assert [(op.process, op.type, op.f) for op in events][:4] == [

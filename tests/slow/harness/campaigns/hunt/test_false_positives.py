@@ -56,7 +56,7 @@ def test_a_run_tells_the_hunt_whether_its_cluster_recovered(is_tolerated, monkey
     no_room = frozenset(map(str, range(PROBLEMS_MAX)))
     result = make_here(HuntRun(name="store", plan=plan, problems=no_room))
     assert (result.facts.problem and result.facts.problem.outcome) == (None if is_tolerated else NOT_RECOVERED)
-    assert result.is_worth_keeping == (not is_tolerated)
+    assert result.should_store == (not is_tolerated)
     assert result.reason.startswith(gap.detail) == (not is_tolerated)
 
 

@@ -18,10 +18,10 @@ from splitbrain.harness.campaigns.hunt import campaign
 from splitbrain.harness.campaigns.hunt.campaign import LAG, Hunt, HuntOptions
 from splitbrain.harness.campaigns.hunt.hunt_run import (
     PROBLEMS_MAX,
-    BrokenGuarantee,
     HuntRun,
     HuntRunFacts,
     Problem,
+    ViolatedGuarantee,
     describe_effective_crashes,
 )
 from splitbrain.harness.campaigns.options import Shard
@@ -55,24 +55,24 @@ def custom_server_fields(server, **fields):
 
 
 def valid_result(planned_run, _store=None, **facts):
-    facts = HuntRunFacts(operations=100, faults=1, happened=frozenset(planned_run.sample.faults), **facts)
+    facts = HuntRunFacts(operations=100, faults=1, took_effect=frozenset(planned_run.sample.faults), **facts)
     return WorkerResult(outcome="valid", is_decided=True, facts=facts)
 
 
 def violation_result(anomaly, signature=""):
-    broken = BrokenGuarantee(
+    broken = ViolatedGuarantee(
         anomaly=anomaly,
         guarantee="durability",
         headline=f"<b>{anomaly}</b>",
         sentence="It is gone.",
         signature=signature,
     )
-    facts = HuntRunFacts(broken=(broken,))
-    return WorkerResult(outcome="violation", is_decided=True, is_surprising=True, is_worth_keeping=True, facts=facts)
+    facts = HuntRunFacts(violations=(broken,))
+    return WorkerResult(outcome="violation", is_decided=True, is_unexpected=True, should_store=True, facts=facts)
 
 
 def sample_runs(hunt, result_of=valid_result, under_way=lambda: 1):
-    """Return all runs of a hunt. At most `under_way()` runs lack a result at a time."""
+    """Return all runs of a hunt. At most `under_way()` runs are in progress at a time."""
     planned_runs = []
     finished_count = 0
     while True:
@@ -100,7 +100,7 @@ def run_hunt(hunt, results, store, count=1):
 # ── what is sampled ───────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_a_simulated_hunt_learns_and_still_makes_the_same_runs_with_any_number_of_workers(monkeypatch):
+def test_a_simulated_hunt_learns_and_still_executes_the_same_runs_with_any_number_of_workers(monkeypatch):
     monkeypatch.setattr(campaign, "LAG", 8)
 
     def measure(planned_run):
@@ -125,7 +125,7 @@ def test_after_its_first_run_a_simulated_hunt_has_work_for_many_workers():
     assert len(list(iter(hunt.next_run, None))) > LAG
 
 
-def test_shards_together_make_the_runs_of_the_whole_hunt():
+def test_shards_together_execute_the_runs_of_the_whole_hunt():
     def plans(shard):
         return {
             planned_run.number: planned_run.plan
@@ -150,11 +150,11 @@ def test_a_few_runs_try_every_pair_of_choices_and_their_plans_hold_the_values():
     sampled = set()
     for planned_run in planned_runs:
         choices = find_choices(resolve(planned_run.plan).plan)
-        sampled.add(tuple(choice.drawn for choice in choices))
+        sampled.add(tuple(choice.sampled for choice in choices))
     assert sampled == set(product("12", "xy"))
 
 
-def test_what_the_user_has_set_stays_as_it_is():
+def test_user_settings_are_not_changed():
     fields = {**STORE, "nemesis": ("pause",), "workload": "set", "rate": 50.0, "options": {"snapshot_entries": 7}}
     for planned_run in sample_runs(
         Hunt(fields, HuntOptions(runs=6)), lambda planned_run: valid_result(planned_run, file_operations=FILES)
@@ -176,7 +176,7 @@ def test_deletes_are_sampled_only_if_the_checkers_can_check_them(guarantee, are_
     assert any("deletes" in planned_run.plan.options for planned_run in planned_runs) == are_sampled
 
 
-def test_with_a_target_runs_sample_fault_types_and_keep_to_it():
+def test_with_a_target_runs_sample_fault_types_and_respect_it():
     planned_runs = sample_runs(Hunt({**STORE, "target": "n2"}, HuntOptions(runs=6)))
     tests = [resolve(planned_run.plan) for planned_run in planned_runs]
     for test in tests:
@@ -262,7 +262,7 @@ def test_faults_under_which_nothing_is_guaranteed_get_few_runs():
 
 
 @pytest.mark.parametrize("count", [1, 30])
-def test_a_hunt_ends_at_its_first_finding_whatever_else_is_under_way(count, tmp_path):
+def test_a_hunt_ends_at_its_first_finding_even_with_other_runs_in_progress(count, tmp_path):
     report = run_hunt(
         Hunt(STORE, HuntOptions(runs=100)), {5: violation_result("a"), 6: violation_result("b")}, tmp_path, count
     )
@@ -270,7 +270,7 @@ def test_a_hunt_ends_at_its_first_finding_whatever_else_is_under_way(count, tmp_
     assert [(finding.anomaly, finding.run_number) for finding in report.findings] == [("a", 5)]
 
 
-def test_a_hunt_that_keeps_going_keeps_only_the_first_run_of_each_kind(tmp_path):
+def test_a_hunt_that_keeps_going_keeps_only_the_first_run_of_each_type(tmp_path):
     results = {2: violation_result("common"), 3: violation_result("common"), 8: violation_result("rare")}
     report = run_hunt(Hunt(STORE, HuntOptions(runs=10, keep_going=True)), results, tmp_path)
     assert [(finding.run_number, finding.runs) for finding in report.findings] == [(2, 2), (8, 1)]
@@ -349,11 +349,11 @@ def test_a_hunt_names_the_coverage_gaps_that_all_its_valid_runs_had(tmp_path):
 def test_one_cluster_that_did_not_recover_is_kept_and_the_hunt_is_not_valid(outcome, tmp_path):
     """Other problems have used up the room by then. The violation is of something that is not guaranteed."""
     results = {
-        number: WorkerResult(outcome="untested", reason="x" * number, is_worth_keeping=True)
+        number: WorkerResult(outcome="untested", reason="x" * number, should_store=True)
         for number in range(1, PROBLEMS_MAX + 1)
     }
     facts = HuntRunFacts(problem=Problem(NOT_RECOVERED, "final_reads"))
-    results[30] = WorkerResult(outcome=outcome, reason="It is dead.", facts=facts, is_worth_keeping=True)
+    results[30] = WorkerResult(outcome=outcome, reason="It is dead.", facts=facts, should_store=True)
     hunt = Hunt(STORE, HuntOptions(runs=30))
     report = run_hunt(hunt, results, tmp_path)
     assert report.outcome == "untested"
@@ -380,7 +380,7 @@ def test_a_hunt_gives_up_if_no_run_can_start(tmp_path):
 
 
 @pytest.mark.parametrize("outcome", ["untested", "inconclusive", "violation"])
-def test_runs_without_a_verdict_or_a_broken_guarantee_neither_pass_nor_fail(outcome, tmp_path, monkeypatch):
+def test_runs_without_a_verdict_or_a_violated_guarantee_neither_pass_nor_fail(outcome, tmp_path, monkeypatch):
     execute_runs_here(monkeypatch, lambda _run, _store: WorkerResult(outcome=outcome, facts=HuntRunFacts()))
     assert main(["hunt", "--runs", "3", "--store", str(tmp_path)]) == 2
 
@@ -493,7 +493,7 @@ def test_the_summary_of_a_hunt_with_too_few_verdicts_does_not_pass(tmp_path):
 
 def test_the_first_run_with_each_reason_for_no_verdict_is_kept(tmp_path):
     reasons = {1: "Only 3 succeeded.", 2: "Only 4 succeeded.", 3: "No fault took effect."}
-    results = {n: WorkerResult(outcome="untested", reason=text, is_worth_keeping=True) for n, text in reasons.items()}
+    results = {n: WorkerResult(outcome="untested", reason=text, should_store=True) for n, text in reasons.items()}
     report = run_hunt(Hunt(STORE, HuntOptions(runs=3)), results, tmp_path)
     kept = {str(path) for path in tmp_path.glob("hunt/2*/runs/*/2*")}
     assert [problem.run_number for problem in report.problems] == [1, 3]
@@ -505,7 +505,7 @@ def test_a_single_node_gets_no_partition_and_no_advice_to_add_one():
     assert "kill" in swarm.plan.nemesis
     assert "partition" not in swarm.plan.nemesis
     restricted = Hunt({"nodes": 1, "seed": 1, "nemesis": ("kill",)}, HuntOptions()).swarm
-    assert "partition" not in " ".join(restricted.describe_blind_spots())
+    assert "partition" not in " ".join(restricted.describe_undetectable_bugs())
 
 
 def test_nothing_is_learned_of_a_client_that_never_started(tmp_path):
@@ -536,7 +536,7 @@ def test_show_prints_the_summary_of_a_hunt_without_a_finding(tmp_path, capsys, m
 def test_each_password_of_a_choice_is_tried_but_none_is_shown():
     hunt = Hunt(custom_server_fields("db --password {choose:hunter2,hunter3}"), HuntOptions(runs=6))
     planned_runs = sample_runs(hunt)
-    assert {find_choices(planned_run.plan)[0].drawn for planned_run in planned_runs} == {"hunter2", "hunter3"}
+    assert {find_choices(planned_run.plan)[0].sampled for planned_run in planned_runs} == {"hunter2", "hunter3"}
     assert [column.value for column in hunt.swarm.list_columns() if column.name == "password"] == ["***", "*** #2"]
     assert "hunter" not in repr([planned_run.sample for planned_run in planned_runs])
 
@@ -579,7 +579,7 @@ def test_a_finding_names_only_the_scenarios_that_took_effect_and_its_html_report
     def end_after_one_scenario(planned_run, _store):
         sampled.extend(planned_run.sample.faults)
         result = violation_result("a")
-        return replace(result, facts=replace(result.facts, happened=frozenset(sampled[:1])))
+        return replace(result, facts=replace(result.facts, took_effect=frozenset(sampled[:1])))
 
     hunt = Hunt(STORE, HuntOptions(runs=1))
     run_campaign(hunt, workers_here(end_after_one_scenario, count=1), tmp_path)

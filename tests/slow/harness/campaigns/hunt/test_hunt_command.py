@@ -39,7 +39,7 @@ def test_findings_are_grouped_and_kept_whatever_the_number_of_jobs(tmp_path, cap
     assert deterministic_fields(parallel) == deterministic_fields(serial)
 
 
-def test_a_finding_is_shrunk_to_a_plan_that_run_takes(tmp_path, capsys):
+def test_a_finding_is_shrunk_to_a_plan_that_run_accepts(tmp_path, capsys):
     words = f"hunt {SHORT} --bug increment-outside-log -w counter --seed 1 --runs 20 --jobs 1 --json"
     code, report = hunt(words, tmp_path, capsys)
     finding = report["findings"][0]
@@ -68,7 +68,7 @@ def test_a_hunt_in_which_nothing_was_tested_does_not_pass(tmp_path, capsys):
         ("--nemsis kill", "--nemesis"),
     ],
 )
-def test_bad_arguments_get_one_sentence(words, message, tmp_path, capsys):
+def test_bad_arguments_get_a_one_line_error(words, message, tmp_path, capsys):
     assert main(["hunt", *words.split(), "--store", str(tmp_path)]) == 254
     error = capsys.readouterr().err
     assert message in error

@@ -34,7 +34,7 @@ def read_only(until_s=NEVER):
 
 @pytest.fixture
 def hunt(monkeypatch, tmp_path):
-    """Make a run. Its runs get one script each, and must use them all."""
+    """Run a hunt. Its runs get one script each, and must use them all."""
 
     def make_run(*scripts, lifecycle=None, **fields):
         remaining = list(scripts)
@@ -59,7 +59,7 @@ def hunt(monkeypatch, tmp_path):
 )
 def test_a_hang_that_reproduces_is_kept_as_a_violation_of_a_declared_limit(hunt, tmp_path, script, anomaly):
     result = hunt(script, script, script)
-    assert [(broken.anomaly, broken.guarantee) for broken in result.facts.broken] == [(anomaly, "liveness")]
+    assert [(broken.anomaly, broken.guarantee) for broken in result.facts.violations] == [(anomaly, "liveness")]
     tried = " ".join(read_counterexample(result.run).tried)
     assert all(words in tried for words in ("chose --recovery-limit 225", "It reproduced", "without faults served"))
     _, checked = read_and_check(build_test(open_run(result.run.path).plan(), Service()), result.run.path)
@@ -80,7 +80,7 @@ def test_a_hang_that_reproduces_is_kept_as_a_violation_of_a_declared_limit(hunt,
 )
 def test_an_unconfirmed_run_keeps_its_first_run(hunt, scripts, words):
     result = hunt(*scripts)
-    assert (result.outcome, result.facts.problem.outcome, result.facts.broken) == ("untested", NOT_RECOVERED, ())
+    assert (result.outcome, result.facts.problem.outcome, result.facts.violations) == ("untested", NOT_RECOVERED, ())
     assert words in result.reason
     assert result.run.result().outcome == "untested"
     assert "recovery_limit" not in result.run.plan().options
@@ -88,7 +88,7 @@ def test_an_unconfirmed_run_keeps_its_first_run(hunt, scripts, words):
 
 def test_a_rerun_that_recovers_is_kept_if_it_has_another_violation(hunt):
     result = hunt(read_only(), {}, {"lags_s": {"n2": 2}})
-    assert "linearizability" in {broken.guarantee for broken in result.facts.broken}
+    assert "linearizability" in {broken.guarantee for broken in result.facts.violations}
     assert result.run.result().outcome == "violation"
     assert "Rerun 1 found this violation instead." in read_counterexample(result.run).tried
 
@@ -110,7 +110,7 @@ def test_each_hang_is_followed_by_a_restart_that_loses_no_run(hunt, monkeypatch,
     assert words in " ".join([result.reason, *read_counterexample(result.run).tried])
 
 
-def test_only_called_services_are_restarted_and_only_if_the_faults_allow_it():
+def test_only_client_facing_services_are_restarted_and_only_if_the_faults_allow_it():
     def choose(*services, may_kill):
         plan = msgspec.structs.replace(PLAN, services=services)
         test = replace(build_test(plan, Service()), environment=environment_traits("compose"))
@@ -125,7 +125,7 @@ def test_only_called_services_are_restarted_and_only_if_the_faults_allow_it():
 
 def test_a_log_line_does_not_hide_the_hang(hunt):
     result = hunt(*[read_only()] * 3, lifecycle=Lifecycle(crash_log="ready"))
-    assert {broken.anomaly for broken in result.facts.broken} == {"log-line", "no-recovery"}
+    assert {broken.anomaly for broken in result.facts.violations} == {"log-line", "no-recovery"}
 
 
 @pytest.mark.parametrize(
@@ -143,8 +143,8 @@ def test_runs_that_are_not_rerun(hunt, fields, outcome):
 
 def list_obstacles(test, kind, *nodes, damaged=()):
     run = SimpleNamespace(plan=test.plan, faults=[FaultWindow("fault-1", kind, nodes)], may_stay_down=damaged)
-    reasons = [reason for reason, applies in liveness.TEST_OBSTACLES.items() if applies(test)]
-    return " ".join(reasons + [reason for reason, applies in liveness.RUN_OBSTACLES.items() if applies(test, run)])
+    reasons = [reason for reason, applies in liveness.TEST_BLOCKERS.items() if applies(test)]
+    return " ".join(reasons + [reason for reason, applies in liveness.RUN_BLOCKERS.items() if applies(test, run)])
 
 
 def test_systems_that_may_need_an_operator_are_not_confirmed():

@@ -104,7 +104,7 @@ def test_the_strongest_guarantees_come_first_and_get_most_runs_and_the_defaults_
 
 
 @pytest.mark.parametrize("fields", [{"options": {"isolation": "read-committed"}}, {"check": ("serializable",)}])
-def test_a_setting_stays_if_the_user_has_set_it_or_has_said_what_it_must_keep(fields):
+def test_a_setting_stays_if_the_user_has_set_it_or_has_named_the_guarantees_to_check(fields):
     swarm = Swarm({"system": "postgres", "workload": "txn", "nodes": 3, "nemesis": ("kill",), **fields})
     assert {plan.options["isolation"] for plan, _ in sample(swarm, 6)} == {"read-committed"}
 
@@ -117,10 +117,10 @@ def test_an_option_is_sampled_only_if_the_user_has_not_set_it_and_the_client_off
     assert {plan.options["keys"] for plan, _ in before + after} == {2}
     assert not any(plan.options.get("deletes") for plan, _ in before)
     assert any(plan.options.get("deletes") for plan, _ in after)
-    assert "--value-bytes" in " ".join(swarm.describe_blind_spots())
+    assert "--value-bytes" in " ".join(swarm.describe_undetectable_bugs())
 
 
-def test_a_number_of_nodes_with_which_the_system_serves_nobody_is_sampled_no_more():
+def test_a_number_of_nodes_with_which_the_system_serves_no_client_is_no_longer_sampled():
     swarm = Swarm(OWN)
     for seed in range(8):
         plan, usual = swarm.sample(seed, 20.0)
@@ -131,7 +131,7 @@ def test_a_number_of_nodes_with_which_the_system_serves_nobody_is_sampled_no_mor
     assert single.has_other_size
     swarm.learn(plan, single, HuntRunFacts(rejects_size=True), is_decided=False)
     assert {plan.nodes for plan, _ in sample(swarm, 20)} == {3, 5}
-    assert "--nodes 1" in " ".join(swarm.describe_lessons())
+    assert "--nodes 1" in " ".join(swarm.describe_learned_facts())
 
 
 def test_a_sample_that_leads_to_new_log_lines_gets_more_runs():
@@ -142,8 +142,8 @@ def test_a_sample_that_leads_to_new_log_lines_gets_more_runs():
             plan, run_sample = swarm.sample(seed, LENGTH_S)
             (setting,) = run_sample.settings
             counts[setting.value] += 1
-            signs = frozenset({f"line {seed}" if setting.value == rewarded else "the usual line"})
-            swarm.learn(plan, run_sample, HuntRunFacts(signs=signs), is_decided=True)
+            features = frozenset({f"line {seed}" if setting.value == rewarded else "the usual line"})
+            swarm.learn(plan, run_sample, HuntRunFacts(features=features), is_decided=True)
         return counts
 
     assert set(count_runs(rewarded="").values()) == {10}
@@ -157,7 +157,7 @@ def test_a_line_that_differs_only_in_numbers_and_names_is_not_new():
     assert novelty.add({mask_line("10:09 n2 applied a snapshot")})
 
 
-def test_breadth_first_a_light_alternative_comes_before_a_heavy_one_has_had_its_share():
+def test_breadth_first_sampling_tries_a_low_weight_alternative_before_repeating_a_high_weight_one():
     def count_turns_until_all(*, is_breadth_first):
         balancer = Balancer()
         random = Streams(1).stream("test")
@@ -174,7 +174,7 @@ def test_breadth_first_a_light_alternative_comes_before_a_heavy_one_has_had_its_
 def test_a_system_that_guarantees_nothing_under_faults_is_hunted_for_crashes():
     swarm = Swarm({"system": "redis"})
     assert all(run_sample.faults for _, run_sample in sample(swarm, 3))
-    assert "guarantees nothing" in " ".join(swarm.describe_blind_spots())
+    assert "guarantees nothing" in " ".join(swarm.describe_undetectable_bugs())
 
 
 @pytest.mark.parametrize(
@@ -186,7 +186,7 @@ def test_a_system_that_guarantees_nothing_under_faults_is_hunted_for_crashes():
         ("mongodb", {}, True, True),
     ],
 )
-def test_a_hunt_in_containers_takes_disks_that_can_fail_where_it_may(system, options, can_loop, has_power, monkeypatch):
+def test_a_hunt_in_containers_uses_faultable_disks_where_available(system, options, can_loop, has_power, monkeypatch):
     monkeypatch.setattr(availability, "why_no_host_access", lambda: None)
     monkeypatch.setattr(availability, "why_no_loop_device", lambda: None if can_loop else "there is no loop device")
     monkeypatch.setattr("shutil.which", lambda program, **_: program if program == "nsenter" else None)

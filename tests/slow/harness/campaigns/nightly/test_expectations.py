@@ -57,13 +57,13 @@ def test_the_first_run_that_shows_the_anomaly_is_the_last():
     assert len(index.read(Path("store"))) == 1
 
 
-def test_a_run_that_is_checked_again_keeps_what_its_nightly_expects():
+def test_a_run_that_is_checked_again_keeps_the_expectation_of_its_nightly():
     assert run_nightly(WEAK, 'expect = "holds"') == 1
     assert main(["check", "store/latest", "--json"]) == 1
     assert main(["runs", "summary", "store", "--store", "merged"]) == 1
 
 
-def test_what_another_command_expects_does_not_fail_a_summary():
+def test_the_expectations_of_another_command_do_not_fail_a_summary():
     words = "run -w session --replication async --read follower --nemesis none --time-limit 0.5 --seed 1 --runs 1"
     assert main(words.split()) == 1
     assert main(["runs", "summary", "store", "--store", "merged"]) == 0
@@ -74,7 +74,7 @@ def test_finds_may_name_an_anomaly_that_only_the_check_reports():
     assert written.resolve(runs=1).planned_run.finds == ("conflicting-updates",)
 
 
-def test_a_run_that_may_stop_goes_on_after_an_allowed_anomaly_and_is_evidence():
+def test_a_run_that_may_stop_continues_after_an_allowed_anomaly_and_is_evidence():
     assert run_nightly(WEAK, "stop_on_violation = true") == 0
 
 

@@ -1,4 +1,4 @@
-"""The parts of the docker environment that need no engine: archives, names, owners, probes, and errors as sentences.
+"""The parts of the docker environment that need no engine: archives, names, owners, probes, and error messages.
 
 These tests start a process, open a socket or take long; the others are in tests/fast.
 """

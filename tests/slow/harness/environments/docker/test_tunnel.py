@@ -111,7 +111,7 @@ def test_a_port_that_is_not_named_is_not_forwarded(tunnelled: Tunnelled) -> None
             socket.create_connection((tunnelled.here[0], other.getsockname()[1]))
 
 
-def test_each_direction_ends_by_itself(tunnelled: Tunnelled) -> None:
+def test_each_direction_closes_independently(tunnelled: Tunnelled) -> None:
     client, accepted = tunnelled.connect(tunnelled.listen())
     client.sendall(b"question")
     client.shutdown(socket.SHUT_WR)
@@ -121,7 +121,7 @@ def test_each_direction_ends_by_itself(tunnelled: Tunnelled) -> None:
     assert read_all(client) == b"answer"
 
 
-def test_an_end_that_is_reported_twice_is_passed_on_once() -> None:
+def test_an_end_that_is_reported_twice_is_forwarded_once() -> None:
     frames = []
     half = relay.ConnectionHalf(relay.Relay(frames.append), 1)
     half.eof_received()
@@ -139,7 +139,7 @@ def test_a_reset_arrives_as_a_reset(tunnelled: Tunnelled) -> None:
         client.recv(1)
 
 
-def test_a_server_that_does_not_read_holds_up_only_its_own_client_and_loses_nothing(tunnelled: Tunnelled) -> None:
+def test_a_server_that_does_not_read_blocks_only_its_own_client_and_loses_nothing(tunnelled: Tunnelled) -> None:
     server = tunnelled.listen()
     client, accepted = tunnelled.connect(server)
     data = os.urandom(1 << 20) * 32

@@ -41,7 +41,7 @@ def test_a_write_that_never_returns_is_reported_as_hanging(tmp_path: Path) -> No
     assert describe_probe({"answer": "hangs", "ms": 30.0}) == "a test write: hangs"
 
 
-def test_connections_are_distinguished_by_what_comes_back() -> None:
+def test_connections_are_distinguished_by_their_responses() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server, socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))  # taken, and nobody listens
         open_port = server.getsockname()[1]

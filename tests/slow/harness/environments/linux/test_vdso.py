@@ -18,8 +18,8 @@ from splitbrain.harness.environments.linux.node_image.process_clocks import (
     ClockError,
     Vdso,
     encode_jump,
+    find_free_offset,
     find_functions,
-    find_room,
     measure_image_offset_ns,
 )
 
@@ -41,7 +41,7 @@ def test_the_clock_functions_of_this_kernel_are_found_and_there_is_room_at_the_e
     assert tuple(places) == FUNCTIONS
     assert len(set(places.values())) == len(FUNCTIONS)
     assert all(0 < place < len(image) for place in places.values())
-    place = find_room(image, bytes(600))
+    place = find_free_offset(image, bytes(600))
     assert place % 16 == 0
     assert not any(image[place:])
     assert max(places.values()) < place
@@ -50,9 +50,9 @@ def test_the_clock_functions_of_this_kernel_are_found_and_there_is_room_at_the_e
 def test_a_vdso_without_room_or_without_the_functions_is_rejected() -> None:
     image = own_image()
     with pytest.raises(ClockError, match="no room at its end"):
-        find_room(image, bytes(len(image)))
+        find_free_offset(image, bytes(len(image)))
     with pytest.raises(ClockError, match="no room at its end"):
-        find_room(image[:-1] + b"\1", bytes(16))
+        find_free_offset(image[:-1] + b"\1", bytes(16))
     with pytest.raises(ClockError, match="no __vdso_gettimeofday"):
         find_functions(image.replace(b"__vdso_gettimeofday", b"__vdso_gettimeofdax"))
     with pytest.raises(ClockError, match="not that of x86-64"):

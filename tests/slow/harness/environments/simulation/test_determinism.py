@@ -73,7 +73,7 @@ def repeat_in_subprocesses(world):
     return printed, "".join(f"{line}\n" for line in [digest, *seen])
 
 
-def test_equal_seeds_give_equal_bytes_in_many_processes_with_other_hashes():
+def test_equal_seeds_give_equal_bytes_in_many_processes_with_other_hash_seeds():
     printed, here = repeat_in_subprocesses("usual")
     assert printed == {here}
 

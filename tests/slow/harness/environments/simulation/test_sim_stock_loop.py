@@ -6,7 +6,7 @@ import contextlib
 import pytest
 
 from tests.support import idle_time
-from tests.support.little import run
+from tests.support.simulation import run
 
 
 async def queues_and_locks():
@@ -89,7 +89,7 @@ async def groups_and_timeouts():
 
 
 async def streams_and_executors():
-    """A server that answers in upper case, half-closed connections, work handed to an executor."""
+    """A server that responds in upper case, half-closed connections, work handed to an executor."""
     loop = asyncio.get_running_loop()
 
     async def serve(reader, writer):

@@ -1,4 +1,4 @@
-"""Whole runs of the store in worlds of other kinds: chosen on the command line, and checked twice."""
+"""Whole runs of the store in non-default worlds: chosen on the command line, and checked twice."""
 
 import json
 
@@ -34,7 +34,7 @@ def run_command(tmp_path, capsys):
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_the_store_keeps_its_guarantees_in_a_hard_world(seed, run_command):
+def test_the_store_satisfies_its_guarantees_in_a_hard_world(seed, run_command):
     rare = (
         "--time-limit",
         "12",
@@ -58,7 +58,7 @@ def test_a_seed_injects_the_same_faults_whatever_the_scheduler(run_command):
 
 
 @many(least=2, each=3)
-def test_the_store_keeps_its_guarantees_in_hard_worlds_for_many_seeds(run_command, seeds):
+def test_the_store_satisfies_its_guarantees_in_hard_worlds_for_many_seeds(run_command, seeds):
     for seed in seeds:
         for scheduler in ("fifo", "random", "pct"):
             words = ("--world", HARD.replace("scheduler=random", f"scheduler={scheduler}"), *FAULTS)
@@ -67,7 +67,7 @@ def test_the_store_keeps_its_guarantees_in_hard_worlds_for_many_seeds(run_comman
             assert code in (0, 2)
 
 
-def test_beyond_the_contract_guarantees_break(run_command):
+def test_guarantees_are_violated_outside_the_fault_model(run_command):
     """Disks that lie about syncs lose acknowledged writes when the power fails."""
     words = ("--world", "lying_syncs=1", "--nemesis", "power", "--target", "all")
     results = [run_command(*words, "--seed", str(seed))[1] for seed in range(1, 5)]
@@ -87,7 +87,7 @@ def test_a_hunt_names_the_first_step_that_differs_though_no_client_saw_it(monkey
 
     monkeypatch.setattr(server.NodeServer, "_reply", leaking)
     plan = resolve({"nodes": 3, "concurrency": 3, "rate": 60.0, "time_limit_s": 3.0, "quiet_s": 0.2, "seed": 3}).plan
-    finding = make_here(HuntRun(name="leak", plan=plan, twice=True)).facts
+    finding = make_here(HuntRun(name="leak", plan=plan, checks_determinism=True)).facts
     assert finding.difference.startswith("At event ")
     assert "first run" in finding.difference
     assert "n" in finding.difference
@@ -130,7 +130,7 @@ LEASE = {
 }
 
 
-def test_a_lease_holds_while_monotonic_clocks_drift_as_it_assumes_and_breaks_where_they_drift_more():
+def test_a_lease_holds_while_monotonic_clocks_drift_as_it_assumes_and_is_violated_if_they_drift_more():
     assert run_plan({**LEASE, "world": {"drift_ppm": 1000.0}}).anomalies() == []
     anomalies = run_plan({**LEASE, "world": {"drift_ppm": 300_000.0}}).anomalies()
     broken = {(anomaly.guarantee, anomaly.name) for anomaly in anomalies}

@@ -64,7 +64,7 @@ def test_an_explicit_key_logs_in(server, home):
     assert echo(server, SshSettings(keys=(key,), agent=False)) == "in"
 
 
-def test_the_usual_key_is_found(server, home):
+def test_the_default_key_is_found(server, home):
     trust_host(home, server)
     write_key(home / ".ssh" / "id_ecdsa", server.authorized_key)
     assert echo(server, SshSettings()) == "in"
@@ -91,7 +91,7 @@ def test_a_key_with_a_passphrase_must_be_loaded_into_the_agent(server, home):
         echo(server, SshSettings(keys=(locked,), agent=False))
 
 
-def test_a_host_that_is_not_known_is_rejected_with_the_command_that_makes_it_known(server, home):
+def test_a_host_that_is_not_known_is_rejected_with_the_command_that_adds_it(server, home):
     key = write_key(home / "mine", server.authorized_key)
     with pytest.raises(InfrastructureError, match=r"unknown SSH host key .*ssh-keyscan -p \d+ 127\.0\.0\.1"):
         echo(server, SshSettings(keys=(key,), agent=False))

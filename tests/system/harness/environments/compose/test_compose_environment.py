@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from splitbrain.base.errors import InfrastructureError, PlanError
-from splitbrain.base.ledger import list_leftovers
+from splitbrain.base.undo_log import list_leftovers
 from splitbrain.harness.environments.compose.environment import ComposeEnvironment
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
@@ -79,7 +79,7 @@ def test_containers_are_restored_after_partitions_kills_and_pauses(project: Any)
             assert await cluster.net.reaches("n2", "n1")
             await cluster.processes.kill("n2")
             await cluster.processes.start("n2")
-            assert not await cluster.net.reaches("n1", "n2")  # its network is new, and the cut is there again
+            assert not await cluster.net.reaches("n1", "n2")  # its network is new, and the partition is restored
             await cluster.processes.pause("n1")
             await cluster.processes.kill("n2")
 
@@ -144,7 +144,7 @@ def test_containers_are_restored_after_the_harness_is_killed(project: Any, kills
     if kills_all:
         assert states(client, containers) == ["paused", "exited"]
         assert b"-j DROP" in read_rules()
-        assert ComposeEnvironment(None).refused(options) is None  # the next run would restore them
+        assert ComposeEnvironment(None).explain_unusable(options) is None  # the next run would restore them
         remove_leftovers(RUN_ID)
     assert eventually(lambda: not any(change.run_id == RUN_ID for change in list_leftovers()))
     assert states(client, containers) == ["running", "running"]
@@ -154,7 +154,7 @@ def test_containers_are_restored_after_the_harness_is_killed(project: Any, kills
 def test_a_paused_container_is_reported_with_its_remedy(project: Any) -> None:
     client, options, containers = project
     client.api.pause(containers[SERVICES[0]])
-    assert "resume them with `docker unpause " in str(ComposeEnvironment(None).refused(options))
+    assert "resume them with `docker unpause " in str(ComposeEnvironment(None).explain_unusable(options))
 
 
 def test_a_mistyped_service_is_an_error_in_the_plan_and_one_that_does_not_run_is_not(project: Any) -> None:
@@ -165,10 +165,10 @@ def test_a_mistyped_service_is_an_error_in_the_plan_and_one_that_does_not_run_is
         with pytest.raises(PlanError, match=r"has no service 'bb'\. Its services are: a, b, idle\."):
             environment.list_services({**options, option: "bb"})
     assert environment.list_services({**options, "hit": "idle"})
-    assert "no container of idle runs" in str(environment.refused({**options, "hit": "idle"}))
+    assert "no container of idle runs" in str(environment.explain_unusable({**options, "hit": "idle"}))
 
 
-def test_of_two_runs_that_start_together_one_is_told_to_wait(project: Any) -> None:
+def test_of_two_runs_that_start_together_one_must_wait(project: Any) -> None:
     _, options, _ = project
     rejections = []
 
@@ -202,20 +202,25 @@ def test_all_containers_restart_concurrently(project: Any, tmp_path: Path) -> No
     async def main() -> None:
         cluster: Any
         async with environment.cluster(Sleeper(), ("n1", "n2"), options, RUN_ID) as cluster:
-            assert f"the run {RUN_ID} is testing these containers" in str(environment.refused(options))
+            assert f"the run {RUN_ID} is testing these containers" in str(environment.explain_unusable(options))
             await cluster.collect_logs(tmp_path)
             assert (tmp_path / "n1" / "server.log").read_text() == ""  # a crash of last week is not a finding
             faults = [PlannedFault(kind="kill", target="all"), PlannedFault(kind="partition", target="n1")]
             nemesis = FaultNemesis(Plan(nodes=2), faults, cluster, no_leader)
             steps = [("start-kill", 0), ("start-partition", 1), ("stop-kill", 0), ("start-partition", 1)]
             done = [await nemesis.invoke(Op(process=NEMESIS, f=f, value={"planned": index})) for f, index in steps]
-            assert [op.type for op in done] == ["ok", "fail", "ok", "ok"]  # a dead container's silence proves no cut
+            assert [op.type for op in done] == [
+                "ok",
+                "fail",
+                "ok",
+                "ok",
+            ]  # a dead container's silence does not verify a partition
             assert done[-1].value["proven"]
             assert len(client.api.containers(filters={"label": f"splitbrain.run={RUN_ID}"})) == 2
             await cluster.collect_logs(tmp_path)
             assert (tmp_path / "n1" / "server.log").read_text() == "started\n"
 
-    assert environment.refused(options) is None
+    assert environment.explain_unusable(options) is None
     asyncio.run(main())
 
 
@@ -231,7 +236,7 @@ def test_faults_affect_the_service_behind_the_one_that_clients_call(project: Any
     async def main() -> None:
         cluster: Any
         async with environment.cluster(Sleeper(), ("n1", "n2"), options, RUN_ID) as cluster:
-            assert (cluster.called, cluster.aliases["n1"][0]) == (("n1",), "b")
+            assert (cluster.client_facing_nodes, cluster.aliases["n1"][0]) == (("n1",), "b")
             faults = [PlannedFault(kind="partition", target="leader"), PlannedFault(kind="pause", target="all")]
             nemesis = FaultNemesis(plan, faults, cluster, unknown_leader)
             for index, fault in enumerate(faults):
@@ -242,7 +247,7 @@ def test_faults_affect_the_service_behind_the_one_that_clients_call(project: Any
     asyncio.run(main())
 
 
-def test_only_an_exit_that_the_harness_did_not_ask_for_is_listed(project: Any) -> None:
+def test_only_an_exit_that_the_harness_did_not_request_is_listed(project: Any) -> None:
     client, options, containers = project
 
     async def main() -> Any:

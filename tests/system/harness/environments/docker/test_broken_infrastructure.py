@@ -110,7 +110,9 @@ def relay(path: Path, target: str = "/var/run/docker.sock") -> Iterator[threadin
 
 @pytest.mark.docker
 @pytest.mark.parametrize("nemesis", ["none", "kill"])
-def test_a_container_that_somebody_removes_is_reported_and_the_others_are_cleaned(tmp_path: Path, nemesis: str) -> None:
+def test_a_container_that_is_removed_externally_is_reported_and_the_others_are_cleaned(
+    tmp_path: Path, nemesis: str
+) -> None:
     run = BackgroundRun(tmp_path, "--on", "docker", "--nemesis", nemesis, "--target", "one")
     run_id = run.wait_for_history()
     engine("rm", "--force", f"splitbrain-{run_id}-n2")
@@ -138,7 +140,7 @@ def test_a_node_whose_ssh_is_blocked_permanently_is_reported_and_everything_is_c
 def test_an_engine_that_is_restarted_and_stops_all_containers_is_reported_and_everything_is_cleaned(
     tmp_path: Path,
 ) -> None:
-    """As its daemon does: it does not answer for a while, its containers end, and then it answers again."""
+    """As its daemon does: it stops responding for a while, its containers exit, and then it responds again."""
     path = tmp_path / "engine.sock"
     with relay(path) as gone:
         run = BackgroundRun(tmp_path / "s", "--on", "docker", "--nemesis", "pause", DOCKER_HOST=f"unix://{path}")
@@ -155,7 +157,7 @@ def test_an_engine_that_is_restarted_and_stops_all_containers_is_reported_and_ev
 
 
 @pytest.mark.docker
-def test_an_engine_that_goes_away_is_reported_and_cleanup_removes_what_it_kept(tmp_path: Path) -> None:
+def test_an_engine_that_goes_away_is_reported_and_cleanup_removes_its_leftovers(tmp_path: Path) -> None:
     path = tmp_path / "engine.sock"
     with relay(path) as gone:
         run = BackgroundRun(tmp_path / "s", "--on", "docker", "--nemesis", "kill", DOCKER_HOST=f"unix://{path}")
@@ -172,7 +174,9 @@ def test_an_engine_that_goes_away_is_reported_and_cleanup_removes_what_it_kept(t
 
 @pytest.mark.volume
 @pytest.mark.parametrize("environment", ["sim", "local", pytest.param("docker", marks=pytest.mark.docker)])
-def test_a_full_disk_ends_the_run_with_a_sentence_and_keeps_what_was_written(tmp_path: Path, environment: str) -> None:
+def test_a_full_disk_ends_the_run_with_an_error_message_and_keeps_the_recorded_history(
+    tmp_path: Path, environment: str
+) -> None:
     store = tmp_path / "small disk"
     store.mkdir()
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=96k", "tmpfs", str(store)], check=True)

@@ -1,4 +1,4 @@
-"""Control over SSH: arguments, deadlines, lost connections, strangers, and nodes that died."""
+"""Control over SSH: arguments, deadlines, lost connections, wrong keys, and nodes that died."""
 
 from __future__ import annotations
 
@@ -54,8 +54,8 @@ def test_a_lost_connection_is_reopened(up: Up) -> None:
     assert up.do(up.control.check("n1", ["echo", "again"])) == "again\n"
 
 
-def test_a_node_restarted_by_somebody_is_reached_again(up: Up) -> None:
-    """sshd's children end, so the connection is lost without a goodbye from our side."""
+def test_a_node_restarted_externally_is_reached_again(up: Up) -> None:
+    """sshd's children end, so the connection is lost without a clean close on our side."""
     engine("exec", up.container("n2"), "pkill", "-f", "sshd: root")
     assert up.do(up.control.check("n2", ["echo", "here"])) == "here\n"
 

@@ -1,4 +1,4 @@
-"""Every fault starts and stops on containers, with proof. Also covers effects that need a real kernel."""
+"""Every fault starts and stops on containers, verifiably. Also covers effects that need a real kernel."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ pytestmark = [pytest.mark.docker, pytest.mark.loop]
 TRACED = {"disk-error", "disk-lying-fsync", "disk-failed-write", "disk-failed-sync"}
 KINDS = sorted(general_faults().keys() - {"membership", "corrupt", "freeze", *CLIENT_KINDS} - TRACED)
 """Membership is the store's (test_docker_store_faults.py); a damaged counter does not start again, and syncs only when
-it starts (see test_products_feel_faults.py)."""
+it starts (see test_faults_take_effect.py)."""
 DATA = "/var/lib/splitbrain/disk/data"
 """Where the node's own container has the server's disk."""
 SETTINGS = {**OPTIONS, "disk": "loop", "capture": True}
@@ -77,7 +77,7 @@ def start_and_stop(up: Up, kind: str, target: str, seed: int = 5) -> tuple[Op, O
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_fault_is_verified_to_hold_and_to_be_healed(breakable: Up, kind: str) -> None:
+def test_injection_and_healing_of_a_fault_are_verified(breakable: Up, kind: str) -> None:
     start, stop = start_and_stop(breakable, kind, "n2")
     assert start.type == stop.type == "ok", (start, stop)
     assert start.value["proven"], start.value["evidence"]
@@ -122,7 +122,7 @@ def test_a_clock_stays_wrong_when_its_server_is_restarted(breakable: Up) -> None
 
 
 @pytest.mark.real_time
-def test_monotonic_clocks_go_wrong_by_option_only() -> None:
+def test_monotonic_clocks_are_skewed_only_with_the_option() -> None:
     async def scenario() -> list[float]:
         run_id = f"test-monotonic-{os.getpid()}"
         async with DockerEnvironment(None).cluster(CountingSystem(), ("n1",), {"clocks": "all"}, run_id) as cluster:
@@ -188,7 +188,7 @@ def test_a_node_has_a_new_boot_id_after_a_power_loss_and_not_after_a_kill(breaka
 
 
 def test_a_disk_becomes_read_only_under_a_program_that_writes(breakable: Up) -> None:
-    """Remounting is rejected then, so the file system is made to meet an error instead, and mounted anew afterwards."""
+    """Remounting is rejected then, so the file system gets an injected error instead, and is remounted afterwards."""
     disks = breakable.cluster.disks
     assert isinstance(disks, BreaksDisks)
     hold = f"exec 3>{DATA}/held; sleep 60"
@@ -200,7 +200,7 @@ def test_a_disk_becomes_read_only_under_a_program_that_writes(breakable: Up) -> 
     assert breakable.do(breakable.processes.state("n2")) == "running"
 
 
-def test_a_memory_limit_kills_what_grows_and_the_node_lives_on(breakable: Up) -> None:
+def test_a_memory_limit_kills_the_growing_process_and_the_node_survives(breakable: Up) -> None:
     processes = breakable.processes
     assert isinstance(processes, LimitsProcesses)
     breakable.do(processes.limit_memory("n3", 64))

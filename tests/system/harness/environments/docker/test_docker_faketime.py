@@ -40,7 +40,7 @@ def test_postgresql_reports_the_shifted_time_itself() -> None:
     asyncio.run(scenario())
 
 
-def test_etcd_is_found_to_be_out_of_reach() -> None:
+def test_etcd_is_found_to_be_unaffected() -> None:
     async def scenario() -> str:
         context, options = force_faketime(etcd.SYSTEM)
         async with context as cluster:

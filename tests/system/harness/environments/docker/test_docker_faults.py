@@ -1,4 +1,4 @@
-"""Faults on containers: each is made, seen from outside, and healed."""
+"""Faults on containers: each is injected, observed from outside, and healed."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def test_a_partition_holds_for_tcp_and_not_for_clients(up: Up) -> None:
 
 
 def test_a_partition_breaks_a_connection_that_was_open(up: Up) -> None:
-    """A cut also blocks established connections."""
+    """A partition also blocks established connections."""
     script = (
         "import socket, sys, time\n"
         "receiver = socket.create_server(('', 7300)) if len(sys.argv) == 1 else None\n"
@@ -98,7 +98,7 @@ def count_received(up: Up) -> str:
     return next(word for word in output.split() if word.startswith("bytes_received:"))
 
 
-def test_cutting_a_link_to_an_unknown_node_is_an_error(up: Up) -> None:
+def test_blocking_a_link_to_an_unknown_node_is_an_error(up: Up) -> None:
     with pytest.raises(InfrastructureError, match="n1→n9 cannot be partitioned: there are no such nodes"):
         up.do(up.net.cut([("n1", "n9")]))
 
@@ -115,7 +115,7 @@ def test_a_killed_server_is_gone_and_restarts_on_its_data(up: Up) -> None:
     assert up.do(read_greeting(up.cluster, "n2")) == f"n2 {before + 1}"
 
 
-def test_a_paused_server_keeps_its_connections_and_says_nothing(up: Up) -> None:
+def test_a_paused_server_keeps_its_connections_and_is_silent(up: Up) -> None:
     before = up.do(read_greeting(up.cluster, "n3"))
     up.do(up.processes.pause("n3"))
     assert up.do(up.processes.state("n3")) == "paused"
@@ -141,8 +141,8 @@ def test_a_paused_server_can_be_killed(up: Up) -> None:
     assert up.do(up.processes.state("n1")) == "stopped"
 
 
-def test_probes_are_heard_again_after_the_listener_ended(up: Up) -> None:
-    """Otherwise a fault could not be proven while the product is down."""
+def test_probes_are_received_again_after_the_listener_ended(up: Up) -> None:
+    """Otherwise a fault could not be verified while the product is down."""
     up.do(up.processes.kill("n3"))
     listener = engine("exec", up.container("n3"), "pgrep", "-f", "probe_listener").strip()
     engine("exec", up.container("n3"), "kill", listener)

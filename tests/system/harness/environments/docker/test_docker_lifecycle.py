@@ -169,7 +169,7 @@ asyncio.run(scenario())
 
 
 @pytest.mark.real_time  # it must also run alone because `cleanup` removes the leftovers of other tests
-def test_what_a_killed_harness_left_is_removed_with_its_faults_in_force_and_nothing_else(
+def test_cleanup_removes_only_the_leftovers_of_a_killed_harness_even_with_active_faults(
     up: Up, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     run_id = f"test-killed-{os.getpid()}"

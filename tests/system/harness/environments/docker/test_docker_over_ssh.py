@@ -16,7 +16,7 @@ from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
 from tests.support.containers import engine, made_by
 from tests.support.fault_evidence import assert_faults_are_proven
-from tests.support.somebodys_machines import read_host_key
+from tests.support.ssh_hosts import read_host_key
 
 ENGINE_SOCKET = Path("/var/run/docker.sock")
 pytestmark = [pytest.mark.docker, pytest.mark.socket]

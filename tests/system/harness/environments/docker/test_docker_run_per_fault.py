@@ -1,9 +1,9 @@
-"""Of every fault that `doctor` lists a short run of its own on containers: made, proven, healed, proven, and survived.
+"""One short run on containers for each fault that `doctor` lists: it is injected, healed, verified and survived.
 
 The store writes to a majority and syncs always, so it keeps its guarantees under each of them. Damage by `corrupt`
 falls on one node of three; an fsync that lies loses nothing while the power stays on.
 
-A run mostly waits, so the runs ahead in the list are under way while one is looked at.
+A run mostly waits, so the runs ahead in the list execute while an earlier one is checked.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ SHORT: Final = (
 TARGETS: Final = dict.fromkeys(("corrupt", *CLIENT_KINDS), "all")
 """`corrupt` itself limits the damage to a minority, and clients hardly talk to a follower."""
 IN_GATE: Final = ("clock-skew", "corrupt", "disk-full", "kill", "latency", "membership", "partition", "pause", "power")
-"""test_docker_every_fault.py proves the others in the gate too, on one cluster."""
+"""test_docker_every_fault.py verifies the others in the gate too, on one cluster."""
 AT_ONCE: Final = 3
 RUN_S: Final = 150
 
@@ -90,7 +90,7 @@ def missing() -> dict[str, str]:
 
 @pytest.mark.parametrize("kind", gate_or_torture(general_faults(), IN_GATE))
 @pytest.mark.real_time
-def test_a_run_under_one_fault_verifies_it_and_keeps_every_guarantee(
+def test_a_run_under_one_fault_verifies_it_and_satisfies_every_guarantee(
     kind: str, runs: Runs, missing: dict[str, str]
 ) -> None:
     store, done = runs.of(kind)

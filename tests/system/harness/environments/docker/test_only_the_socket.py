@@ -59,7 +59,7 @@ class OnGivenPort(CountingSystem):
 
 
 async def connect_as_peer(cluster: DockerCluster, wait_s: int) -> str:
-    """What becomes of a connection from n1 to the address that clients use for n2."""
+    """The outcome of a connection from n1 to the address that clients use for n2."""
     host, port = cluster.address("n2")
     return (await cluster.net._control.check("n1", [*CONNECT, str(wait_s), host, str(port)])).strip()
 
@@ -87,7 +87,7 @@ async def use_cluster(run_id: str) -> None:
             await cluster.net.cut([("n1", "n2")])
             assert await connect_as_peer(cluster, 1) == "silent"
             assert await cluster.net.count_encounters(cluster.nodes) > 0
-            assert await read_greeting(cluster, "n2")  # clients are never cut off
+            assert await read_greeting(cluster, "n2")  # clients are never partitioned
             await cluster.net.heal()
             await cluster.net.cut_port([("n1", "n2")], PORT, reset=True)
             assert await connect_as_peer(cluster, 8) == "refused"

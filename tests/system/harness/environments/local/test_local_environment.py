@@ -29,8 +29,8 @@ from splitbrain.harness.environments.local.environment import LocalEnvironment
 from tests.support.counting_process import NODES, Launched
 async def main():
     async with LocalEnvironment().cluster(Launched(), NODES, {}, sys.argv[1]) as cluster:
-        keepers = [keeper.pid for node in cluster.by_name.values() for keeper in node.keepers.values()]
-        print(*keepers, *(pid for keeper in keepers for pid in server.find_descendants(keeper)), flush=True)
+        supervisors = [supervisor.pid for node in cluster.by_name.values() for supervisor in node.supervisors.values()]
+        print(*supervisors, *(pid for parent in supervisors for pid in server.find_descendants(parent)), flush=True)
         await asyncio.sleep(60)
 asyncio.run(main())
 """
@@ -64,7 +64,7 @@ def running_cluster(environment: LocalEnvironment, run_id: str) -> Iterator[Up]:
 
 
 @pytest.fixture(autouse=True)
-def own_ledgers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def own_undo_logs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
 
 
@@ -82,7 +82,7 @@ def namespaced() -> Iterator[Up]:
     yield from running_cluster(LocalEnvironment(), f"test-apart-{os.getpid()}")
 
 
-def test_a_server_is_killed_paused_resumed_and_restarted_on_what_it_left(up: Up) -> None:
+def test_a_server_is_killed_paused_resumed_and_restarted_on_its_data(up: Up) -> None:
     processes = up.cluster.processes
     for _ in range(2):
         up.do(processes.pause("n1"))
@@ -117,7 +117,7 @@ def test_network_faults_need_namespaces(up: Up) -> None:
     assert up.cluster.net is None
     environment = LocalEnvironment()
     environment.no_net = "not asked for"
-    offered = {"processes", "stops", "clocks", "rates", "disks", "breakages", "crash-points", "clients"}
+    offered = {"processes", "stops", "clocks", "rates", "disks", "disk-failures", "crash-points", "clients"}
     assert environment.faults == offered
 
 
@@ -159,7 +159,7 @@ def test_nothing_is_left_when_a_run_is_over(tmp_path: Path) -> None:
 
 
 @pytest.mark.namespaces
-def test_what_a_killed_harness_left_is_found_and_removed() -> None:
+def test_leftovers_of_a_killed_harness_are_found_and_removed() -> None:
     run_id = f"test-killed-{os.getpid()}"
     words = [sys.executable, "-c", RUN, run_id]
     with subprocess.Popen(words, cwd=ROOT, stdout=subprocess.PIPE, text=True) as killed:
@@ -196,13 +196,13 @@ def test_a_missing_executable_is_reported_and_nothing_is_left(tmp_path: Path, de
     assert list(tmp_path.glob("splitbrain/*")) == []
 
 
-def test_a_server_whose_keeper_is_killed_is_ended_and_not_blamed(up: Up) -> None:
-    keepers = {node: next(iter(up.cluster.by_name[node].keepers.values())) for node in ("n1", "n2")}
-    orphans = server.find_descendants(keepers["n1"].pid)
-    keepers["n1"].kill()
-    server.signal_all(keepers["n2"].pid, signal.SIGKILL)
-    for node, keeper in keepers.items():
-        keeper.wait(60)
+def test_a_server_whose_supervisor_is_killed_is_terminated_and_not_flagged(up: Up) -> None:
+    supervisors = {node: next(iter(up.cluster.by_name[node].supervisors.values())) for node in ("n1", "n2")}
+    orphans = server.find_descendants(supervisors["n1"].pid)
+    supervisors["n1"].kill()
+    server.signal_all(supervisors["n2"].pid, signal.SIGKILL)
+    for node, supervisor in supervisors.items():
+        supervisor.wait(60)
         up.do(up.cluster.notice_exits(node))
     assert [(ending.node, ending.code) for ending in up.cluster.list_exits()] == [("n1", None), ("n2", 137)]
     assert all(status is None or status.state == "Z" for status in map(server.read_stat, orphans))

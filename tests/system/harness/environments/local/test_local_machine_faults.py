@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.base import ledger
+from splitbrain.base import undo_log
 from splitbrain.harness.environments import server
 from splitbrain.harness.environments.linux.volume import DATA, plan_volumes
 from splitbrain.harness.environments.local.environment import LocalEnvironment
@@ -42,7 +42,7 @@ async def main():
     environment = LocalEnvironment()
     environment.needs = frozenset({"disks", "crash-points"})
     async with environment.cluster(Launched(), ["n1"], {}, sys.argv[1]) as cluster:
-        tracer = cluster.by_name["n1"].keepers["server"].pid
+        tracer = cluster.by_name["n1"].supervisors["server"].pid
         print(tracer, *server.find_descendants(tracer), flush=True)
         await asyncio.sleep(60)
 asyncio.run(main())
@@ -58,7 +58,7 @@ class Telling(CountingSystem):
 
 
 @pytest.fixture(autouse=True)
-def own_ledgers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def own_undo_logs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
 
 
@@ -139,7 +139,7 @@ def test_stop_says_whether_the_server_had_to_be_killed(monkeypatch: pytest.Monke
 
 
 @pytest.mark.volume
-def test_a_power_loss_loses_what_was_not_synced_and_leaves_no_disk_behind() -> None:
+def test_a_power_loss_loses_unsynced_data_and_leaves_no_disk_behind() -> None:
     async def test(cluster: Cluster) -> None:
         data = Path(cluster.by_name["n1"].data)
         assert await cluster.disks.used_files("n1") == []
@@ -177,7 +177,7 @@ def test_a_node_has_a_new_boot_id_after_a_power_loss_and_not_after_a_kill() -> N
 
 @pytest.mark.volume
 def test_a_disk_comes_back_although_another_mount_namespace_holds_it() -> None:
-    with ledger.Ledger("test-held") as run:
+    with undo_log.UndoLog("test-held") as run:
         volume = plan_volumes(run, ["n1"])["n1"]
         volume.make()
         file = volume.directory / DATA / "file"

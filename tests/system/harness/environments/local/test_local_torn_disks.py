@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from splitbrain.base import ledger
+from splitbrain.base import undo_log
 from splitbrain.harness.environments.linux import torn_writes, unsynced_names
 from splitbrain.harness.environments.linux.node_image import sync_faults
 from splitbrain.harness.environments.linux.volume import DATA, Volume, plan_volumes
@@ -32,7 +32,7 @@ from pathlib import Path
 module = runpy.run_path(sys.argv[1])
 module["Directories"].undo.__globals__.update(AGE_S_MAX=3600, OLDEST_PROBABILITY=1)
 watcher = module["Watcher"](Path(sys.argv[2]))
-watcher.directories.look()
+watcher.directories.scan()
 print(flush=True)
 watcher.watch()
 watcher.directories.undo(random.Random(0))
@@ -59,17 +59,17 @@ class Appending(CountingSystem):
 
 
 @pytest.fixture(autouse=True)
-def own_ledgers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def own_undo_logs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
 
 
 @pytest.fixture
 def volume() -> Iterator[Volume]:
-    with ledger.Ledger(f"test-torn-{os.getpid()}") as run:
+    with undo_log.UndoLog(f"test-torn-{os.getpid()}") as run:
         volume = plan_volumes(run, ["n1"])["n1"]
         volume.make()
         yield volume
-        volume.end_watcher()
+        volume.stop_watcher()
 
 
 def save(path: Path, text: str) -> None:
@@ -96,7 +96,7 @@ def undo_all(volume: Volume, change: Callable[[], None]) -> dict[str, str]:
     return read_tree(volume.directory / DATA)
 
 
-def test_a_power_loss_says_which_names_it_has_undone(volume: Volume) -> None:
+def test_a_power_loss_says_which_directory_entries_it_rolled_back(volume: Volume) -> None:
     data = volume.directory / DATA
     volume.watch_names()
     for seed in range(20):
@@ -146,7 +146,7 @@ def change_tree(directory: Path) -> None:
     save(directory / "subdirectory/file", "new")
 
 
-def test_names_go_back_if_only_files_and_other_directories_were_synced(volume: Volume) -> None:
+def test_directory_entries_are_rolled_back_if_only_files_and_other_directories_were_synced(volume: Volume) -> None:
     data = volume.directory / DATA
     make_tree(data)
     before = read_tree(data)
@@ -159,7 +159,7 @@ def test_names_go_back_if_only_files_and_other_directories_were_synced(volume: V
 
 
 @pytest.mark.parametrize("options", [[], ["--data"], ["--file-system"]])
-def test_names_stay_after_any_sync_of_their_directory(volume: Volume, options: list[str]) -> None:
+def test_directory_entries_persist_after_any_sync_of_their_directory(volume: Volume, options: list[str]) -> None:
     data = volume.directory / DATA
     make_tree(data)
     (data / "b/way").symlink_to("../a")
@@ -175,7 +175,7 @@ def test_names_stay_after_any_sync_of_their_directory(volume: Volume, options: l
 
 
 @pytest.mark.parametrize("synced", ["a", "b"])
-def test_a_file_that_moved_between_directories_is_neither_lost_nor_doubled(volume: Volume, synced: str) -> None:
+def test_a_file_that_moved_between_directories_is_neither_lost_nor_duplicated(volume: Volume, synced: str) -> None:
     data = volume.directory / DATA
     make_tree(data)
 
@@ -203,7 +203,7 @@ def test_a_new_file_that_was_moved_is_lost_only_if_neither_directory_was_synced(
     assert ("the draft" in undo_all(volume, change).values()) == is_kept
 
 
-def test_a_power_loss_tears_only_what_was_not_synced(volume: Volume, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_power_loss_tears_only_unsynced_data(volume: Volume, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(torn_writes, "TORN_PROBABILITY", 1.0)
     data = volume.directory / DATA
     page = mmap.mmap(-1, 4096)
@@ -290,6 +290,6 @@ def test_a_tracer_that_does_not_detach_is_killed(tmp_path: Path) -> None:
 @pytest.mark.strace
 def test_faults_that_trace_are_rejected_beside_crash_points() -> None:
     environment = LocalEnvironment()
-    assert TRACER not in environment.lacking({})
+    assert TRACER not in environment.find_unavailable({})
     environment.needs = frozenset({CRASH_POINTS})
-    assert "only one tracer" in environment.lacking({})[TRACER]
+    assert "only one tracer" in environment.find_unavailable({})[TRACER]

@@ -1,4 +1,4 @@
-"""A server on `local` may do what it may do on a machine of its own, and still ends with its node."""
+"""A server on `local` may behave as on a dedicated machine, and still ends with its node."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class Habitual(CountingSystem):
 
 
 @pytest.fixture(autouse=True)
-def own_ledgers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def own_undo_logs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
 
 
@@ -77,7 +77,7 @@ async def wait_for_exit(cluster: LocalCluster, node: str) -> None:
 
 
 @pytest.mark.parametrize("habit", ["ends-main-thread", "daemon", "gives-up-root"])
-def test_a_server_with_a_habit_is_paused_killed_and_restarted(habit: str) -> None:
+def test_a_server_with_a_quirk_is_paused_killed_and_restarted(habit: str) -> None:
     async def test(cluster: LocalCluster) -> None:
         first_pid = await read_greeting(cluster, "n1", 60)
         assert first_pid
@@ -108,12 +108,12 @@ def test_a_command_of_the_node_finds_a_daemon_by_its_pid_and_the_crash_is_notice
     with_cluster(test, "daemon")
 
 
-def test_a_daemon_without_its_log_is_ended_when_its_keeper_is_killed() -> None:
+def test_a_daemon_without_its_log_is_ended_when_its_supervisor_is_killed() -> None:
     async def test(cluster: LocalCluster) -> None:
         node = cluster.by_name["n1"]
         pids = node.list_processes()
         assert pids
-        node.keepers["server"].kill()
+        node.supervisors["server"].kill()
         await wait_for_exit(cluster, "n1")
         assert all(status is None or status.state in server.ENDED_STATES for status in map(server.read_stat, pids))
 
@@ -121,12 +121,14 @@ def test_a_daemon_without_its_log_is_ended_when_its_keeper_is_killed() -> None:
 
 
 def test_a_server_that_one_search_misses_still_runs(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A search misses a daemon that is forked during it. Waiting for the keeper's end would then take for ever."""
+    """A search misses a daemon that is forked during it. Waiting for the supervisor's exit would then take forever."""
 
     async def test(cluster: LocalCluster) -> None:
         search = server.find_descendants
         misses = [{}]
-        monkeypatch.setattr(server, "find_descendants", lambda keeper: misses.pop() if misses else search(keeper))
+        monkeypatch.setattr(
+            server, "find_descendants", lambda supervisor: misses.pop() if misses else search(supervisor)
+        )
         assert await cluster.processes.state("n1") == "running"
         assert not misses
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.base.ledger import Ledger
+from splitbrain.base.undo_log import UndoLog
 from splitbrain.harness.clients.urls import find_url_clients
 from splitbrain.harness.products import open_http
 from splitbrain.history.op import Op
@@ -190,5 +190,5 @@ def test_the_keys_of_a_run_are_removed_and_no_others(cluster, remover, tmp_path,
                 await clients.end_run(removes=True)
             assert list_keys() == [foreign_key]
 
-    with Ledger("keys", ["etcd"]) as servers.ledger:
+    with UndoLog("keys", ["etcd"]) as servers.undo_log:
         asyncio.run(run())

@@ -1,7 +1,7 @@
 """The simulated disk allows every state that a real ext4 volume shows after a power loss.
 
-Both go through the same random script of appends, writes, truncations, renames, removals and syncs. Then the power goes
-on the real one; what is found afterwards must be among all that the simulated one could have left.
+Both go through the same random script of appends, writes, truncations, renames, removals and syncs. Then the real one
+loses power; its state afterwards must be one of the states that the simulated one allows.
 """
 
 import os

@@ -26,7 +26,7 @@ from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from tests.support.containers import engine
 from tests.support.counting_system import SERVER, CountingSystem, read_greeting, wait_for_server
 from tests.support.fault_evidence import assert_faults_are_proven
-from tests.support.somebodys_machines import Machines, somebodys_machines
+from tests.support.ssh_hosts import Machines, ssh_hosts
 
 pytestmark = pytest.mark.docker
 NODES = ("n1", "n2", "n3")
@@ -41,7 +41,7 @@ class Installed(CountingSystem):
 
 @pytest.fixture(scope="module")
 def machines(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machines]:
-    with somebodys_machines(tmp_path_factory.mktemp("access"), NODES) as made:
+    with ssh_hosts(tmp_path_factory.mktemp("access"), NODES) as made:
         yield made
 
 
@@ -143,7 +143,7 @@ def test_a_machine_in_use_is_rejected_and_can_be_cleaned(machines: Machines) -> 
     assert len(clean_machines(list_machines(options), build_ssh_settings(options))) == len(NODES)
 
 
-def test_a_directory_of_somebody_else_is_left_alone(machines: Machines) -> None:
+def test_another_users_directory_is_not_touched(machines: Machines) -> None:
     machines.shell("n1", "mkdir", "/opt/splitbrain")
     try:
         with pytest.raises(InfrastructureError, match="that is none of ours"):
@@ -153,9 +153,9 @@ def test_a_directory_of_somebody_else_is_left_alone(machines: Machines) -> None:
 
 
 def test_connections_that_are_dropped_at_random_do_no_harm(machines: Machines) -> None:
-    """sshd's sessions are killed again and again: what may be done twice is done twice.
+    """sshd's sessions are killed again and again: idempotent commands are retried.
 
-    Each round has one cut. Without that limit, chance would sometimes cut all attempts of one command.
+    Each round has one disconnect. Without that limit, chance would sometimes interrupt all attempts of one command.
     """
     rng = random.Random(7)
     cut: list[bool] = []
@@ -196,7 +196,7 @@ def test_too_few_machines_or_a_system_that_is_not_installed_are_rejected(machine
 def test_the_command_runs_a_test_over_ssh(
     machines: Machines, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    # There is time for a second kill: the first finds no follower if the cut before it has caused an election.
+    # There is time for a second kill: the first finds no follower if the partition before it has caused an election.
     short = [
         "--time-limit",
         "8",
@@ -247,7 +247,7 @@ def test_a_product_runs_on_machines_that_have_it_installed(
     assert f"etcd Version: {version}\n" in machines.shell("n1", "etcd", "--version")
 
 
-def test_doctor_looks_at_each_machine_and_cleanup_cleans_what_a_killed_harness_left(
+def test_doctor_looks_at_each_machine_and_cleanup_removes_the_leftovers_of_a_killed_harness(
     machines: Machines, capsys: pytest.CaptureFixture[str]
 ) -> None:
     address = machines.addresses["n1"]

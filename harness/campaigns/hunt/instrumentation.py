@@ -1,0 +1,183 @@
+"""Reruns a finding without the instrumentation that ran inside its servers, which can itself break a program.
+
+LeakSanitizer, for example, fails under a tracer. But a finding that does not reproduce may also be rare, or need its
+crash point. So a failure is attributed to the tracer only if no guarantee was violated, and the servers fail again with
+the tracer alone. Nor is a failed start attributed to it if another server has restarted under it, since the state after
+a crash is random.
+
+A server that worked under the tracer, and fails to start from the files left by a crash point, is not rerun. No run
+without the tracer could leave the same files.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from splitbrain.base.errors import SplitbrainError
+from splitbrain.base.words import join_words
+from splitbrain.harness.campaigns.planned_runs import WorkerContext
+from splitbrain.harness.faults.catalogue import find_fault
+from splitbrain.harness.health.exemptions import find_exit_exemption
+from splitbrain.harness.health.exits import find_crash_before
+from splitbrain.harness.health.log_pattern import LOG_PATTERN
+from splitbrain.harness.health.recovery import LIVENESS
+from splitbrain.harness.runs.finished import FinishedRun
+from splitbrain.harness.runs.resolve import resolve
+from splitbrain.history.faults import FaultWindow, fault_windows
+from splitbrain.history.servers import RUNS, STABILITY
+from splitbrain.plan import Plan
+from splitbrain.plan.script import SAME_NODE, PlannedFault
+from splitbrain.verdicts.verdict import FAILED
+
+TRACER: Final = "strace"
+FAKETIME: Final = "libfaketime"
+SHORTEST_S: Final = 15.0
+"""The waits within scenarios are bounded by fractions of the main phase, so a shorter one would change them."""
+START_S: Final = 15.0
+"""A server that exits so soon after it was started has probably not finished its recovery."""
+NEEDS_CRASH_POINT: Final = (
+    f"The servers ran with {TRACER}. It was not rerun without it, because it needs a crash point."
+)
+TRACER_FAILURE: Final = f"The servers fail under {TRACER}, which looks for crash points, and not without it."
+
+
+class InstrumentationCheck(NamedTuple):
+    """The result of the uninstrumented reruns.
+
+    Attributes:
+        sentence: For the counterexample; "" if the run was not instrumented.
+        is_caused_by_tracer: Whether the finding is caused by the tracer.
+    """
+
+    sentence: str = ""
+    is_caused_by_tracer: bool = False
+
+
+def check_instrumentation(
+    finished: FinishedRun, anomalies: Collection[str], context: WorkerContext
+) -> InstrumentationCheck:
+    """Check in at most two runs whether an anomaly with one of these identities reproduces uninstrumented."""
+    if finished.test.environment.is_simulated:
+        return InstrumentationCheck()
+    have_only_servers_failed = _have_only_servers_failed(finished, anomalies)
+    crashes = _find_crashes_before(finished, anomalies) if have_only_servers_failed else []
+    if crashes and all(crash.crash_point for crash in crashes):
+        return InstrumentationCheck(NEEDS_CRASH_POINT)
+    tools = []
+    shortened = _shorten(finished.plan, finished.result.duration_ns / 1e9)
+    plain = shortened
+    if plain.traces_files:
+        tools.append(TRACER)
+        plain = without_tracer(plain)
+    if any(map(_shifts_clocks, plain.nemesis)) and finished.test.build_environment().preloads_clocks(plain.options):
+        tools.append(FAKETIME)
+        plain = without_faketime(plain)
+    if not tools:
+        return InstrumentationCheck()
+
+    def reproduces(plan: Plan) -> bool | None:
+        """None means that the rerun did not start or did not finish."""
+        if finished.result.interrupted or context.interrupted_by:
+            return None
+        try:
+            rerun = context.execute_extra(resolve(plan, base_image=finished.test.base_image))
+        except (SplitbrainError, OSError):  # the finding must not be lost over this
+            return None
+        if any(anomaly.identity in anomalies for anomaly in rerun.anomalies()):
+            return True
+        return None if rerun.result.interrupted or rerun.result.outcome in FAILED else False
+
+    names = join_words(tools)
+    reproduces_uninstrumented = reproduces(plain)
+    if reproduces_uninstrumented is None:
+        return InstrumentationCheck(f"The servers ran with {names}. No uninstrumented run finished.")
+    if reproduces_uninstrumented:
+        return InstrumentationCheck(f"The servers ran with {names}. It also reproduces uninstrumented.")
+    may_be_coincidence = bool(crashes) and _has_any_server_recovered(finished)
+    if (
+        TRACER in tools
+        and have_only_servers_failed
+        and not may_be_coincidence
+        and reproduces(replace(plain, watch_files=True))
+    ):
+        return InstrumentationCheck(TRACER_FAILURE, is_caused_by_tracer=True)
+    sentence = f"The servers ran with {names}. It did not reproduce in one uninstrumented run"
+    if plain.faults != shortened.faults or plain.nemesis != shortened.nemesis:
+        sentence += ", which lacked the crash points or clock faults that need it"
+    return InstrumentationCheck(f"{sentence}.")
+
+
+def _shorten(plan: Plan, took_s: float) -> Plan:
+    """Return a plan whose main phase lasts no longer than the original run, which ended at its finding."""
+    length_s = max(took_s, SHORTEST_S)
+    if length_s >= plan.time_limit_s:
+        return plan
+    faults = None if plan.faults is None else tuple(fault for fault in plan.faults if fault.at_s < length_s)
+    return replace(plan, time_limit_s=round(length_s, 3), faults=faults)
+
+
+def without_tracer(plan: Plan) -> Plan:
+    """Return the plan with a fault at a fixed time in place of each crash point."""
+    faults = None if plan.faults is None else tuple(map(_without_crash_point, plan.faults))
+    return replace(plan, faults=faults, watch_files=False)
+
+
+def without_faketime(plan: Plan) -> Plan:
+    """Return the plan without its clock faults, and without the scenarios that have one."""
+    if plan.faults is None:
+        return replace(plan, nemesis=tuple(kind for kind in plan.nemesis if not _shifts_clocks(kind)))
+    scenarios = {fault.scenario for fault in plan.faults if _shifts_clocks(fault.kind)} - {""}
+    faults = [fault for fault in plan.faults if not _shifts_clocks(fault.kind) and fault.scenario not in scenarios]
+    return replace(plan, faults=tuple(faults))
+
+
+def _without_crash_point(fault: PlannedFault) -> PlannedFault:
+    if fault.after is None or not fault.after.is_file_syscall:
+        return fault
+    return replace(fault, after=None, target="one" if fault.target == SAME_NODE else fault.target)
+
+
+def _shifts_clocks(kind: str) -> bool:
+    return "clocks" in find_fault(kind).needs
+
+
+def _find_crashes_before(finished: FinishedRun, identities: Collection[str]) -> list[FaultWindow]:
+    """If these anomalies are all about servers that failed to start after a crash, return those crashes; else []."""
+    if finished.history is None or not finished.result.counts.ok:  # no server has worked under the tracer
+        return []
+    faults = fault_windows(finished.history.events)
+    servers = finished.servers
+    exits = () if servers is None else servers.exits or ()
+    crash_by_node: dict[str, FaultWindow] = {}
+    for server_exit in exits:
+        is_at_start = server_exit.noticed_s - server_exit.started_s < START_S and not find_exit_exemption(
+            server_exit, faults
+        )
+        crash = find_crash_before(server_exit, faults, exits)
+        if is_at_start and crash is not None and (crash.crash_point or server_exit.node not in crash_by_node):
+            crash_by_node[server_exit.node] = crash
+    nodes = [anomaly.key for anomaly in finished.anomalies() if anomaly.identity in identities]
+    if not all(node in crash_by_node for node in nodes):
+        return []
+    return [crash_by_node[node] for node in nodes]
+
+
+def _has_any_server_recovered(finished: FinishedRun) -> bool:
+    """Whether a server that had crashed ran at the end, and had never crashed on its own."""
+    servers = finished.servers
+    if finished.history is None or servers is None:
+        return False
+    crashes = [fault for fault in fault_windows(finished.history.events) if fault.facts.crashes]
+    crashed = {node for crash in crashes for node in crash.nodes}
+    failed = {result.node for result in servers.probes if not result.has_passed}
+    exited = {server_exit.node for server_exit in servers.exits or ()}
+    return any(result.probe == RUNS and result.node in crashed - exited - failed for result in servers.probes)
+
+
+def _have_only_servers_failed(finished: FinishedRun, identities: Collection[str]) -> bool:
+    """Whether none of these anomalies violates a guarantee about data, which no tracer could explain."""
+    anomalies = [anomaly for anomaly in finished.anomalies() if anomaly.identity in identities]
+    return all(anomaly.guarantee in (STABILITY, LIVENESS, LOG_PATTERN) for anomaly in anomalies)

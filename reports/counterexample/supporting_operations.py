@@ -1,0 +1,166 @@
+"""Adds the supporting operations that a counterexample needs.
+
+the example has                              it gets
+T1 appends 1 to x, T2 appends 2 to x         the read that shows their order: p3 reads x: [2, 1]
+T1 writes 2 to x, T2 reads x: 1              the write of 1, which came first
+a get that nothing explains                  the last change of its key that had finished
+a read of an older value                     the write or the cas that left this value
+a list that has an element twice             the append of that element
+a change without a response                   the read that shows that it happened
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any
+
+import numpy as np
+
+from splitbrain.base.deadline import with_deadline_checks
+from splitbrain.history import Operations
+from splitbrain.history.functions import WRITES
+from splitbrain.history.operations import OK
+from splitbrain.reports.counterexample.calls import ClientCall, normalize_micro_ops, read_call
+from splitbrain.reports.counterexample.examples import (
+    CALLS_MAX,
+    ROWS_MAX,
+    AnomalyExample,
+    read_calls_by_key,
+    sort_calls,
+    written_value,
+)
+from splitbrain.reports.rows import find_forcing_readers, find_rows, list_dependencies
+
+
+def add_supporting_operations(operations: Operations, example: AnomalyExample) -> AnomalyExample:
+    """Return the example with as many supporting operations as fit."""
+    if example.fault:
+        return example
+    calls = {call.index: call for call in example.calls}
+    if (append := _find_repeated_append(operations, example)) is not None:
+        return replace(example, calls=sort_calls({**calls, append.index: append}.values()), repeated=append)
+    for find in (_find_reads_of_indeterminate, _find_reads_of_order, _find_older_writes, _find_last_change):
+        for call in find(operations, example):
+            if len(calls) < CALLS_MAX:
+                calls.setdefault(call.index, call)
+    source = _find_source(operations, example.decisive)
+    if source is not None and source.index in calls:
+        source = None
+    return replace(example, calls=tuple(calls[index] for index in sorted(calls)), source=source)
+
+
+def _find_repeated_append(operations: Operations, example: AnomalyExample) -> ClientCall | None:
+    """Return the transaction that appended a list's duplicate element, if the example shows one."""
+    anomaly = example.anomaly
+    if anomaly is None or anomaly.certificate.get("found") != "duplicate-elements":
+        return None
+    element = anomaly.certificate.get("element")
+    for row in with_deadline_checks(range(min(len(operations), ROWS_MAX))):
+        call = read_call(operations, row)
+        if element in _list_appends(call, anomaly.key):
+            return call
+    return None
+
+
+def _find_source(operations: Operations, read: ClientCall) -> ClientCall | None:
+    """Return the operation that wrote what a read of a register returned, if only one can have."""
+    if read.f not in ("read", "get") or read.result is None:
+        return None
+    rows = np.flatnonzero(operations.key == operations.key[read.row])
+    if len(rows) > ROWS_MAX:
+        return None
+    arguments = [operations.values[code] for code in operations.argument[rows].tolist()]
+    calls = [
+        read_call(operations, row)
+        for row, argument in zip(rows.tolist(), arguments, strict=True)
+        if argument == read.result or (isinstance(argument, list | tuple) and read.result in argument)
+    ]
+    changes = [call for call in calls if call.f in ("write", "put", "cas") and call.status != "fail"]
+    sources = [call for call in changes if written_value(call) == read.result and call.index < read.response]
+    return sources[0] if len(sources) == 1 else None
+
+
+def _find_reads_of_indeterminate(operations: Operations, example: AnomalyExample) -> Iterator[ClientCall]:
+    """For each indeterminate cas, yield the first read that shows its value, unless the example has one."""
+    shown_values = [call.result for call in example.calls if call.f == "read"]
+    for change in example.calls:
+        value = written_value(change)
+        if change.f != "cas" or not change.is_indeterminate or value in shown_values:
+            continue
+        for calls in read_calls_by_key(operations, [change.key]):
+            reads = [call for call in calls if call.f == "read" and call.status == "ok" and call.result == value]
+            yield from reads[:1]
+
+
+def _find_last_change(operations: Operations, example: AnomalyExample) -> Iterator[ClientCall]:
+    """Yield the last change before a response that is the example's only operation.
+
+    A search for an order may report a single operation, because it begins with the state that others left.
+    """
+    anomaly = example.anomaly
+    if anomaly is None or anomaly.rule != "no-order" or len(example.calls) > 1:
+        return
+    for calls in read_calls_by_key(operations, [anomaly.key]):
+        changes = [call for call in calls if call.f in WRITES and call.status == "ok"]
+        finished = [change for change in changes if change.response < example.decisive.index]
+        yield from finished[-1:]
+
+
+def _find_reads_of_order(operations: Operations, example: AnomalyExample) -> Iterator[ClientCall]:
+    """Yield the reads that put two writers of a cycle, or two appends of one transaction, into their order."""
+    anomaly = example.anomaly
+    if anomaly is None or not anomaly.rule.startswith("txn-"):
+        return
+    for row in find_rows(operations, find_forcing_readers(anomaly).values()):
+        yield read_call(operations, row)
+    calls = {call.index: call for call in example.calls}
+    for source, target, kind, key in list_dependencies(anomaly):
+        if kind == "ww" and source in calls and target in calls:
+            earlier = _list_appends(calls[source], key)
+            later = _list_appends(calls[target], key)
+            yield from _find_read_of_order(operations, key, earlier, later)
+    if anomaly.certificate.get("found") == "write-order":  # a read shows one transaction's appends in the wrong order
+        appends = _list_appends(example.decisive, anomaly.key)
+        yield from _find_read_of_order(operations, anomaly.key, earlier=appends[1:], later=appends[:-1])
+
+
+def _find_older_writes(operations: Operations, example: AnomalyExample) -> Iterator[ClientCall]:
+    """Yield the writes that a proof orders before its cycle's writes. A read that missed a cycle's write saw one."""
+    anomaly = example.anomaly
+    if anomaly is None or anomaly.rule != "txn-proof":
+        return
+    older_writes = []
+    for decision in anomaly.certificate.get("proof", {}).get("decisions", ()):
+        if decision["then"] in anomaly.ops and decision["key"] in example.keys:
+            older_writes.append(decision["first"])
+    for row in find_rows(operations, older_writes):
+        yield read_call(operations, row)
+
+
+def _list_appends(call: ClientCall, key: Any) -> list[Any]:
+    return [value for f, step_key, value in normalize_micro_ops(call.argument) if f == "append" and step_key == key]
+
+
+def _find_read_of_order(operations: Operations, key: Any, earlier: list[Any], later: list[Any]) -> list[ClientCall]:
+    """Return at most one read of a list that has one of the `earlier` elements before one of the `later` ones.
+
+    If there is none, a read that contains an earlier element but not a later one is enough.
+    """
+    if not earlier or not later:
+        return []
+    fallback: list[ClientCall] = []
+    for row in with_deadline_checks(range(min(len(operations), ROWS_MAX))):
+        if operations.status[row] != OK:
+            continue
+        for f, step_key, elements in normalize_micro_ops(operations.values[operations.result[row]]):
+            if f != "r" or step_key != key or not isinstance(elements, list):
+                continue
+            place = next((place for place, element in enumerate(elements) if element in earlier), None)
+            if place is None:
+                continue
+            if any(element in elements[place + 1 :] for element in later):
+                return [read_call(operations, row)]
+            if not fallback and any(element not in elements for element in later):
+                fallback = [read_call(operations, row)]
+    return fallback
