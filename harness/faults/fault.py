@@ -32,7 +32,7 @@ from splitbrain.plan.script import PlannedFault
 from splitbrain.randomness.streams import Random
 from splitbrain.verdicts.fault_facts import Damage, Effect, Family, FaultFacts, Verbs
 
-ActionResult = TypeVar("Answer")
+ActionResult = TypeVar("ActionResult")
 Interface = TypeVar("Interface")
 Nodes = Sequence[str]
 INTERFACES: Final = ("net", "processes", "disks", "clocks")

@@ -98,7 +98,7 @@ def _find_isolated_versions(run: RecordedRun) -> Iterator[CoverageGap]:
 def _select_undisturbed(run: RecordedRun, node: str) -> Rows:
     """The operations that began outside all faults, after this node had come back and before the next one stopped."""
     invoke_ns = run.operations.invoke_ns
-    back_ns = run.upgrades[node].responded_ns
+    back_ns = run.upgrades[node].answered_ns
     if back_ns is None:
         return np.zeros(len(invoke_ns), dtype=bool)
     rows: Rows = invoke_ns > back_ns
