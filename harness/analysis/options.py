@@ -37,7 +37,7 @@ class CheckOptions:
         path: A history file or a run directory.
         model, initial, fail_cas, nil_reads, level: Replace what the header of the history says; `initial` is JSON,
             or "unknown".
-        names: What the file system calls our fields and functions, as pairs such as "key=k".
+        names: What the file calls our fields and functions, as pairs such as "key=k".
         sessions: The value of --sessions, split at commas.
         checkers: Names of the checkers to use instead of the model's.
         budget: Seconds; None for the default: see `new_budget`.

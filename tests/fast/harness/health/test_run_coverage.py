@@ -154,7 +154,7 @@ def test_a_history_must_have_read_and_written_if_it_tried(operations, reason):
         script.event(process, "invoke", f, value)
         script.event(process, end, f, value)
     verdict = Coverage().check(script.history(), Budget(10))
-    without_advice = verdict.reason.partition(" Remove")[0]
+    without_advice = verdict.reason.partition(" If the errors")[0]
     assert without_advice == reason
 
 

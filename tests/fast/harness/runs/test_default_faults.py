@@ -7,6 +7,7 @@ from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.plan.plan import merge_fields
 from splitbrain.randomness.streams import Streams
+from splitbrain.system_under_test.leader_follower.system import LeaderFollower
 
 
 def list_aims(fields):
@@ -17,9 +18,9 @@ def test_the_default_isolates_and_kills_the_leader_and_sets_its_clock():
     assert {("partition", "leader"), ("kill", "leader"), ("clock-skew", "there"), ("kill", "all")} <= list_aims({})
 
 
-def test_only_a_system_that_guarantees_durability_loses_all_nodes():
-    options = {"server": "serve", "client": "redis://{host}:{port}"}
-    aims = list_aims({"check": ("linearizability",), "options": options})
+def test_only_a_system_that_guarantees_durability_loses_all_nodes(monkeypatch):
+    monkeypatch.setattr(LeaderFollower, "guarantees", None)  # so that `check` declares its guarantees
+    aims = list_aims({"check": ("linearizability",)})
     assert {(kind, target) for kind, target in aims if kind in ("kill", "power")} == {("kill", "leader")}
 
 
