@@ -39,7 +39,7 @@ def median_interval(sample: Sequence[float], confidence: float = 0.95) -> Median
     """Return the median (the lower one of an even sample) and its confidence interval."""
     ordered = sorted(sample)
     count = len(ordered)
-    assert count, "the median of nothing"
+    assert count, "the sample must not be empty"
     middle = (count - 1) // 2
     # The number of values below the true median is binomial(count, 1/2). The interval that leaves out `rank` values at
     # each end lies above the median if at most `rank` values are below it. Take the last rank where that is rare.

@@ -20,6 +20,7 @@ REPLACEMENTS = {
     r"--system ": "",
     r"\bcheck_budget_s\b": "check_timeout_s",
     r"\bepisodes(?= =)": "scenarios",
+    r"\blost-answer\b": "lost-response",
     r"\bown_faults\b": "custom_faults",
     r'lift(?= =|":)': "heal",
     r"\bpromises(?= ?=)": "check",

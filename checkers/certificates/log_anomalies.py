@@ -12,7 +12,7 @@ some rules another: `values` is [message] or [message, other]. The anomaly's nam
                           the first is also the culprit, or began after its end
     lost-write            the message was acknowledged or read. Yet the culprit skipped it, or is a drain that began
                           after its commit and lacks it
-    torn-transaction   *  the same, for a message of a transaction, whatever proves its commit
+    torn-transaction   *  the same, for a transactional message; any evidence of the commit counts
     poll-skip          +  the culprit skipped the message
     nonmonotonic-poll  +  the culprit read an offset at or below its position
     nonmonotonic-send  +  the culprit's process sent the other message first, but the message has the lower offset

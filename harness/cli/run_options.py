@@ -178,7 +178,7 @@ def _add_guarantees(parser: Parser, defaults: Plan) -> None:
 def _add_runs(parser: Parser) -> None:
     many = parser.add_argument_group("many runs")
     many.add_argument("--runs", type=arguments.count, metavar="N", help="run N times, with consecutive seeds")
-    many.add_argument("--matrix", action="store_true", help="test the system's whole guarantee table")
+    many.add_argument("--matrix", action="store_true", help="test the guarantees of each configuration")
     add_campaign_options(many)
 
     results = parser.add_argument_group("results")

@@ -164,7 +164,7 @@ def find_crash_before(
         return None
     crash = earlier[-1]
     if crash.stop_ns is not None and server_exit.started_s > crash.stop_ns / 1e9 + GRACE_S:
-        return None  # the healing started a server, so this start is a later one
+        return None  # healing already restarted the server, so this start is unrelated
     own_exits = [other for other in exits if (other.node, other.program) == (server_exit.node, server_exit.program)]
     ends_s = [
         other.noticed_s for other in own_exits if other.started_s > crash.start_ns / 1e9 and other is not server_exit

@@ -23,7 +23,7 @@ from splitbrain.plan.plan import FAULT_FIELDS
 NEEDED: Final = ("partition", "kill")
 """A default run that cannot inject these would test little. It is rejected, with advice."""
 KINDS: Final = (*NEEDED, "pause", "clock-skew", "power")
-CLIENT_KINDS: Final = ("lost-answer", "lost-request", "client-delay", "client-reset")
+CLIENT_KINDS: Final = ("lost-response", "lost-request", "client-delay", "client-reset")
 """The default where servers are only known by their addresses."""
 FIRST_SCENARIOS: Final = (
     "mute-services",

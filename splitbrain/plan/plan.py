@@ -29,7 +29,7 @@ TABLES: Final = ("options", "thresholds", "world")
 MOVE_FIELD: Final = "It is a field of the plan: move its line above [options]."
 COMPOSE_FILES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 """The names that Compose looks for, in its order. The first is our default."""
-FAULT_ALIASES: Final = {"clock": "clock-skew"}
+FAULT_ALIASES: Final = {"clock": "clock-skew", "lost-answer": "lost-response"}
 """Earlier names of fault types that plans and the command line still accept."""
 RENAMED_FIELDS: Final = {
     "check_budget_s": "check_timeout_s",

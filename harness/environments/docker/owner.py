@@ -9,7 +9,7 @@ Without /proc, as on macOS, a process instead locks one byte of a file in the us
 its pid. Its label names the file and the pid. The kernel releases the lock however the process ends.
 
 Limitations: any other process on another machine or in another namespace cannot be checked, so it counts as alive.
-Without /proc, so does a process with another state directory.
+Without /proc, the same applies to a process with another state directory.
 """
 
 from __future__ import annotations

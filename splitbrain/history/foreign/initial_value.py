@@ -22,8 +22,8 @@ EVENTS_MAX: Final = 100_000
 def list_first_values(events: Iterable[Op]) -> list[Any]:
     """List the values that were seen before any process wrote them, null included.
 
-    Only operations that began before the first acknowledged change of their key count. If all that they saw may have
-    been written, and one saw 0, that is listed: the write of 0 may have failed.
+    Only operations that began before the first acknowledged change of their key count. If every observed value has a
+    matching write but one of them is 0, it is listed: that write may have failed.
     """
     # All bytes here are canonical JSON.
     written: defaultdict[bytes, set[bytes]] = defaultdict(set)  # by key, the values that any process tried to write

@@ -23,7 +23,7 @@ _BLANKS: Final = (None, "", 0)
 """Go's zero values, which stand for an unset part of a result."""
 _REGISTER_FUNCTIONS: Final = ("read", "write", "cas")
 _MISMATCHES: Final = "Unless --fail-cas says otherwise, a cas that returned false saw another value."
-_DROPPED: Final = "A failed cas shows nothing, unless --fail-cas mismatch says that it saw another value."
+_DROPPED: Final = "Failed CAS operations are ignored; --fail-cas mismatch treats them as failed comparisons."
 
 
 def find_function(record: Record) -> str:
@@ -104,7 +104,7 @@ class ResultReader:
         if outcome == "fail" and f == "cas" and _may_be_mismatch(record.get("error")):
             self._mismatch_kinds.add(bool(record.get("error")) or self._has_compared(record))
         if outcome == "info" and f == "delete" and join_words(record.get("error")) in NOT_FOUND:
-            self._note("That a delete found nothing was not checked.")
+            self._note("Deletes that reported a missing key were not checked.")
         return outcome
 
     def _note(self, note: str) -> None:
@@ -165,7 +165,7 @@ class ResultReader:
         if self._is_register or record.get("found") is None:
             return
         if self._has_empty_value:
-            self._note('The value "" counts as nothing, so whether a get found it was not checked.')
+            self._note("An empty string is treated as a missing key, so the `found` flag of gets was ignored.")
         elif record["found"] and record.get("output", record.get("value")) in ("", None):
             raise MalformedError(
                 "this get found its key with an empty value, which nobody wrote. Here that is the same as finding"

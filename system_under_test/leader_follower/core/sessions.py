@@ -14,7 +14,7 @@ first attempt may have succeeded.
 >>> sessions.recall(4, 1), sessions.recall(4, 2)
 (CommandResult(error=None, value=5, version=(2, 9)), None)
 
-Limitations: a response above `REMEMBERED_BYTES_MAX` is not cached; a retry gets "answer-forgotten".
+Limitations: a response above `REMEMBERED_BYTES_MAX` is not cached; a retry gets "response-not-cached".
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from .messages import NO_VERSION, Version
 SESSIONS_MAX = 1024
 REMEMBERED_BYTES_MAX = 4096
 EXPIRED = "session-expired"
-FORGOTTEN = "answer-forgotten"
+FORGOTTEN = "response-not-cached"
 TOO_LATE = "request-superseded"
 
 

@@ -162,7 +162,7 @@ def test_client_faults_are_rejected_if_tls_would_verify_the_name_of_the_proxy(ur
     settings = {"options": {"client": url}, "custom_faults": {"nothing": {"inject": "true", "heal": "true"}}}
     assert list(Swarm(settings).faults.names) == ["nothing"]
     with pytest.raises(PlanError, match="instead of the server's name"):
-        resolve({**settings, "nemesis": ["nothing", "lost-answer"]})
+        resolve({**settings, "nemesis": ["nothing", "lost-response"]})
 
 
 def test_a_transient_login_failure_does_not_shorten_the_start_limit(monkeypatch) -> None:

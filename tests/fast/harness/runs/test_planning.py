@@ -275,5 +275,5 @@ def test_the_data_of_running_servers_is_neither_watched_nor_compacted():
         parse_test("etcd", *running, "--workload", "watch")
     assert parse_plan("--client", "etcd://{host}:{port}", *running, "--workload", "watch").workload == "watch"
     kinds = choose_kinds(parse_test("etcd", *running), (), uses_scenarios=True)
-    assert "lost-answer" in kinds
+    assert "lost-response" in kinds
     assert not [kind for kind in kinds if kind.startswith("etcd")]

@@ -365,7 +365,7 @@ def test_a_request_whose_response_is_too_large_to_remember_is_still_applied_once
     machine.do("append", value="x" * REMEMBERED_BYTES_MAX)
     parts = [["append", "k", 2], ["r", "k", None]]
     assert machine.do("txn", None, parts, (session, 1)).error is None
-    assert machine.do("txn", None, parts, (session, 1)).error == "answer-forgotten"
+    assert machine.do("txn", None, parts, (session, 1)).error == "response-not-cached"
     assert machine.read()[1:] == [2]
 
 

@@ -78,7 +78,7 @@ def test_a_worker_that_dies_or_hangs_loses_no_run_and_the_culprit_is_reported(ad
     assert attempts == {"unlucky": 2, "deadly": ATTEMPTS, "stuck": 1, "buggy": 1, "good": 1}
     assert results["unlucky"].outcome == results["good"].outcome == "valid"
     assert "lost in each of 3 attempts. Its worker was killed by signal 9" in results["deadly"].reason
-    assert "hung for 0 s in the phase 'check', so its worker was killed" in results["stuck"].reason
+    assert "hung for 0 s in the phase 'analyze', so its worker was killed" in results["stuck"].reason
     assert "ZeroDivisionError: on purpose" in results["buggy"].reason
     assert result.finish() == 255
     records = index.read(tmp_path / "store")

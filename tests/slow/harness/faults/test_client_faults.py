@@ -79,7 +79,7 @@ async def wait_until(condition):
     ("kind", "is_received", "is_answered", "evidence"),
     [
         ("lost-request", False, False, "requests lost: 1"),
-        ("lost-answer", True, False, "answers lost: 1"),
+        ("lost-response", True, False, "answers lost: 1"),
         ("client-reset", False, False, "connections reset: 1"),
         ("client-delay", True, True, "requests and answers delayed: 1"),
     ],
@@ -96,7 +96,7 @@ def test_a_fault_affects_the_first_message_and_none_after_it_is_healed(kind, is_
                 return fault.count > 0
 
             await wait_until(has_hit)
-            assert echo.lines.qsize() == (kind == "lost-answer")
+            assert echo.lines.qsize() == (kind == "lost-response")
             healed = await fault.heal(["n1"])
             assert (healed.text, healed.figures) == (evidence, {"reached": True})
             assert await asking == (b"first\n" if is_answered else b"")
@@ -133,7 +133,7 @@ def test_a_connection_that_has_lost_a_request_delivers_no_later_one():
 def test_a_fault_that_no_client_passes_has_not_reached_them_and_says_why(successes, reason):
     async def main():
         async with proxied_server() as (_, cluster):
-            fault = make_fault("lost-answer", cluster)
+            fault = make_fault("lost-response", cluster)
             await fault.inject(["n1"])
             for _ in range(successes):
                 assert await ask(cluster.address("n1"), b"direct\n")
@@ -207,7 +207,7 @@ def test_an_address_that_a_server_names_leads_to_the_proxy():
 
 def test_only_a_plan_with_these_faults_needs_a_proxy_and_running_has_them_by_default():
     running = {"system": "etcd", "on": "running", "options": {"addresses": "127.0.0.1:1"}}
-    assert "lost-answer" in resolve(running).plan.nemesis
+    assert "lost-response" in resolve(running).plan.nemesis
     assert resolve(running).build_environment().needs == {"clients"}
     assert resolve({**running, "nemesis": []}).build_environment().needs == set()
 
@@ -217,7 +217,7 @@ def test_a_hunt_leaves_them_out_if_clients_check_the_name_of_the_server(mode, ha
     custom_faults = {"nothing": {"inject": "true", "heal": "true"}}
     options = {"client": f"postgresql://127.0.0.1:1/db?sslmode={mode}"}
     swarm = Swarm({"options": options, "custom_faults": custom_faults})
-    assert ("lost-answer" in swarm.faults.names) == has_them
+    assert ("lost-response" in swarm.faults.names) == has_them
 
 
 @pytest.mark.parametrize(("target", "count"), [("n1", 1), ("n1,n2", 2), ("minority-third", 1), ("leader", 3)])
@@ -226,4 +226,4 @@ def test_in_a_service_only_a_target_behind_the_application_stands_for_all_client
     context.plan.has_roles = True
     context.cluster.client_facing_nodes = ("n1", "n2", "n3")
     context.cluster.proxy = MagicMock(ClientProxy, client_facing_nodes=set())
-    assert len(find_fault("lost-answer").make(context).choose_targets()) == count
+    assert len(find_fault("lost-response").make(context).choose_targets()) == count

@@ -164,7 +164,7 @@ def test_a_plan_without_custom_faults_keeps_its_digest():
 
 def test_a_run_gets_the_custom_faults_and_a_hunt_adds_the_others():
     assert resolve(with_mark()).plan.nemesis == ("mark",)
-    assert {"mark", "lost-answer"} <= set(Swarm(with_mark()).faults.names)
+    assert {"mark", "lost-response"} <= set(Swarm(with_mark()).faults.names)
     assert "mark" not in Swarm(RUNNING).faults.names
 
 

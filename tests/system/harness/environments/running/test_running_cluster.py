@@ -31,7 +31,7 @@ EXAMPLE = ROOT / "examples" / "custom-faults.toml"
 PATIENT = ("--rate", "50", "--op-timeout", "5", "--quiet-period", "1")
 BOTH_KINDS = """
 [[faults]]
-kind = "lost-answer"
+kind = "lost-response"
 target = "all"
 at_s = 0.5
 duration_s = 2
@@ -113,7 +113,7 @@ def test_it_is_valid_under_a_fault_from_commands_and_lost_responses(cluster):
     result = json.loads(output)
     assert result["outcome"] == "valid", result["reason"]
     assert [(fault["kind"], fault["proven"]) for fault in result["faults"]] == [
-        ("lost-answer", True),
+        ("lost-response", True),
         ("suspend", True),
     ]
     assert not cluster.is_suspended()
