@@ -120,9 +120,11 @@ def measure(case: Case, options: argparse.Namespace) -> Measurement:
             generator.submit(case.write, path).result()
 
         mode = "verify" if options.verify and case.operations <= RECHECK_LENGTH else "check"
-        command = [sys.executable, "-c", WORKER, str(path), str(options.budget), mode]
+        command = [sys.executable, "-c", WORKER, str(path), str(options.check_timeout), mode]
         try:
-            worker = subprocess.run(command, capture_output=True, text=True, timeout=10 * options.budget + GRACE_S)
+            worker = subprocess.run(
+                command, capture_output=True, text=True, timeout=10 * options.check_timeout + GRACE_S
+            )
         except subprocess.TimeoutExpired:
             return Measurement(answer="overran")
     if worker.returncode:

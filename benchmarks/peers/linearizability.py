@@ -135,7 +135,7 @@ def main() -> None:
     """Build Porcupine, and print the table."""
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
     parser.add_argument("--runs", type=int, default=3, help="how often each history is checked (default: 3)")
-    rounds = parser.parse_args().rounds
+    rounds = parser.parse_args().runs
     if shutil.which("go") is None:
         sys.exit("Porcupine is a Go module, and there is no `go` here: see https://go.dev/doc/install.")
     with tempfile.TemporaryDirectory() as directory:

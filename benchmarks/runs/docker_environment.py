@@ -132,7 +132,7 @@ def main() -> int:
     arguments = parser.parse_args()
     nodes = [f"n{number + 1}" for number in range(arguments.nodes)]
     try:
-        asyncio.run(measure(nodes, arguments.rounds))
+        asyncio.run(measure(nodes, arguments.runs))
     except InfrastructureError as error:
         print(f"benchmarks/runs/docker_environment.py: {error}", file=sys.stderr)
         return 255

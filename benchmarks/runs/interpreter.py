@@ -117,7 +117,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as directory:
         asyncio.run(time_interpreter(10_000, 10, Path(directory)))  # warm up
         for workers in arguments.workers:
-            print(measure_row(arguments.ops, workers, arguments.rounds, Path(directory)))
+            print(measure_row(arguments.ops, workers, arguments.runs, Path(directory)))
 
 
 if __name__ == "__main__":

@@ -191,7 +191,7 @@ def main() -> int:
     parser.add_argument("--runs", type=int, default=3)
     arguments = parser.parse_args()
     try:
-        asyncio.run(compare(arguments.clients, arguments.seconds, arguments.rounds))
+        asyncio.run(compare(arguments.clients, arguments.seconds, arguments.runs))
     except InfrastructureError as error:
         print(error, file=sys.stderr)
         return 255

@@ -127,7 +127,7 @@ def main(words: Sequence[str] | None = None) -> None:
     arguments = parser.parse_args(words)
     command_bytes = len(json.dumps(["write", arguments.entries, VALUE], separators=(",", ":")))
     for name, snapshot_entries in (("entries", 0), ("snapshot", arguments.entries // 3)):
-        rounds = [asyncio.run(measure(arguments.entries, snapshot_entries)) for _ in range(arguments.rounds)]
+        rounds = [asyncio.run(measure(arguments.entries, snapshot_entries)) for _ in range(arguments.runs)]
         seconds = statistics.median(taken for taken, _ in rounds)
         _, snapshot_index = rounds[-1]
         rate = arguments.entries / seconds

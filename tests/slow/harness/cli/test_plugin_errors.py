@@ -77,7 +77,7 @@ def test_a_divided_model_that_never_returns_is_ended(command, tmp_path):
     source = MODEL.format(body="__import__('time').sleep(600)", more="")
     code, output = command(source, "check", "h.jsonl", "--memory", "10", "--check-timeout", "2")
     assert code == 2
-    assert "budget" in output
+    assert "time limit" in output
 
 
 def test_an_error_in_a_model_names_its_line(command, tmp_path):

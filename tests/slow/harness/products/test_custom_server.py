@@ -158,7 +158,7 @@ def test_servers_that_exited_are_named_in_one_line():
 
 
 def test_the_help_leads_to_these_options(capsys):
-    for words, expected in (([], "run custom --help"), (["own"], "--leader-command")):
+    for words, expected in (([], "run custom --help"), (["custom"], "--leader-command")):
         with pytest.raises(SystemExit):
             parse([*words, "--help"])
         assert expected in capsys.readouterr().out

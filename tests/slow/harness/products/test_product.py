@@ -128,7 +128,7 @@ def test_an_installed_version_is_recorded_unless_the_user_requested_another() ->
     product = FakeProduct(n1=Status(is_leader=True, version="3.4.23"))
     for wanted in (product, product.at("3.4")):
         assert asyncio.run(wanted.identity(cluster(product))) == {"product": "told", "version": "3.4.23"}
-    with pytest.raises(SetupError, match=r"^The servers are told 3\.4\.23, not 3\.5: leave out @3\.5"):
+    with pytest.raises(SetupError, match=r"^The servers are told 3\.4\.23, not 3\.5: omit @3\.5"):
         asyncio.run(product.at("3.5").identity(cluster(product)))
 
 

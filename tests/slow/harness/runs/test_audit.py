@@ -390,8 +390,8 @@ def test_a_write_is_not_called_lost_because_one_replica_serves_all_final_reads(f
 
     def create_client_of_n2(*arguments):
         client = create_client(*arguments)
-        ask = client._ask
-        client._ask = lambda node, op, *rest: ask("n2" if op.f == "read" else node, op, *rest)
+        request = client._request
+        client._request = lambda node, op, *rest: request("n2" if op.f == "read" else node, op, *rest)
         return client
 
     monkeypatch.setattr(LeaderFollower, "client", create_client_of_n2)
