@@ -135,6 +135,7 @@ def build_parser() -> Parser:
         help="details adds the result of every checker (default: %(default)s)",
     )
     arguments.add_json(parser)
+    parser.set_defaults(level="", checkers=None)  # `_apply_check` derives them from --check
     parser.warn_if_ignored("--format", reason="--json always has the details", when=lambda args: args.json)
     return parser
 
@@ -196,8 +197,6 @@ def check(path: str | Path, *, model: str | None = None) -> Result:
 
 def _apply_check(parser: Parser, args: argparse.Namespace) -> None:
     """Split --check into an isolation level or a list of checkers: every other guarantee has a checker of its name."""
-    args.level = ""
-    args.checkers = None
     if not args.check:
         return
     suites.check_guarantee_names([part for name in args.check for part in name.split("+")])

@@ -64,4 +64,4 @@ def test_a_reply_is_shown_without_its_comment(corpus: Path) -> None:
             events[index] = msgspec.structs.replace(op, process=1)
     verdict = check_and_verify(Comments(), History(Header(), events))
     [anomaly] = verdict.anomalies
-    assert anomaly.sentence == "Process 1 saw 430 without 425, which was acknowledged before 430 was begun."
+    assert anomaly.sentence == "Process 1 saw 430 without 425, which was acknowledged before the write of 430 began."

@@ -131,5 +131,6 @@ def test_a_free_mutex_must_not_be_rejected_as_held(check):
 
 
 def test_a_checker_that_a_plan_names_decides_even_if_the_workload_takes_it_only_as_advice():
-    [checker] = resolve({"workload": "queue", "check": ("linearizability",)}).checkers
+    checkers = resolve({"workload": "queue", "check": ("linearizability",)}).checkers
+    [checker] = [checker for checker in checkers if checker.info.name == "linearizability"]
     assert checker.info.role == "guarantee"

@@ -195,7 +195,7 @@ nemesis = ["partition"]
 target = "leader"
 stop_on_violation = true
 check = ["linearizability", "durability"]
-options = { replication = "async" }
+options = { bug = "minority-quorum" }
 """
 
 

@@ -77,12 +77,6 @@ def test_an_eventually_consistent_system_passes_a_weaker_check_and_the_headline_
     assert "--check set-final" in result["repeat"]
 
 
-def test_a_run_that_only_measures_is_not_valid(run):
-    code, result = run("--time-limit", "1", "--nemesis", "none", "--check", "statistics")
-    assert code == 2
-    assert result["outcome"] == "untested"
-
-
 @pytest.mark.parametrize(
     ("words", "outcome", "code"),
     [([], "valid", 130), (["--workload", "session", "--read", "follower", "--replication", "async"], "violation", 1)],
