@@ -18,6 +18,7 @@ from typing import Final, Literal
 
 import numpy as np
 
+from splitbrain.base.words import format_count
 from splitbrain.checkers.transactions import clingo_search
 from splitbrain.checkers.transactions.clause_learning import Arc, ClauseSearch, Formula, OutOfStepsError, OutOfTimeError
 from splitbrain.checkers.transactions.graph_arrays import walk_array_components
@@ -119,7 +120,7 @@ class Conditions:
     def describe_unsolved(self, indices: Sequence[int]) -> str:
         """Describe how many conditions, about how many reads, the search did not solve."""
         reads = {self.read_of[index] for index in indices}
-        return f"{len(indices):,} constraints on {len(reads):,} reads are unsolved"
+        return f"{len(indices):,} constraints on {format_count(len(reads), 'read')} are unsolved"
 
     def is_true(self, statement: Statement) -> bool:
         """Whether a statement is true in the last solution."""

@@ -38,7 +38,9 @@ def build_witness(facts, txns, level):
     for txn in txns:
         for read in txn.reads:
             if not without_reads.has_other_writer(txn, read):
-                reads.append([txn.invoke, read.step, msgspec.json.decode(read.key), msgspec.json.decode(read.value)])
+                reads.append(
+                    [txn.invoke, read.micro_op, msgspec.json.decode(read.key), msgspec.json.decode(read.value)]
+                )
     return WitnessOrders(facts, certificate | {"reads": reads}, LEVELS[level])
 
 

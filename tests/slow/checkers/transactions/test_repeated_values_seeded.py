@@ -367,7 +367,7 @@ def test_the_search_hands_over_to_clingo_after_counted_work_even_if_the_clock_st
 def test_the_search_checks_the_deadline_after_each_read_that_it_constrains():
     facts = Facts(tabulate_history(History(HEADER, simulate(1, 60, 0))))
     outcome = registers.RegisterCheck(facts, False, Budget(0, lambda: 0)).check(BY_NAME["serializable"])
-    assert " about 1 read" in outcome.why_inconclusive
+    assert " on 1 read " in outcome.why_inconclusive
 
 
 @pytest.fixture

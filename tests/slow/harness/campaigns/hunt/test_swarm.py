@@ -103,7 +103,7 @@ def test_the_strongest_guarantees_come_first_and_get_most_runs_and_the_defaults_
     assert plans[0].level == ""  # the strongest
 
 
-@pytest.mark.parametrize("fields", [{"options": {"isolation": "read-committed"}}, {"check": ("serializable",)}])
+@pytest.mark.parametrize("fields", [{"options": {"isolation": "read-committed"}}, {"check": ("read-committed",)}])
 def test_a_setting_stays_if_the_user_has_set_it_or_has_named_the_guarantees_to_check(fields):
     swarm = Swarm({"system": "postgres", "workload": "txn", "nodes": 3, "nemesis": ("kill",), **fields})
     assert {plan.options["isolation"] for plan, _ in sample(swarm, 6)} == {"read-committed"}
