@@ -13,7 +13,7 @@ from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING
 
 from splitbrain.base import registry
-from splitbrain.base.errors import PlanError, suggest_name
+from splitbrain.base.errors import PlanError, find_closest_name, suggest_name
 from splitbrain.history import Header
 from splitbrain.plan import Plan
 from splitbrain.verdicts.guarantees import LEVELS, is_isolation_level
@@ -30,7 +30,8 @@ def check_guarantee_names(names: Sequence[str]) -> None:
     for name in names:
         if name not in checkers and not is_isolation_level(name):
             known = [*checkers, *(level.name for level in LEVELS if level.name not in checkers)]
-            raise PlanError(f"--check: there is no guarantee {name!r}.{suggest_name(name, known)}")
+            hint = "" if find_closest_name(name, known) else " For a custom checker, add --plugin FILE."
+            raise PlanError(f"--check: there is no guarantee {name!r}.{suggest_name(name, known)}{hint}")
     if len(set(filter(is_isolation_level, names))) > 1:
         raise PlanError("--check names several isolation levels: keep the strongest.")
 

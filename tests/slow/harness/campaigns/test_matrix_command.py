@@ -47,7 +47,7 @@ def test_a_violated_guarantee_is_a_failure_and_its_run_is_saved(matrix, monkeypa
     wish = GuaranteeStatus(True, "we wish it did")
     wished = msgspec.structs.replace(row, guarantees=row.guarantees | {"read-your-writes": wish})
     monkeypatch.setattr(rows, "choose_cells", lambda *_: [wished])
-    monkeypatch.setattr(type(select({}).system.guarantees), "guarantee", lambda *_: wish)
+    monkeypatch.setattr(type(select({}).system.guarantees), "status", lambda *_: wish)
     code, nightly = matrix("--time-limit", "6")
     assert code == 1
     assert list_rows(nightly) == [("may break", {"violation": 1}, 1)]

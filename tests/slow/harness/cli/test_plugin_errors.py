@@ -59,7 +59,7 @@ def write_history(directory, model="mine", f="peek", count=1):
 @pytest.mark.parametrize(
     ("body", "more", "code", "sentence"),
     [
-        ("return state", "", 0, "Linearizability held"),
+        ("return state", "", 0, "✓ linearizability"),
         ("return IMPOSSIBLE if call.key == 7 else state", "", 1, "VIOLATION"),
         ("return state", ", key=lambda call: call.key % 2", 2, "cannot be divided by key"),
     ],
@@ -92,7 +92,7 @@ def test_an_error_in_a_model_names_its_line(command, tmp_path):
     ("verdict", "sentence"),
     [
         ("None", "returned NoneType, not a Verdict. This is a bug in the checker mine."),
-        ("Verdict('mine', 'INVALID')", "answered 'INVALID'"),
+        ("Verdict('mine', 'INVALID')", "returned the result 'INVALID'"),
         ("Verdict('mine', 'valid', anomalies=(Anomaly(name='a', guarantee='b', sentence='c'),))", "lists anomalies"),
         ("1 / 0", "(mine.py, line 6)"),
     ],
