@@ -16,7 +16,7 @@ al., "From session causality to causal consistency", 2004; Bouajjani et al., "On
     causal-convergent    all four
     causal               all four say what a read sees, but the writes need no common order. A read is wrong only if it
                          returns an overwritten value: it sees another write of its key that had seen that value.
-                         And no write may be among those that it has to follow
+                         The causal order must be acyclic
 """
 
 from collections.abc import Iterable, Mapping

@@ -284,7 +284,7 @@ class _LossFinder:
     def _report_losses(self, counts: dict[str, int]) -> Verdict:
         summary = (
             f"{len(self.lost):,} of {counts['acknowledged_writes']:,} acknowledged writes were lost; "
-            f"final reads confirm {self.verified:,}."
+            f"at least {self.verified:,} survived."
         )
         if counts["lost_is_lower_bound"]:
             summary = f"At least {summary}"

@@ -27,7 +27,7 @@ from splitbrain.checkers.sessions.accesses import NOTHING, RegisterAccesses
 CLOCKS_BYTES_MAX: Final = 1 << 30
 ROUNDS_MAX: Final = 1_000
 CYCLES_MAX: Final = 64
-"""From how many accesses a short cycle is looked for. More could only shorten the explanation."""
+"""The maximum number of starting points in the search for a short cycle. More could only shorten the explanation."""
 
 
 class _TimelineWrites(NamedTuple):

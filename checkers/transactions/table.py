@@ -416,7 +416,7 @@ def _encode_values(micro_ops: list[list[Any]], registers: set[int]) -> list[Any]
 
 
 def _are_own_codes(values: list[Any]) -> bool:
-    """Whether each value is null, an integer that is not INLINE_LIMIT, or a list of such integers."""
+    """Whether each value is null, an integer whose magnitude is below INLINE_LIMIT, or a list of such integers."""
     lists = [value for value in values if type(value) is list]
     scalars = [value for value in values if type(value) is not list and value is not None]
 

@@ -78,7 +78,7 @@ def check_data_exists(history: History, faults: Sequence[FaultWindow], node_coun
         answer="invalid",
         summary=sentence,
         anomalies=(anomaly,),
-        # Without the data no read can be right, also where durability is not guaranteed by name.
+        # Total data loss violates the other guarantees even if durability is not declared.
         guarantees={"linearizability": "invalid", "durability": "invalid"},
     )
     return with_checker_info(verdict, INFO)

@@ -28,6 +28,7 @@ RENAMED_FLAGS: Final = {
     "--budget": "--check-timeout",
     "--check-budget": "--check-timeout",
     "--checkers": "--check",
+    "--consistency-models": "--check",
     "--details": "--format",
     "--dry": "--dry-run",
     "--duration": "--fault-duration",
@@ -37,8 +38,9 @@ RENAMED_FLAGS: Final = {
     "--promises": "--check",
     "--round-time": "--run-time",
     "--rounds": "--runs",
+    "--test-count": "--runs",
 }
-"""Former flags, for "Did you mean". They are not aliases."""
+"""Former flags and Jepsen's, for "Did you mean". They are not aliases."""
 REMOVED_FLAGS: Final = {
     "--system": "Pass the system as a positional argument, as in `splitbrain run etcd`.",
     "--twice": "`splitbrain replay` reruns a simulated run and checks that it is identical.",

@@ -9,7 +9,7 @@ from splitbrain.harness.runs.monitors.monitor import Monitor
 
 
 class LeaderMonitor(Monitor):
-    """Tracks the leader, for scenarios and for faults that target a leader which the system does not name.
+    """Tracks the leader, for scenarios and for faults that target a leader that the system does not report.
 
     Where there may be several leaders, a counterexample needs the shard of each.
     """

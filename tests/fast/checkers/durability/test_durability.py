@@ -54,7 +54,7 @@ def test_an_acknowledged_write_that_no_final_read_shows_is_lost():
         "missed_writes": 0,
         "unread_writes": 0,
     }
-    assert verdict.summary == "1 of 2 acknowledged writes were lost; final reads confirm 1."
+    assert verdict.summary == "1 of 2 acknowledged writes were lost; at least 1 survived."
 
 
 def test_a_write_is_not_lost_if_one_final_read_shows_it():
@@ -320,7 +320,7 @@ def test_the_number_of_lost_writes_is_a_lower_bound_if_a_write_was_overwritten()
     script.read(1, 2)
     verdict = check(script)
     assert verdict.counts["lost_is_lower_bound"] == 1
-    assert verdict.summary == "At least 1 of 3 acknowledged writes were lost; final reads confirm 1."
+    assert verdict.summary == "At least 1 of 3 acknowledged writes were lost; at least 1 survived."
 
 
 def check_miss_by(node, *, seen_later=False, other_key_lags=False, fails_over=False, forwards=False):

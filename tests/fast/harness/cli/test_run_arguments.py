@@ -122,6 +122,7 @@ def test_the_reproduce_command_names_the_system_first() -> None:
         ("--promises durability", "Did you mean '--check'?"),
         ("--level serializable", "Did you mean '--check'?"),
         ("--duration 3", "Did you mean '--fault-duration'?"),
+        ("--test-count 2", "Did you mean '--runs'?"),
         ("--faults kill", "Did you mean '--nemesis'?"),
         ("etcd --on sim", "cannot run in the simulation"),
         ("etcd --matrix --on sim", "cannot run in the simulation"),
