@@ -23,7 +23,7 @@ def records() -> list[Record]:
         for fault in ("kill", "pause"):
             for seed in (1, 2, 3):
                 is_lost = fault == "kill" and nightly == 11
-                findings = (RecordedAnomaly("lost-write", "Lost writes", promised=True),) if is_lost else ()
+                findings = (RecordedAnomaly("lost-write", "Lost writes", guaranteed=True),) if is_lost else ()
                 result.append(
                     Record(
                         run=f"s/{nightly}-{fault}-{seed}",
