@@ -328,7 +328,7 @@ def test_the_headline_names_write_skew():
 def test_an_inconclusive_verdict_has_figures_and_advice():
     clock_readings = count(step=20 * 10**9)  # the time limit expires at the first deadline check within the search
     verdict = Transactions().check(History(HEADER, simulate(1, 200, 0.1)), Budget(60, clock_readings.__next__))
-    figures = r"[\d,]+ constraints on \d+ reads are unsolved; \d+ reads have up to \d+ possible writers"
+    figures = r"[\d,]+ constraints on \d+ reads? are unsolved; \d+ reads have up to \d+ possible writers"
     assert re.fullmatch(rf"{figures}\. More distinct values, or fewer clients, would help\.", verdict.reason)
 
 
