@@ -16,9 +16,9 @@ from typing import Final, NamedTuple
 
 from splitbrain.base import clock
 
-WINDOW_S: Final = 9.0
+WINDOW_S: Final = 3.0
 """The load is averaged over at least this time, which spans a fault and the work after it."""
-BUSY_FRACTION_LOW: Final = 0.7
+BUSY_FRACTION_LOW: Final = 0.8
 """If the cores were busy for at most this fraction of the time, one more run starts."""
 BUSY_FRACTION_HIGH: Final = 0.95
 """Above this fraction, the next run that finishes is not replaced."""

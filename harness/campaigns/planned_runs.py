@@ -130,13 +130,21 @@ class WorkerContext:
     watchdog: Observer
     interrupted_by: str = ""
 
-    def execute(self, test: Test, observers: Sequence[Observer] = (), *, is_search: bool = False) -> FinishedRun:
+    def execute(
+        self,
+        test: Test,
+        observers: Sequence[Observer] = (),
+        *,
+        is_search: bool = False,
+        service_limit_s: float | None = None,
+    ) -> FinishedRun:
         """Execute the planned run, and return it even if it was interrupted.
 
         Args:
             is_search: Whether it is one of very many runs. It then gets a limit of CPU time, since a broken
                 store may exchange messages forever. It records no messages, which is faster. And on real nodes it
                 ends early at an exit that is a violation.
+            service_limit_s: As for `execute`.
         """
         if self.interrupted_by:
             return check_crashed_run(test, self.run, Failure("infrastructure", self.interrupted_by), [self.watchdog])
@@ -153,6 +161,7 @@ class WorkerContext:
                 [self.watchdog, *observers],
                 record=record,
                 cpu_limit_s=cpu_limit_s,
+                service_limit_s=service_limit_s,
                 extra_monitors=_list_search_monitors(test) if is_search else (),
             )
         except RunInterrupted as interruption:

@@ -44,7 +44,7 @@ HOLD_IN_PHASE_S: Final = 2.0
 GATHER_S: Final = 0.3
 """Before all nodes crash, the first waits this long for the others to reach the same call. Otherwise they would repair
 the data that it loses."""
-REST_S: Final = 0.7
+REST_S: Final = 0.25
 """After a crash, the next one waits until the cluster has acknowledged writes for this long."""
 REST_S_MAX: Final = 5.0
 """If the cluster acknowledges no write for this long, the next crash comes anyway."""

@@ -23,7 +23,7 @@ from splitbrain.harness.faults.leaders import FindClusterStatus
 from splitbrain.harness.faults.partition import Partition
 from splitbrain.harness.faults.phases import NodePhases
 from splitbrain.harness.faults.runner import FaultRunner
-from splitbrain.harness.faults.targets import NO_ROLES, VOTER, ClusterView, needs_leader, resolve_links
+from splitbrain.harness.faults.targets import NO_ROLES, SPARED, VOTER, ClusterView, needs_leader, resolve_links
 from splitbrain.history.circumstances import LEADER, LEASE_HOLDER, OLD_LEADER, ClusterStatus, Shard
 from splitbrain.history.faults import NOTHING_TO_HEAL
 from splitbrain.history.holders import LOCK_HOLDER
@@ -80,6 +80,8 @@ class FaultNemesis:
         self._old_leader: str | None = None
         self._stand_in_index = -1
         self._shard_of_scenario: dict[str, int] = {}
+        self._scenario = ""  # the latest one that has injected a fault
+        self._first_targets: Sequence[str] = ()  # of that scenario
         self._times_targeted: Counter[int] = Counter()  # by shard
         kinds = [fault.kind for fault in faults] or plan.nemesis  # without a list, `add` brings the faults
         if isinstance(cluster.disks, TearsWrites) and any(find_fault(kind).loses_unsynced for kind in kinds):
@@ -244,6 +246,9 @@ class FaultNemesis:
             return completion
         completion = _with_crash_point(completion, runner, op.value.get("node"))
         self._encounters[runner] = encounters
+        if planned.scenario not in ("", self._scenario):
+            self._scenario = planned.scenario
+            self._first_targets = runner.active["nodes"]
         if isinstance(runner.fault, Partition) and runner.fault.probing is not None:
             # Our own probes are still running, and must not count as the servers' traffic.
             runner.fault.after_probes = partial(encounters.start_counting, runner.active["nodes"])
@@ -349,6 +354,7 @@ class FaultNemesis:
         roles = {
             OLD_LEADER: self._old_leader,
             VOTER: healthy_followers[0] if healthy_followers else None,
+            SPARED: min(healthy_followers, key=lambda node: node in self._first_targets, default=None),
             LOCK_HOLDER: self._find_lock_holder(),
             LEASE_HOLDER: lease_holder,
         }

@@ -50,7 +50,9 @@ class ClusterView:
 NO_ROLES: Final[Mapping[str, str]] = MappingProxyType({})
 VOTER: Final = "voter"
 """A follower that no active fault has affected. A new leader needs its vote."""
-ROLES: Final = (OLD_LEADER, VOTER, LOCK_HOLDER, LEASE_HOLDER)
+SPARED: Final = "spared"
+"""A voter that the first fault of the scenario did not target, if there is one."""
+ROLES: Final = (OLD_LEADER, VOTER, SPARED, LOCK_HOLDER, LEASE_HOLDER)
 FOLLOWER: Final = re.compile(r"follower-([1-9][0-9]?)")
 """The nth follower in cluster order."""
 NAMED: Final = ("none", "one", "minority", "minority-third", "majority", "leader", "followers", "all", "random", *ROLES)
@@ -140,7 +142,7 @@ def needs_leader(fault: PlannedFault) -> bool:
         names += cut
     if fault.after is not None:
         names += [fault.after.node, fault.after.event]
-    return any(re.fullmatch(r"(old-)?leader|follower.*|voter|elected", name) for name in names)
+    return any(re.fullmatch(r"(old-)?leader|follower.*|voter|spared|elected", name) for name in names)
 
 
 def validate_end(name: str, nodes: Sequence[str]) -> None:
@@ -211,6 +213,7 @@ def resolve(
     - "random": any non-empty subset.
     - "follower-2": the second follower. It needs a leader.
     - "voter": the first follower that no other fault has affected.
+    - "spared": a voter that the first fault of the scenario did not target; else any voter.
     - "old-leader": the previous leader that the nemesis saw.
     - "lock-holder": the node that serves the client with the lock (`splitbrain.history.holders`).
     - "lease-holder": the second leader of a system that has one (`System.has_lease`).

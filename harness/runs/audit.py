@@ -64,6 +64,8 @@ ORDINARY_READS_SHARE: Final = 0.3
 """The fraction of these times for ordinary reads. Many systems forward them to the leader, which hides divergence."""
 HOLD_S: Final = 2.0
 """How long an audit waits for a replica that is silent, and the next scenario for one that lags."""
+GAP_S: Final = 1.5
+"""The least time after a complete audit until the next. Scenarios may follow each other much faster."""
 CONFIRM_S: Final = 3.0
 UNSETTLED_S: Final = 10.0
 """How long the final audit continues if it cannot write a mark."""
@@ -276,6 +278,7 @@ class Auditor:
             hold(False)
             if not self._auditing.cancelled():
                 self._auditing.result()
+                await asyncio.sleep(GAP_S)
 
     async def _find_replicas(self) -> None:
         """Find the nodes that hold a copy of the data, before a fault can destroy it."""

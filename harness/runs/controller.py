@@ -47,6 +47,7 @@ class Controller:
 
     Attributes:
         directory: The run directory to write to.
+        service_limit_s: As for `execute`.
         controls: The parts of the run; None until its history has begun.
     """
 
@@ -56,6 +57,7 @@ class Controller:
     observers: Sequence[Observer] = ()
     monitors: Sequence[type[Monitor]] = ()
     driver: Driver = field(default_factory=PlanDriver)
+    service_limit_s: float | None = None
     interrupts: Interrupts = field(default_factory=Interrupts, init=False)
     controls: Controls | None = field(default=None, init=False)
 
@@ -88,9 +90,14 @@ class Controller:
             self.directory.log("abandoned", reason="asked to end at once")
 
     async def _run_phases(self) -> None:
-        async with self._provision() as cluster, self._set_up(cluster) as run:
+        async with (
+            self._provision() as cluster,
+            deadlines.first_success(self.service_limit_s) as note_event,
+            self._set_up(cluster) as run,
+        ):
             if run is None:
                 return
+            run.recorder.listeners.append(note_event)
             monitors = [monitor(run) for monitor in self.monitors]
             await self._run_main_phase(run, monitors)
             await self._heal(run)

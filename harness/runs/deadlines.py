@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Final
 
 from splitbrain.base.errors import SetupError
 from splitbrain.harness.faults.catalogue import find_fault
+from splitbrain.history.op import NEMESIS, Op
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.plan import Plan
 
@@ -65,3 +66,21 @@ async def deadline(phase: str, seconds: float) -> AsyncIterator[None]:
         if phase == "set up":
             raise SetupError(f"The cluster was not ready after {seconds:g} s.") from error
         raise SetupError(f"The phase {phase!r} did not finish within {seconds:g} s.") from error
+
+
+@asynccontextmanager
+async def first_success(seconds: float | None) -> AsyncIterator[Callable[[Op], None]]:
+    """Yield a listener for the history. Cancel the block with a SetupError unless it sees a success in time."""
+    timeout = asyncio.timeout(seconds)
+
+    def note_event(op: Op) -> None:
+        if timeout.when() is not None and op.type == "ok" and op.process != NEMESIS and not timeout.expired():
+            timeout.reschedule(None)
+
+    try:
+        async with timeout:
+            yield note_event
+    except TimeoutError as error:
+        if not timeout.expired():
+            raise
+        raise SetupError(f"No operation succeeded within {seconds:g} s.") from error

@@ -62,6 +62,7 @@ def execute(
     *,
     record: Detail = "nothing",
     cpu_limit_s: float | None = None,
+    service_limit_s: float | None = None,
     extra_monitors: Sequence[type[Monitor]] = (),
     driver: Driver | None = None,
 ) -> FinishedRun:
@@ -74,6 +75,7 @@ def execute(
         observers: Notified of each phase and event of the run.
         record: For a simulated run: what `FinishedRun.recording` lists.
         cpu_limit_s: For a simulated run: the CPU seconds after which it fails (`cpu_limit.py`).
+        service_limit_s: The run fails if no operation succeeds within this time after its nodes have started.
         extra_monitors: Monitors that the caller wants, whatever the plan says.
         driver: For a real run: the source of its operations and faults, instead of the plan.
 
@@ -99,7 +101,7 @@ def execute(
         observer.on_start(environment)
 
     monitors = [*choose_monitors(test.plan), *extra_monitors]
-    controller = Controller(test, environment, run, observers, monitors, driver or PlanDriver())
+    controller = Controller(test, environment, run, observers, monitors, driver or PlanDriver(), service_limit_s)
     failure = _run_controller(controller, cpu_limit_s)
     controls = controller.controls
     exact = None

@@ -61,6 +61,8 @@ WORKLOADS: Final[Mapping[str, str | None]] = {
     EVENTUAL: "set",
 }
 """The workload that tests each guarantee; None for the default one. If several are checked, the first here decides."""
+WITHOUT_LOSS: Final = frozenset({EVENTUAL, AT_LEAST_ONCE, EXACTLY_ONCE})
+"""The guarantees other than durability that a lost write violates."""
 
 
 class ResolvedTest(Protocol):
@@ -168,6 +170,11 @@ def may_kill_all(test: ResolvedTest) -> bool:
     return guarantees.table.survives_kills(guarantees.settings)
 
 
+def keeps_data(test: ResolvedTest) -> bool:
+    """Whether a hunt may kill all nodes: `may_kill_all`, or no replica could restore what `--check` forbids losing."""
+    return may_kill_all(test) or (_may_be_alone(test.plan) and not WITHOUT_LOSS.isdisjoint(test.plan.check))
+
+
 # ── --check ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
@@ -191,10 +198,12 @@ def _build_table(plan: Plan, names: Sequence[str]) -> GuaranteeTable:
 
 def _may_hold_only_copy_in_memory(plan: Plan, guarantees: Sequence[str]) -> bool:
     """Whether one node of the user's may be alone with the data, and nothing says that they outlast its process."""
+    return _may_be_alone(plan) and WITHOUT_LOSS.isdisjoint(guarantees) and not uses_data_directory(plan)
+
+
+def _may_be_alone(plan: Plan) -> bool:
     is_single_server = plan.nodes == 1 and plan.on != "running"  # there, nothing is killed
-    is_alone = plan.system == "custom" and (is_single_server or plan.has_roles)
-    rules_out_loss = not {EVENTUAL, AT_LEAST_ONCE, EXACTLY_ONCE}.isdisjoint(guarantees)
-    return is_alone and not rules_out_loss and not uses_data_directory(plan)
+    return plan.system == "custom" and (is_single_server or plan.has_roles)
 
 
 def check_names(plan: Plan) -> None:

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from splitbrain.harness.faults.targets import SPARED
 from splitbrain.history.faults import FaultWindow, fault_windows
 from splitbrain.history.op import Op
 from splitbrain.plan import Plan
@@ -65,7 +66,7 @@ class FailingRun:
             pinned = replace(fault, after=None, scenario="", cue="started", until="", at_s=self.fault_starts_s[index])
             if fault.until:
                 pinned = replace(pinned, duration_s=self.fault_lengths_s[index])
-            if fault.after is not None or fault.target == SAME_NODE:
+            if fault.after is not None or fault.target in (SAME_NODE, SPARED):
                 pinned = replace(pinned, target=",".join(self.targets[index]) or "leader")
             faults.append(pinned)
         return replace(self.exact, faults=tuple(faults))

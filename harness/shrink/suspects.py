@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.schedule.pacing import WAIT_SHARE
-from splitbrain.harness.faults.targets import FOLLOWER, VOTER
+from splitbrain.harness.faults.targets import FOLLOWER, SPARED, VOTER
 from splitbrain.history.circumstances import ELECTING, LEADER, LEASE_HOLDER, OLD_LEADER
 from splitbrain.history.faults import FaultWindow, fault_windows
 from splitbrain.history.holders import LOCK_HOLDER
@@ -282,6 +282,8 @@ _TARGETS: Final = {
     LEADER: "the leader",
     OLD_LEADER: "the old leader",
     VOTER: "a voter",
+    SPARED: "another follower",
+    "majority": "a majority",
     LEASE_HOLDER: "the leaseholder",
     "all": "all nodes",
     "followers": "the followers",

@@ -90,7 +90,7 @@ EFFECTS: Final = (*DISK_EVENTS, SEND, SENT)
 """The disk and message events, at which a fault can take effect immediately."""
 SAME_NODE: Final = "there"
 """As a fault's target: the node at which its trigger happened; in a scenario, the previous fault's target."""
-Cue = Literal["started", "healed", "replaced", "lagged"]
+Cue = Literal["started", "healed", "replaced", "lagged", "recovered"]
 Until = Literal["", "elected", "served", "last", "lagged"]
 
 
@@ -242,7 +242,8 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
         scenario: The scenario that it belongs to; "" for none.
         cue: What must have happened to the fault before it: it "started", it was "healed", or the leader that it
             targeted was "replaced" by one that serves. If no successor is seen, this fault is skipped. Or its node
-            has "lagged" by its `writes`.
+            has "lagged" by its `writes`. Or the cluster has "recovered": all earlier faults of the scenario are healed,
+            and a later write was acknowledged. That wait is bounded, and `SAME_NODE` is then the first fault's node.
         until: In a scenario, `duration_s` counts from when another leader is "elected", or has "served" a write. The
             wait is bounded (`faults/schedule/pacing.py`). With "last", it counts from the start of the last fault.
             With "lagged", it counts from when its node lags by `writes`.

@@ -1,9 +1,11 @@
 """`splitbrain hunt`: searches for bugs with many short runs, in any environment (docs/how-to/hunting.md).
 
 - `campaign`: when runs start, when the hunt stops, and what it found
-- `swarm`: assembles a run from `setups`, `settings`, `loads`, `faults`, `crashes` and `lengths`
-- `balancer` keeps sampling even, and `novelty` decides which choices deserve more runs
-- `crash_points` ranks the file operations, and `states` tracks the states reached
+- `dimensions` and `constraints`: the search space, as data. `subject` has the facts that they depend on
+- `space` samples a point of it, with the `sampler`, and lists what is not tested
+- `swarm`: turns sampled values into a plan, and learns from its result
+- `trials` and `crash_points`: list the faults of that plan
+- `novelty` and `states`: what behavior the runs have reached
 - `hunt_run`: one run in a worker, and what it reports back
 - `record`: the hunt's line in the index
 """

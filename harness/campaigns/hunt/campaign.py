@@ -29,7 +29,6 @@ from splitbrain.base.words import format_count
 from splitbrain.harness.campaigns.executors import count_cores
 from splitbrain.harness.campaigns.headroom import JobRange
 from splitbrain.harness.campaigns.hunt import time_use
-from splitbrain.harness.campaigns.hunt.faults import NO_FAULTS
 from splitbrain.harness.campaigns.hunt.hunt_run import (
     HuntRun,
     HuntRunFacts,
@@ -39,6 +38,8 @@ from splitbrain.harness.campaigns.hunt.hunt_run import (
 from splitbrain.harness.campaigns.hunt.instrumentation import TRACER
 from splitbrain.harness.campaigns.hunt.liveness import choose_recovery_limit_s, may_rerun
 from splitbrain.harness.campaigns.hunt.record import build_hunt_record
+from splitbrain.harness.campaigns.hunt.space import GRID_FIELDS
+from splitbrain.harness.campaigns.hunt.subject import NO_FAULTS
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.planned_runs import WorkerResult
@@ -66,7 +67,7 @@ from splitbrain.verdicts.verdict import FAILED, are_enough_decided
 DEFAULT_LIMIT_S: Final = 300.0
 CUSTOM_SERVER_JOBS: Final = 2
 """The initial number of concurrent runs of a custom server, if each node has its own directory."""
-JOBS_PER_CORE: Final = 3
+JOBS_PER_CORE: Final = 4
 """A run that waits for a recovery or for a stuck replica takes a slot, but hardly any CPU time."""
 REAL_JOBS_MAX: Final = 8
 LAG: Final = 256
@@ -227,7 +228,7 @@ class Hunt(Campaign):
         self._begun += 1
         self._began_s[number] = self._elapsed_s()
         if not self._is_simulated:
-            self._due[number] = (self._elapsed_s() + length_s + self._overhead_s, plan)
+            self._due[number] = (self._elapsed_s() + plan.time_limit_s + self._overhead_s, plan)
         return HuntRun(
             name="the hunt",
             plan=plan,
@@ -237,7 +238,7 @@ class Hunt(Campaign):
             checks_determinism=is_repeated,
             known=frozenset(self.findings),
             problems=frozenset(self._problems),
-            may_be_unsupported=self.swarm.chooses_workload,
+            may_be_unsupported=self.swarm.subject.chooses_workload,
             time_left_s=math.inf if self._is_simulated else self._limit_s - self._elapsed_s(),
             may_kill=self._may_kill,
         )
@@ -492,8 +493,10 @@ class Hunt(Campaign):
         plan = self.swarm.plan
         findings = tuple(self.findings.values())
         lessons = self.swarm.describe_learned_facts() if result.total.runs else []
-        columns = tuple(self.swarm.list_columns())
-        values = tuple(self._values.get(column) or HuntValue(column=column) for column in self.swarm.list_values())
+        columns = tuple(self.swarm.space.list_values(GRID_FIELDS))
+        values = tuple(
+            self._values.get(column) or HuntValue(column=column) for column in self.swarm.space.list_reported_values()
+        )
         server = str(plan.masked().options.get("server", ""))
         system = "your server" if server else short_name(plan.system)
         ended_at_finding = self._ends_at_finding()
@@ -517,9 +520,9 @@ class Hunt(Campaign):
             columns=columns,
             rows=self._list_rows(columns),
             values=values,
-            faults_noun=self.swarm.faults.noun,
+            faults_noun=self.swarm.space.faults_noun,
             blind_spots=tuple(self.swarm.describe_undetectable_bugs()),
-            not_tested=tuple(self.swarm.list_not_tested()),
+            not_tested=tuple(self.swarm.space.list_not_tested()),
             common_gaps=tuple((self._common_gaps or {}).values()),
             problems=tuple(sorted(self._problems.values(), key=lambda problem: problem.outcome != NOT_RECOVERED)),
             repeated=self._repeated,
@@ -564,7 +567,7 @@ class Hunt(Campaign):
         return "valid" if are_enough_decided(total.decided, total.runs) else "untested"
 
     def _list_rows(self, columns: Sequence[Column]) -> tuple[HuntRow, ...]:
-        fault_names = [*self.swarm.faults.names, *self.swarm.faults.conditions]
+        fault_names = [*self.swarm.subject.scenarios, *self.swarm.subject.backgrounds]
         # Crash points that were sampled, beyond the rarest and the frequent ones of serving nodes.
         earlier_points = [name for name in sorted(self._sampled) if name not in fault_names]
         rows = []
@@ -572,9 +575,9 @@ class Hunt(Campaign):
             label = name
             summary = ""
             if name in fault_names:
-                label, summary = self.swarm.faults.explain(name)
+                label, summary = self.swarm.space.explain_fault(name)
             group: RowGroup = "faults" if name in fault_names else "crash point"
-            if name in self.swarm.faults.conditions:
+            if name in self.swarm.subject.backgrounds:
                 group = "condition"
             row = HuntRow(
                 group=group,

@@ -1,11 +1,9 @@
-"""Weights the file operations at which a hunt crashes servers, by what earlier runs observed in each phase.
+"""Learns the file operations of each phase, and samples the crashes of a run at them.
 
-A call that a server makes once for each snapshot is missed by an ordinary kill, so the rarest calls weigh most. But
-the window just before a frequent call, such as the sync of the log, is short too. So those get a separate share.
-Until a phase has been traced, its crash points name no file.
-
-A name that has just appeared is what a restarted server expects least: an empty log, or a directory without its files
-(Pillai et al., All File Systems Are Not Created Equal, OSDI 2014). So real servers crash once at each such place first.
+An ordinary kill misses a call that a server makes once for each snapshot, so every call gets a share, however rare it
+is. A name that has just appeared is what a restarted server expects least: an empty log, or a directory without its
+files (Pillai et al., All File Systems Are Not Created Equal, OSDI 2014). Until a phase has been traced, its crash
+points name no file.
 """
 
 from __future__ import annotations
@@ -13,52 +11,35 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, field
-from itertools import product
+from dataclasses import dataclass
 from typing import Final, Literal, NamedTuple
 
-from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.plan.script import CREATE, SAME_NODE, SERVING, START, FileOperation, PlannedFault, Trigger
-from splitbrain.verdicts.fault_facts import name_fault
-from splitbrain.verdicts.hunt import Column
+from msgspec.structs import replace
+
+from splitbrain.harness.campaigns.hunt.sampler import Draw, Sampler
+from splitbrain.plan.script import CREATE, PHASES, SAME_NODE, SERVING, START, FileOperation, PlannedFault, Trigger
+from splitbrain.randomness.streams import Random
 
 KNOWN_MAX: Final = 500
 """The maximum number of crash points to track."""
 LISTED_MAX: Final = 12
-"""Reports list this many of the rarest calls, and the frequent ones. The weight of a call halves over so many ranks."""
+"""Reports list this many of the rarest calls, and the frequent ones."""
 FREQUENT_MIN: Final = 100
 """A call that was made this often in one run is frequent."""
 SIBLINGS_MIN: Final = 3
 """If this many names differ in one word, and none of them recurred in another run, that word is random."""
 WORD: Final = re.compile(r"(?:[^\W_]|#)+")
 RANDOM_WORD_MIN: Final = 5
-ALL: Final = "all"
-KILL: Final = False
-POWER: Final = True
-"""The values of `FaultKind.loses_unsynced`."""
-Weights = dict[tuple[bool, str, Literal["before", "after"]], float]
-CRASH_WEIGHTS: Final[Weights] = {
-    (KILL, ALL, "after"): 1.0,
-    (POWER, ALL, "after"): 0.7,
-    (KILL, ALL, "before"): 0.6,
-    (KILL, SAME_NODE, "after"): 0.5,
-    (KILL, SAME_NODE, "before"): 0.3,
-    (POWER, ALL, "before"): 0.3,
-    (POWER, SAME_NODE, "after"): 0.2,
-}
-"""The weight of each crash, target and timing. If only one node dies, the others usually repair what it lost."""
-SYNC_WEIGHTS: Final[Weights] = {
-    (POWER, ALL, "before"): 1.0,
-    (POWER, SAME_NODE, "before"): 0.5,
-    (KILL, ALL, "before"): 0.4,
-    (KILL, SAME_NODE, "before"): 0.3,
-    (POWER, ALL, "after"): 0.3,
-    (KILL, ALL, "after"): 0.2,
-}
-"""The same for a sync, which changes nothing that a restarted server could see, unless the power fails."""
-ONE_NODE_SHARE: Final = 3.0
-"""Phases other than serving mostly involve one node, so a crash of only that node gets this much more weight."""
+When = Literal["before", "after"]
+TARGETS: Final = {"all": 2.0, SAME_NODE: 1.0}
+"""The weight of each target. If only one node crashes, the others usually repair what it lost."""
+TIMES: Final[dict[When, float]] = {"after": 2.0, "before": 1.0}
+SYNC_TIMES: Final[dict[When, float]] = {"before": 3.0, "after": 1.0}
 CALL_WEIGHTS: Final = {"rename": 1.0, CREATE: 1.0, "truncate": 0.9, "remove": 0.6, "sync": 0.4}
+FREQUENT_SHARE: Final = 0.3
+"""The least fraction of the crashes that go to frequent calls, such as the sync of the log. Those are races."""
+DOWNTIME_SHARE: Final = 0.1
+"""How long a crashed server stays down, as a fraction of the time between two crashes."""
 NAMING_CALLS: Final = (CREATE, "rename")
 RARE_MAX: Final = 5
 """If no run has made a call more often, each node may make it only once."""
@@ -76,74 +57,84 @@ class Point(NamedTuple):
     file: str
     phase: str
 
-
-@dataclass(frozen=True, kw_only=True)
-class Crash:
-    """One way to crash at one file operation."""
-
-    kind: str
-    target: str
-    trigger: Trigger
-
-    @property
-    def point(self) -> Point:
-        """Its file system call."""
-        return Point(self.trigger.event, self.trigger.file, self.trigger.phase or SERVING)
-
-    def describe(self) -> str:
-        """Return a phrase such as "kill of all nodes just after `dump` is renamed"."""
-        nodes = "all nodes" if self.target == ALL else "one node"
-        return f"{name_fault(self.kind)} of {nodes} {self.trigger.describe()}"
-
-    def plan(self, at_s: float, duration_s: float) -> PlannedFault:
-        """Plan the fault, which waits for the file system call from `at_s` on."""
-        return PlannedFault(kind=self.kind, target=self.target, after=self.trigger, at_s=at_s, duration_s=duration_s)
-
-
-def weigh_crashes(point: Point, kinds: Collection[str]) -> dict[Crash, float]:
-    """Return the weight of each way to crash at a point, with these fault types."""
-    shares = SYNC_WEIGHTS if point.event == "sync" else CRASH_WEIGHTS
-    phase = "" if point.phase == SERVING else point.phase  # a call of a serving node is as good in any other phase
-    weights = {}
-    for ((loses_unsynced, target, when), share), kind in product(shares.items(), kinds):
-        if find_fault(kind).loses_unsynced == loses_unsynced:
-            trigger = Trigger(event=point.event, file=point.file, when=when, phase=phase)
-            crash = Crash(kind=kind, target=target, trigger=trigger)
-            weights[crash] = share * ONE_NODE_SHARE if phase and target == SAME_NODE else share
-    return weights
+    def trigger(self, when: When) -> Trigger:
+        """Return the trigger just before or after it. A call of a serving node counts in any other phase too."""
+        return Trigger(event=self.event, file=self.file, when=when, phase="" if self.phase == SERVING else self.phase)
 
 
 @dataclass
 class _CallStats:
-    """The most calls in one run, how many runs had any, and their server settings."""
+    """The most calls in one run, and how many runs had any."""
 
     count: int = 0
     runs: int = 0
-    settings: set[Column] = field(default_factory=set)
 
 
 class CrashPointCatalog:
     """The crash points that runs have seen so far.
 
-    Args:
-        events: The calls that the environment can see.
+    Attributes:
+        runs: How many traced runs it has learned from.
     """
 
-    def __init__(self, events: Collection[str] = tuple(CALL_WEIGHTS)) -> None:
-        self._events = events
+    def __init__(self, *, is_simulated: bool = False) -> None:
+        self.runs = 0
+        self._is_simulated = is_simulated
         self._points: dict[Point, _CallStats] = {}
         self._patterns: set[str] = set()  # names of files with "*" for a random word
-        self._watched: set[Column] = set()
-        self._runs = 0
+        self._sampler = Sampler()
 
-    def learn(self, operations: Sequence[FileOperation], settings: Collection[Column]) -> None:
-        """Add the file system calls that a run saw while its server had these settings."""
-        self._runs += 1
-        self._watched.update(settings)
+    def sample(
+        self, kind: str, phase: str, targets: Collection[str], count: int, length_s: float, random: Random
+    ) -> list[PlannedFault]:
+        """Sample `count` crashes in a phase, spread over a run. Real servers also crash at names that no run has seen.
+
+        Args:
+            kind: The fault type.
+            targets: Those of `TARGETS` that the system must survive.
+        """
+        gap_s = length_s / (count + 1)
+        crash = PlannedFault(kind=kind, target=next(iter(targets)), duration_s=round(DOWNTIME_SHARE * gap_s, 3))
+        faults = []
+        if self.runs and not self._is_simulated:
+            for event in NAMING_CALLS:
+                faults.append(replace(crash, after=self._limit_to_new(Point(event, "", phase).trigger("after"))))
+
+        weights = self.weigh(phase)
+        armed = set()
+        for position in range(count):
+            draws: list[Draw] = []
+            point = self._sampler.draw(weights, draws, random)
+            when = self._sampler.draw(SYNC_TIMES if point.event == "sync" else TIMES, draws, random)
+            target = self._sampler.draw({name: TARGETS[name] for name in targets}, draws, random)
+            trigger = point.trigger(when)
+            if not point.file and phase not in PHASES:  # or a routine call of the serving node would come first
+                trigger = self._limit_to_new(trigger)
+            at_s = (position + random.uniform(0.4, 0.8)) * gap_s
+            if self._may_come_once(point) and point not in armed:
+                at_s = 0.0
+            armed.add(point)
+            faults.append(replace(crash, after=trigger, target=target, at_s=round(at_s, 3)))
+        return [replace(fault, draw=random.getrandbits(32)) for fault in faults]
+
+    def _limit_to_new(self, trigger: Trigger) -> Trigger:
+        """Let a trigger wait for a file that neither its node nor an earlier run knows."""
+        known = [point for point in self._points if point.phase in (trigger.phase, SERVING)]
+        files = {point.file for point in known if point.event == trigger.event}
+        return replace(trigger, only_new=True, besides=tuple(sorted(files)))
+
+    def _may_come_once(self, point: Point) -> bool:
+        if point.phase == SERVING:
+            return point in self._points and self._points[point].count <= RARE_MAX
+        return point.phase != START  # every crash causes another start
+
+    def learn(self, operations: Sequence[FileOperation]) -> None:
+        """Add the file system calls that a run saw."""
+        self.runs += 1
         for operation in operations:
             point = Point(operation.event, operation.file, operation.phase)
-            self._add(point, _CallStats(count=operation.count, runs=1, settings=set(settings)))
-        if self._runs > 1 and self._find_random_words():
+            self._add(point, _CallStats(count=operation.count, runs=1))
+        if self.runs > 1 and self._find_random_words():
             known, self._points = self._points, {}
             for point, sightings in known.items():
                 self._add(point, sightings)
@@ -155,7 +146,6 @@ class CrashPointCatalog:
             sightings = self._points.setdefault(point, _CallStats())
             sightings.count = max(sightings.count, seen.count)
             sightings.runs += seen.runs
-            sightings.settings.update(seen.settings)
 
     def _find_random_words(self) -> bool:
         """Add a pattern for each family of names that never recur. Returns whether there is a new one."""
@@ -172,28 +162,16 @@ class CrashPointCatalog:
         self._patterns |= patterns
         return is_new
 
-    def should_trace(self, settings: Collection[Column]) -> bool:
-        """Whether a run with these settings may show something new. Tracing slows a server down."""
-        return not self._points or not self._watched.issuperset(settings)
-
-    def weigh_rare(self, phase: str) -> dict[Point, float]:
-        """Return the weight of each point of a phase, the rarest first, without the frequent calls of serving."""
-        points = [point for point in self._list_rarest() if point.phase == phase and not self._is_frequent(point)]
-        if not points:
-            return self._weigh_unknown(phase)
-        return {point: self._weigh_place(point) / (1 + rank / LISTED_MAX) for rank, point in enumerate(points)}
-
-    def weigh_names(self, phase: str) -> dict[Point, float]:
-        """Return the weight of each place of a phase at which a name appears or a file is emptied, however often.
-
-        Another phase has only its own places. A call that serving nodes make too would mostly come before them,
-        unless the node is only starting.
-        """
-        weights = {}
-        for point in self._list_rarest():
-            is_own = phase == START or not self._is_also_serving_call(point)
-            if point.phase == phase and point.event in (*NAMING_CALLS, "truncate") and is_own:
-                weights[point] = self._weigh_place(point)
+    def weigh(self, phase: str) -> dict[Point, float]:
+        """Return the weight of each crash point of a phase."""
+        weights = {point: self._weigh_place(point) for point in self._list_rarest() if point.phase == phase}
+        if not weights:
+            events = [event for event in CALL_WEIGHTS if event != CREATE or not self._is_simulated]
+            return {Point(event, "", phase): CALL_WEIGHTS[event] for event in events}
+        frequent = [point for point in weights if self._is_frequent(point)]
+        total = sum(weights.values())
+        for point in frequent:
+            weights[point] = max(weights[point], FREQUENT_SHARE * total / len(frequent))
         return weights
 
     def _weigh_place(self, point: Point) -> float:
@@ -208,49 +186,8 @@ class CrashPointCatalog:
         """Whether it is a call of another phase that servers also make while they serve."""
         return point.phase != SERVING and point._replace(phase=SERVING) in self._points
 
-    def list_files(self, event: str, phase: str) -> tuple[str, ...]:
-        """List the files on which servers are known to make a call in a phase, or while they serve."""
-        points = [point for point in self._points if point.event == event and point.phase in (phase, SERVING)]
-        return tuple(sorted({point.file for point in points}))
-
-    def is_rare(self, point: Point) -> bool:
-        """Whether a call is known, and was made only a few times in each run."""
-        return point in self._points and self._points[point].count <= RARE_MAX
-
-    @property
-    def has_frequent_sync(self) -> bool:
-        """Whether serving nodes are known to sync a file all the time."""
-        return any(point.event == "sync" and self._is_frequent(point) for point in self._points)
-
-    @property
-    def is_empty(self) -> bool:
-        """Whether no call is known yet."""
-        return not self._points
-
-    def weigh_frequent(self) -> dict[Point, float]:
-        """Return the weight of each call that serving nodes make all the time, the most frequent first."""
-        points = [point for point in reversed(self._list_rarest()) if self._is_frequent(point)]
-        return {point: 1 / rank for rank, point in enumerate(points, 1)} or {Point("sync", "", SERVING): 1.0}
-
-    def is_ordinary(self, phase: str) -> bool:
-        """Whether a phase has been traced, and had only calls that serving nodes make too."""
-        points = [point for point in self._points if point.phase == phase]
-        return bool(points) and all(point._replace(phase=SERVING) in self._points for point in points)
-
-    def _weigh_unknown(self, phase: str) -> dict[Point, float]:
-        return {Point(event, "", phase): CALL_WEIGHTS[event] for event in CALL_WEIGHTS if event in self._events}
-
     def _is_frequent(self, point: Point) -> bool:
         return point.phase == SERVING and self._points[point].count >= FREQUENT_MIN
-
-    def find_settings_without(self, crashes: Sequence[Crash]) -> set[Column]:
-        """Return the settings under which the server was traced, but never made the call of one of these crashes."""
-        settings: set[Column] = set()
-        for crash in crashes:
-            sightings = self._points.get(crash.point)
-            if sightings is not None:
-                settings |= self._watched - sightings.settings
-        return settings
 
     def list_points(self) -> list[Point]:
         """List the calls of serving nodes that reports list: the rarest, and then the frequent ones."""
@@ -260,7 +197,7 @@ class CrashPointCatalog:
 
     def describe(self) -> str:
         """List the file system calls in a sentence; "" if no run has traced them."""
-        if not self._runs:
+        if not self.runs:
             return ""
         if not self._points:
             return "No server created, renamed, synced, truncated or removed a file in its data directory."

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Hashable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import ClassVar, Final
 
@@ -19,6 +19,7 @@ from splitbrain.harness.campaigns.hunt.liveness import (
     with_recovery_limit,
 )
 from splitbrain.harness.campaigns.hunt.novelty import find_features
+from splitbrain.harness.campaigns.hunt.sampler import Draw
 from splitbrain.harness.campaigns.hunt.states import find_states
 from splitbrain.harness.campaigns.hunt.time_use import Stopwatch
 from splitbrain.harness.campaigns.planned_runs import InvalidPlanError, PlannedRun, WorkerContext, WorkerResult
@@ -31,7 +32,8 @@ from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.shrink.suspects import describe_fault
 from splitbrain.history.exit_reasons import make_signature
 from splitbrain.history.faults import FaultWindow, fault_windows
-from splitbrain.history.op import ENDED_EARLY, INTERRUPTED, Op
+from splitbrain.history.functions import may_write
+from splitbrain.history.op import ENDED_EARLY, INTERRUPTED, NEMESIS, Op
 from splitbrain.history.profile import Profile, learn_profile
 from splitbrain.plan import Plan
 from splitbrain.plan.script import FileOperation, PlannedFault
@@ -53,23 +55,23 @@ class Sample:
         faults: The names of its scenarios, or of its fault types.
         conditions: The types of its background faults.
         crashes: Descriptions of its crash points.
-        settings: The values of the server's settings.
-        columns: Everything else that varies between runs, including these settings.
+        columns: Everything else that varies between runs.
         usual: The columns that a plain run has too, so that `describe` leaves them out.
         has_other_size: Whether the hunt has changed the number of nodes, which the system may not support.
         cluster_has_served: Whether an earlier run was served. A wrong client is then wrong only for this workload.
-        picks: Its choices, as recorded by the `Balancer`.
+        service_limit_s: How long a size that has never served gets for its first success; None for no limit.
+        draws: Its values, as recorded by the `Sampler`.
     """
 
     faults: tuple[str, ...] = ()
     conditions: tuple[str, ...] = ()
     crashes: tuple[str, ...] = ()
-    settings: tuple[Column, ...] = ()
     columns: tuple[Column, ...] = ()
     usual: frozenset[Column] = frozenset()
     has_other_size: bool = False
     cluster_has_served: bool = False
-    picks: tuple[Hashable, ...] = ()
+    service_limit_s: float | None = None
+    draws: tuple[Draw, ...] = ()
 
     def describe(self, *, briefly: bool = False) -> str:
         """Return text such as "partition-leader, kill-all; workload register". `briefly` omits the crash points."""
@@ -149,7 +151,7 @@ class HuntRunFacts:
         limits: Its tolerated coverage gaps: a sentence for each `CoverageGap.rule`.
         has_served: Whether any operation succeeded.
         rejects_size: Whether no operation succeeded with a number of nodes that the hunt had chosen.
-        operations, faults: How many operations clients sent, and how many faults took effect.
+        operations, faults: How many operations clients sent, and how many faults count (`count_faults`).
         profile, file_operations: Its measurements of the system.
         supported: The `f` values that the clients understand; None if they have not declared any.
         was_false_positive: Whether it ended early at a violation that the checkers did not confirm.
@@ -215,7 +217,8 @@ class HuntRun(PlannedRun[HuntRunFacts]):
         deadline_s = clock.monotonic_ns() / 1e9 + self.time_left_s
         stopwatch = Stopwatch()
         try:
-            finished = context.execute(test, [] if self.is_simulated else [stopwatch], is_search=True)
+            observers = [] if self.is_simulated else [stopwatch]
+            finished = context.execute(test, observers, is_search=True, service_limit_s=self.sample.service_limit_s)
         except InvalidPlanError as plan_error:
             is_client_unusable = (
                 isinstance(plan_error.__cause__, WrongClientError) and not self.sample.cluster_has_served
@@ -274,7 +277,7 @@ class HuntRun(PlannedRun[HuntRunFacts]):
             limits={gap.rule: gap.detail for gap in finished.result.gaps if gap.is_tolerated},
             has_served=finished.result.counts.ok > 0,
             operations=finished.result.counts.operations,
-            faults=len(effective_faults),
+            faults=count_faults(events),
             profile=learn_profile(events),
             file_operations=finished.file_operations,
             supported=test.system.find_operations(),
@@ -354,6 +357,20 @@ def _name_effective_faults(plan: Plan, events: Sequence[Op]) -> list[str]:
                 name = fault.after.describe()
         names.append(name)
     return names
+
+
+def count_faults(events: Sequence[Op]) -> int:
+    """Count the effective faults. After the first, each needs an acknowledged write since the previous one."""
+    starts = {window.start_index for window in fault_windows(events) if window.had_effect}
+    count = 0
+    has_new_writes = True
+    for op in events:
+        if op.index in starts:
+            count += has_new_writes
+            has_new_writes = False
+        elif op.type == "ok" and op.process != NEMESIS and may_write(op):
+            has_new_writes = True
+    return count
 
 
 def _name_unfinished(plan: Plan, events: Sequence[Op]) -> str:

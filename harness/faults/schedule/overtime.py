@@ -10,14 +10,15 @@ A run that misses one of its types would be untested. In the simulation, faults 
 overtime.
 
 On real nodes an injection can take seconds. The clients also keep working until the current injection has ended, or the
-fault would meet idle servers. Likewise, they keep working until a rolling upgrade is over.
+fault would meet idle servers. Likewise, they keep working until a rolling upgrade is over, and until a scenario
+has restarted the servers whose disks it has failed.
 
 Limitations: overtime is at most as long as the main phase itself.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
@@ -37,6 +38,8 @@ class WithOvertime(msgspec.Struct, frozen=True):
         awaits_injection: Whether an injection that is in progress is a reason for overtime.
         is_injecting: Whether there is such an injection.
         awaits_upgrade: Whether a rolling upgrade is still in progress.
+        restarts: As from `FaultScript.find_restarts`.
+        awaited_restart: The one of these that is due; None if there is none.
         is_overtime: Whether overtime has begun.
     """
 
@@ -45,10 +48,12 @@ class WithOvertime(msgspec.Struct, frozen=True):
     awaits_injection: bool = False
     is_injecting: bool = False
     awaits_upgrade: bool = False
+    restarts: Mapping[int, int] = {}
+    awaited_restart: int | None = None
     is_overtime: bool = False
 
     def op(self, ctx: Context) -> Next:
-        needs_time = bool(self.missing) or self.is_injecting or self.awaits_upgrade
+        needs_time = bool(self.missing) or self.is_injecting or self.awaits_upgrade or self.awaited_restart is not None
         if self.is_overtime and not needs_time:
             return None
         step = self.limited.op(ctx)
@@ -74,6 +79,10 @@ class WithOvertime(msgspec.Struct, frozen=True):
         if self.awaits_injection and event.process == NEMESIS and event.f.startswith("start-"):
             is_injecting = event.type == "invoke"
         limited = self.limited.update(ctx, event)
+        if self.restarts and event.process == NEMESIS and event.f.startswith("start-") and event.type == "ok":
+            index = event.value["planned"]
+            awaited = None if index == self.awaited_restart else self.restarts.get(index, self.awaited_restart)
+            return msgspec.structs.replace(self, limited=limited, is_injecting=is_injecting, awaited_restart=awaited)
         if limited is self.limited and missing is self.missing and is_injecting == self.is_injecting:
             return self  # most events change nothing, so don't allocate
         return msgspec.structs.replace(self, limited=limited, missing=missing, is_injecting=is_injecting)

@@ -108,6 +108,13 @@ class FaultMaker:
         rival = self.fault("partition", "follower-2", duration_s, cue="healed", at_s=self.elections(*wait))
         return [rival, self.replace_leader("kill", at_s=self.elections(0.3, 0.4))]
 
+    def crash_in_turn(self, kind: str) -> list[PlannedFault]:
+        """Crash one node, a second one, and the rest. They restart in any order, and some may miss the election."""
+        faults = []
+        for target in (self.random.choice(("leader", "one", VOTER)), VOTER, "all"):
+            faults.append(self.fault(kind, target, self.elections(0.05, 4.0), at_s=self.elections(0.02, 0.5)))
+        return [*(replace(fault, until="last") for fault in faults[:-1]), faults[-1]]
+
 
 Chain = Callable[[FaultMaker], list[PlannedFault]]
 Suits = Literal["replicas", "services", "both"]
@@ -120,7 +127,8 @@ class Scenario:
     Attributes:
         kinds: The types of its faults.
         build: Draws its faults, in order.
-        weight: How often a hunt tries it. One that is mostly contained in others has less than 1.
+        weight: How often a hunt tries it. One that is mostly contained in others has less than 1, and one that
+            hunts compose from a single fault and a follow-up has 0.
         needs_disk: Whether a correct system survives it only if its nodes keep their data when they restart.
         nodes_min: The smallest cluster in which it makes sense.
         causes: The phase into which it puts a node, for crash points (`faults/phases.py`); "" for none.
@@ -254,7 +262,7 @@ def _kill_all_after_partition(maker: FaultMaker) -> list[PlannedFault]:
     return _crash_all_after_partition(maker, "kill")
 
 
-@_scenario("power-all", "power", weight=1.5, needs_disk=True, nodes_min=1)
+@_scenario("power-all", "power", weight=1.5, needs_disk=True, nodes_min=1, causes=START)
 def _power_all(maker: FaultMaker) -> list[PlannedFault]:
     """Power off all nodes under load. What was acknowledged before it was synced is gone."""
     return [maker.fault("power", "all", maker.elections(0.05, 0.3))]
@@ -457,6 +465,12 @@ def _uneven_lag(maker: FaultMaker) -> list[PlannedFault]:
     return [far, near, maker.replace_leader("kill", at_s=maker.elections(0.05, 0.5))]
 
 
+@_hunted_scenario("kill-in-turn", "kill", weight=1.5)
+def _kill_in_turn(maker: FaultMaker) -> list[PlannedFault]:
+    """Kill the nodes one after another, so that their logs differ, and restart them in any order."""
+    return maker.crash_in_turn("kill")
+
+
 @_hunted_scenario("kill-in-recovery", "kill", weight=0.6, nodes_min=1, causes=START)
 def _kill_in_recovery(maker: FaultMaker) -> list[PlannedFault]:
     """Kill a node, and twice more while it starts."""
@@ -473,7 +487,7 @@ def _kill_in_membership_change(maker: FaultMaker) -> list[PlannedFault]:
     return [removal, maker.fault("kill", "leader", maker.elections(0.05, 0.3), at_s=maker.elections(0.01, 0.3))]
 
 
-@_hunted_scenario("kill-after-failed-write", "disk-failed-write kill", weight=1.5, nodes_min=1)
+@_hunted_scenario("kill-after-failed-write", "disk-failed-write kill", weight=0.0, nodes_min=1)
 def _kill_after_failed_write(maker: FaultMaker) -> list[PlannedFault]:
     """Fail one write on every node, and kill all soon. A server that ignored the error had that data only in memory."""
     failure = maker.fault("disk-failed-write", "all", maker.elections(0.1, 0.3))
@@ -537,11 +551,9 @@ def find_scenario(name: str) -> Scenario:
     ends_process = kind.facts.crashes or (kind.holds and kind.effect != "pauses")
     loses_node = kind.changes_members or (kind.effect == "kills" and kind.damage == "permanent")
     nodes_min = 2 if "net" in kind.needs or kind.effect == "fails over" else 1
-    is_in_table = any(name in scenario.kinds for scenario in SCENARIOS.values())
     return Scenario(
         kinds=frozenset({name}),
         build=sample_single_fault,
-        weight=MINOR if is_in_table else 1.0,
         needs_disk=ends_process or "disks" in kind.needs,
         nodes_min=QUORUM_NODES if loses_node else nodes_min,
         causes=name if kind.is_phase else "",

@@ -25,7 +25,7 @@ operation that it rejects, for example because there is no leader, is retried. T
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from itertools import groupby
+from itertools import groupby, pairwise, takewhile
 from typing import Any, Final, Literal, NamedTuple
 
 import msgspec
@@ -33,6 +33,7 @@ from msgspec.structs import replace
 
 from splitbrain.generator import BUSY, Context, Generator, Pending
 from splitbrain.generator.timing import SECOND_NS
+from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.schedule.pacing import HIDDEN_ELECTION_SHARE, Pace, to_ns
 from splitbrain.history.faults import NOTHING_TO_HEAL
 from splitbrain.history.functions import may_write
@@ -70,6 +71,7 @@ class FaultState(msgspec.Struct, frozen=True, kw_only=True):
         elected_ns, served_ns: When another leader was seen, and when a write was acknowledged after that.
         missed_writes, lagged_ns: How many writes were acknowledged since it took effect, up to the fault's `writes`,
             and when the last of these was.
+        recovered_ns: For the cue "recovered": when a write was acknowledged after the earlier faults had ended.
     """
 
     stage: Stage = "waiting"
@@ -87,6 +89,7 @@ class FaultState(msgspec.Struct, frozen=True, kw_only=True):
     served_ns: int | None = None
     missed_writes: int = 0
     lagged_ns: int | None = None
+    recovered_ns: int | None = None
 
 
 class Due(NamedTuple):
@@ -176,6 +179,15 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         """Whether some faults wait for an event or a file system call."""
         return any(fault.after is not None for fault in self.faults)
 
+    def find_restarts(self) -> dict[int, int]:
+        """Map each fault whose damage lasts until a restart to the crash that follows it in its scenario, by index."""
+        restarts = {}
+        for index, (fault, following) in enumerate(pairwise(self.faults)):
+            is_follow_up = following.cue == "recovered" and find_fault(following.kind).facts.crashes
+            if is_follow_up and find_fault(fault.kind).damage == "until restarted":
+                restarts[index] = index + 1
+        return restarts
+
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator] | None:
         """Emit the next start or stop."""
         if not ctx.is_free(NEMESIS):
@@ -240,8 +252,11 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         """Whether another fault must end before this one starts. Two partitions cannot be verified separately."""
         fault = self.faults[index]
         if fault.scenario:
+            # A fault that lasts until the last one has started cannot end first.
             unfinished = [other for other in self.scenario if other < index and self.states[other].ended_ns is None]
-            return any(self.faults[other].kind == fault.kind for other in unfinished)
+            return any(
+                self.faults[other].kind == fault.kind and self.faults[other].until != "last" for other in unfinished
+            )
         if self.overlap:
             return fault.kind in active_kinds
         return bool(active_kinds)
@@ -254,6 +269,11 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             if state.triggered_ns is None:
                 return None
             return state.triggered_ns + to_ns(fault.after.delay_s)
+        if state.previous is not None and fault.cue == "recovered":
+            healed_ns = self._find_healed_ns(index)
+            if healed_ns is None:
+                return None
+            return (state.recovered_ns or healed_ns + self._limit_recovery_ns(state.previous)) + to_ns(fault.at_s)
         if state.previous is not None:
             return self._find_start_after(self.states[state.previous], fault)
         if fault.scenario:
@@ -279,6 +299,22 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         if cue_ns is None:
             return None
         return cue_ns + delay_ns
+
+    def _find_healed_ns(self, index: int) -> int | None:
+        """Return when all faults before this one in the scenario had ended; None if some have not."""
+        ends_ns = [self.states[other].ended_ns for other in self.scenario if other < index]
+        return None if None in ends_ns else max(filter(None, ends_ns), default=0)
+
+    def _limit_recovery_ns(self, previous: int) -> int:
+        """Return how long to wait for a write after a fault. A damaged server may reject all until it is restarted."""
+        if find_fault(self.faults[previous].kind).damage == "until restarted":
+            return min(self.pace.recover_ns, self.pace.spare_ns)
+        return self.pace.recover_ns
+
+    def _find_last(self, index: int) -> int:
+        """Return the last fault of the scenario that can overlap this one: a wait for recovery separates them."""
+        later = (other for other in self.scenario if other > index)
+        return max(takewhile(lambda other: self.faults[other].cue != "recovered", later), default=index)
 
     def _find_lagged_ns(self, state: FaultState) -> int | None:
         """Return when a fault's node had lagged enough, or when the wait for that ends; None before the fault."""
@@ -317,7 +353,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         if fault.until == "lagged":
             return self._find_lagged_ns(state)
         if fault.until == "last":
-            return self.states[self.scenario[-1]].began_ns
+            return self.states[self._find_last(index)].began_ns
         # If no leader can be seen, an acknowledged write is the only sign of an election.
         waits_for_election = fault.until == "elected" and not self.is_leader_hidden
         event_ns = state.elected_ns if waits_for_election else state.served_ns
@@ -332,6 +368,8 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         state = self.states[index]
         value: dict[str, Any] = {"planned": index}
         same_node = state.trigger_node if state.previous is None else self.states[state.previous].node
+        if self.faults[index].cue == "recovered":
+            same_node = self.states[self.scenario[0]].node
         if same_node is not None:
             value["node"] = same_node
         if self._has_missed_start_event(index):
@@ -512,6 +550,9 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
                 state = replace(
                     state, missed_writes=missed_writes, lagged_ns=now_ns if missed_writes == writes else None
                 )
+            awaits_recovery = self.faults[index].cue == "recovered" and state.recovered_ns is None
+            if awaits_recovery and self._find_healed_ns(index) is not None:
+                state = replace(state, recovered_ns=now_ns)
             states[index] = state
         return replace(self, pace=pace, states=states)._plan_next()
 

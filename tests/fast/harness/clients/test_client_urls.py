@@ -160,7 +160,7 @@ def test_only_tls_keeps_the_proxy_out(mode: str, has_tls: bool) -> None:
 @pytest.mark.parametrize("url", ["rediss://db", "postgresql://db1,db2?sslmode=verify-full"])
 def test_client_faults_are_rejected_if_tls_would_verify_the_name_of_the_proxy(url: str) -> None:
     settings = {"options": {"client": url}, "custom_faults": {"nothing": {"inject": "true", "heal": "true"}}}
-    assert list(Swarm(settings).faults.names) == ["nothing"]
+    assert list(Swarm(settings).subject.scenarios) == ["nothing"]
     with pytest.raises(PlanError, match="instead of the server's name"):
         resolve({**settings, "nemesis": ["nothing", "lost-response"]})
 
@@ -220,7 +220,7 @@ def test_the_drivers_of_a_product_are_closed_although_other_clients_ran(monkeypa
 )
 def test_a_hunt_expects_snapshots_only_if_the_clients_request_them(scheme: str, isolation: str, is_drawn: bool) -> None:
     swarm = Swarm({"options": {"client": f"{scheme}://127.0.0.1:1/db", "isolation": isolation}})
-    workloads = swarm._setups.tests
+    workloads = swarm.subject.tests
     assert "txn" in workloads
     assert ("bank" in workloads, "long-fork" in workloads) == (is_drawn, is_drawn)
 

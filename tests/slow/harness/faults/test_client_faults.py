@@ -217,7 +217,7 @@ def test_a_hunt_leaves_them_out_if_clients_check_the_name_of_the_server(mode, ha
     custom_faults = {"nothing": {"inject": "true", "heal": "true"}}
     options = {"client": f"postgresql://127.0.0.1:1/db?sslmode={mode}"}
     swarm = Swarm({"options": options, "custom_faults": custom_faults})
-    assert ("lost-response" in swarm.faults.names) == has_them
+    assert ("lost-response" in swarm.subject.scenarios) == has_them
 
 
 @pytest.mark.parametrize(("target", "count"), [("n1", 1), ("n1,n2", 2), ("minority-third", 1), ("leader", 3)])

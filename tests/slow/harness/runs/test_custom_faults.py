@@ -164,13 +164,13 @@ def test_a_plan_without_custom_faults_keeps_its_digest():
 
 def test_a_run_gets_the_custom_faults_and_a_hunt_adds_the_others():
     assert resolve(with_mark()).plan.nemesis == ("mark",)
-    assert {"mark", "lost-response"} <= set(Swarm(with_mark()).faults.names)
-    assert "mark" not in Swarm(RUNNING).faults.names
+    assert {"mark", "lost-response"} <= set(Swarm(with_mark()).subject.scenarios)
+    assert "mark" not in Swarm(RUNNING).subject.scenarios
 
 
 def test_a_hunt_leaves_the_settings_of_running_servers_alone():
     swarm = Swarm({**RUNNING, "system": "postgres"})
-    assert "synchronous-commit" not in {column.name for column in swarm.list_columns()}
+    assert "synchronous-commit" not in {column.name for column in swarm.space.list_reported_values()}
 
 
 @pytest.mark.parametrize(

@@ -82,10 +82,10 @@ def test_the_summary_has_faults_per_minute_and_the_largest_part_first(now_s, tmp
 @pytest.mark.parametrize(
     ("fields", "executor", "expected"),
     [
-        (custom_server("db {data}"), None, JobRange(minimum=2, maximum=6)),
+        (custom_server("db {data}"), None, JobRange(minimum=2, maximum=8)),
         (custom_server("db"), None, None),  # two clusters would use the same files
         (custom_server("db {data}"), "dask://scheduler:8786", None),
-        ({"system": "etcd"}, None, JobRange(minimum=1, maximum=6)),
+        ({"system": "etcd"}, None, JobRange(minimum=1, maximum=8)),
         ({"nodes": 3}, None, None),
     ],
 )
@@ -97,7 +97,7 @@ def test_real_runs_are_concurrent_only_if_they_share_nothing(fields, executor, e
 def test_the_first_run_has_time_for_a_system_that_declares_slow_elections():
     fields = custom_server("db {data}")
     fields["options"]["election_time"] = 12.0
-    assert Hunt(fields, HuntOptions()).next_run().plan.time_limit_s == 48
+    assert Hunt(fields, HuntOptions()).next_run().plan.time_limit_s == 36
 
 
 def test_a_real_hunt_on_a_cluster_without_workers_ends_at_its_time_limit(now_s, tmp_path, monkeypatch):

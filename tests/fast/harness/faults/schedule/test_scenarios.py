@@ -198,3 +198,21 @@ def test_a_fault_can_last_until_the_last_one_of_its_scenario_has_begun():
     last = PlannedFault(kind="partition", scenario="e", cue="healed", at_s=2.0, duration_s=1.0)
     paused, _, cut = FakeCluster(election_s=0.3).run([behind, other, last], 10.0)
     assert paused.stop_ns - cut.start_ns == 2 * TICK_NS
+
+
+@pytest.mark.parametrize(
+    ("kind", "recovery_s", "gap_s"), [("pause", 0.0, 0.5), ("pause", 3.0, 3.5), ("disk-full", 20.0, 1.5)]
+)
+def test_a_follow_up_waits_for_a_write_but_not_for_long_after_a_disk_error(kind, recovery_s, gap_s):
+    damage = PlannedFault(kind=kind, scenario="trial", duration_s=1.0)
+    restart = PlannedFault(kind="kill", scenario="trial", cue="recovered", at_s=0.5, duration_s=0.0)
+    first, second = FakeCluster(election_s=0.0, recovery_s=recovery_s).run([damage, restart], 30.0)
+    assert (second.start_ns - first.stop_ns) / 1e9 == pytest.approx(gap_s, abs=0.15)
+
+
+def test_nodes_that_are_killed_in_turn_are_down_together_and_back_before_the_follow_up():
+    faults = [fault for fault in draw(["kill-in-turn"]) if fault.scenario.endswith("#1")]
+    *kills, follow_up = FakeCluster(election_s=0.0).run([*faults, replace(faults[-1], cue="recovered")], 30.0)
+    assert len(kills) == 3
+    assert max(kill.start_ns for kill in kills) < min(kill.stop_ns for kill in kills)
+    assert max(kill.stop_ns for kill in kills) < follow_up.start_ns

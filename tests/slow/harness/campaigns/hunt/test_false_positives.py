@@ -29,7 +29,7 @@ def hunt_in(store, bug):
 
     def end_after_all_scenarios(ended):
         sampled.update(ended.planned_run.sample.faults)
-        hunt.is_over |= sampled.issuperset(hunt.swarm.faults.names)
+        hunt.is_over |= sampled.issuperset(hunt.swarm.subject.scenarios)
 
     fields = {**FIELDS, "options": {**FIELDS["options"], "bug": bug}}
     hunt = Hunt(fields, HuntOptions(runs=120), on_run=end_after_all_scenarios)

@@ -6,7 +6,6 @@ from collections import Counter
 
 import pytest
 
-from splitbrain.harness.campaigns.hunt.balancer import Balancer
 from splitbrain.harness.campaigns.hunt.hunt_run import HuntRunFacts
 from splitbrain.harness.campaigns.hunt.novelty import Novelty, mask_line
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
@@ -14,7 +13,6 @@ from splitbrain.harness.environments.docker import availability
 from splitbrain.harness.faults.catalogue import available_faults, find_fault
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.interfaces.protocols import CRASH_POINTS
-from splitbrain.randomness.streams import Streams
 
 LENGTH_S = 20.0
 OWN = {"seed": 1, "nemesis": ("kill", "pause"), "options": {"server": "db {data}", "client": "ask"}}
@@ -33,7 +31,7 @@ def sample(swarm, count, first_seed=1):
 def open_hunt():
     """A swarm for which the user has set nothing, and its first runs."""
     swarm = Swarm({"seed": 1})
-    return swarm, sample(swarm, 45)
+    return swarm, sample(swarm, 100)
 
 
 def test_every_fault_type_of_the_environment_and_of_the_system_is_sampled(open_hunt):
@@ -75,15 +73,15 @@ def test_the_seed_decides_which_options_the_second_run_changes():
     assert len(changed) == 3
 
 
-def test_a_condition_spares_the_first_half_of_a_run_and_lasting_damage_spares_a_majority(open_hunt):
+def test_lasting_damage_spares_the_first_half_of_a_run_and_a_majority(open_hunt):
     damaged = []
     for plan, run_sample in open_hunt[1]:
         conditions = [fault for fault in plan.faults if fault.is_timed]
         assert tuple(fault.kind for fault in conditions) == run_sample.conditions
-        assert all(fault.at_s >= LENGTH_S / 2 for fault in conditions)
         lasting = [fault for fault in plan.faults if find_fault(fault.kind).damage == "permanent"]
         assert len(lasting) <= 1
-        damaged += [fault.target for fault in lasting]
+        assert all(fault.at_s >= plan.time_limit_s / 2 for fault in lasting)
+        damaged += [fault.target for fault in lasting if plan.nodes > 1]
     assert damaged
     assert set(damaged) <= {"n1", "n2", "n3", "n4", "n5"}
 
@@ -131,7 +129,7 @@ def test_a_number_of_nodes_with_which_the_system_serves_no_client_is_no_longer_s
     assert single.has_other_size
     swarm.learn(plan, single, HuntRunFacts(rejects_size=True), is_decided=False)
     assert {plan.nodes for plan, _ in sample(swarm, 20)} == {3, 5}
-    assert "--nodes 1" in " ".join(swarm.describe_learned_facts())
+    assert "nodes 1, because no operation succeeded" in " ".join(swarm.describe_undetectable_bugs())
 
 
 def test_a_sample_that_leads_to_new_log_lines_gets_more_runs():
@@ -140,7 +138,7 @@ def test_a_sample_that_leads_to_new_log_lines_gets_more_runs():
         counts = Counter()
         for seed in range(30):
             plan, run_sample = swarm.sample(seed, LENGTH_S)
-            (setting,) = run_sample.settings
+            (setting,) = [column for column in run_sample.columns if column.value in ("a", "b", "c")]
             counts[setting.value] += 1
             features = frozenset({f"line {seed}" if setting.value == rewarded else "the usual line"})
             swarm.learn(plan, run_sample, HuntRunFacts(features=features), is_decided=True)
@@ -155,20 +153,6 @@ def test_a_line_that_differs_only_in_numbers_and_names_is_not_new():
     assert not novelty.add({mask_line("10:01 n1 elected in term 3, id 8e9f")})
     assert not novelty.add({mask_line("10:07 n2 elected in term 41, id Xq7Tz")})
     assert novelty.add({mask_line("10:09 n2 applied a snapshot")})
-
-
-def test_breadth_first_sampling_tries_a_low_weight_alternative_before_repeating_a_high_weight_one():
-    def count_turns_until_all(*, is_breadth_first):
-        balancer = Balancer()
-        random = Streams(1).stream("test")
-        weights = {f"heavy {number}": 2.0 for number in range(8)} | {f"light {number}": 0.3 for number in range(20)}
-        chosen = []
-        while set(chosen) != set(weights):
-            chosen.append(balancer.choose(weights, [], random, is_breadth_first=is_breadth_first))
-        assert chosen[0].startswith("heavy")
-        return len(chosen)
-
-    assert count_turns_until_all(is_breadth_first=True) <= 36 < count_turns_until_all(is_breadth_first=False)
 
 
 def test_a_system_that_guarantees_nothing_under_faults_is_hunted_for_crashes():

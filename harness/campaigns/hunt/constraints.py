@@ -1,0 +1,311 @@
+"""The constraints of a hunt's search space: which values do not go together, and why.
+
+A constraint is checked when one of its fields is sampled, on the choice with the candidate value added. In a field that
+collects several values, the candidate is the last. Most constraints exclude the candidate; some only make it rare.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from splitbrain.harness.campaigns.hunt.dimensions import CALM, FAST, Choice
+from splitbrain.harness.campaigns.hunt.subject import Subject
+from splitbrain.interfaces.protocols import TRACER
+from splitbrain.interfaces.system import RANGE_READ
+from splitbrain.plan.script import CATCH_UP, SERVING
+
+Rule = Callable[[Subject, Choice], bool]
+RARE: Final = 0.1
+SETUP: Final = "nodes workload configuration"
+HEAVY_RATE: Final = 10
+"""The multiple of the usual rate that the usual number of clients cannot send."""
+
+
+class Constraint(NamedTuple):
+    """One rule.
+
+    Attributes:
+        reason: A clause that can follow "because".
+        applies: Whether a choice falls under it.
+        factor: Multiplies the candidate's weight; 0 excludes it.
+        is_reported: Whether it excludes the candidate from every run, so that reports list it as not tested.
+    """
+
+    reason: str
+    applies: Rule
+    factor: float
+    is_reported: bool
+
+
+CONSTRAINTS: Final[defaultdict[str, list[Constraint]]] = defaultdict(list)
+"""By the field of `Choice`."""
+
+
+def weigh(subject: Subject, choice: Choice, field: str) -> float:
+    """Return the factor for the weight of the candidate in a field; 0 if it is excluded."""
+    factor = 1.0
+    for constraint in CONSTRAINTS[field]:
+        if factor and constraint.applies(subject, choice):
+            factor *= constraint.factor
+    return factor
+
+
+def explain_exclusion(subject: Subject, choice: Choice, field: str) -> str:
+    """Return why no run can have the candidate in a field; "" if one can."""
+    reported = (constraint for constraint in CONSTRAINTS[field] if constraint.is_reported)
+    return next((constraint.reason for constraint in reported if constraint.applies(subject, choice)), "")
+
+
+def _constraint(fields: str, reason: str, *, factor: float = 0.0, is_reported: bool = False) -> Callable[[Rule], Rule]:
+    """Return a decorator that adds a rule to CONSTRAINTS. `fields` are separated by spaces."""
+
+    def enter(rule: Rule) -> Rule:
+        for field in fields.split():
+            CONSTRAINTS[field].append(Constraint(reason, rule, factor, is_reported))
+        return rule
+
+    return enter
+
+
+# ── the cluster and the workload ─────────────────────────────────────────────────────────────────────────────────────
+
+
+@_constraint("nodes", "until the usual size has served, a failure could also be an error in the server's command")
+def _other_size_too_early(subject: Subject, choice: Choice) -> bool:
+    return choice.nodes != subject.plan.nodes and not subject.served_sizes and not subject.is_simulated
+
+
+@_constraint("nodes", "no operation succeeded with that size", is_reported=True)
+def _rejected_size(subject: Subject, choice: Choice) -> bool:
+    return choice.nodes in subject.rejected_sizes
+
+
+@_constraint("nodes configuration", "a single node tests only durability, which is not guaranteed", is_reported=True)
+def _single_node_without_data(subject: Subject, choice: Choice) -> bool:
+    return choice.nodes == 1 < subject.plan.nodes and not subject.keeps_data(choice.setup)
+
+
+@_constraint("workload", "the clients do not offer the operations", is_reported=True)
+def _unsupported_workload(subject: Subject, choice: Choice) -> bool:
+    if subject.supported is None or not subject.chooses_workload:
+        return choice.workload != subject.plainest.workload
+    test = subject.tests[choice.workload]
+    needed = test.workload.find_needed(test.plan)
+    if test.workload.reads_ranges and subject.has_programs:
+        needed |= {RANGE_READ}  # most programs with transactions know only steps on single keys
+    return not needed <= subject.supported
+
+
+@_constraint(SETUP, "the system rejects the combination, or guarantees nothing with it")
+def _useless_setup(subject: Subject, choice: Choice) -> bool:
+    return not subject.is_useful(choice.setup)
+
+
+@_constraint("options", "the clients do not offer the operations", is_reported=True)
+def _unsupported_option(subject: Subject, choice: Choice) -> bool:
+    option, _ = choice.options[-1]
+    operation = subject.tests[choice.workload].workload.operation_by_option.get(option)
+    return operation is not None and operation not in (subject.supported or ())
+
+
+@_constraint("options", "the checkers need unique values", is_reported=True)
+def _undecidable_option(subject: Subject, choice: Choice) -> bool:
+    option, _ = choice.options[-1]
+    test = subject.tests[choice.workload]
+    needs_unique_writes = any(checker.info.needs_unique_writes for checker in test.checkers)
+    return needs_unique_writes and option in test.workload.repeated_value_options
+
+
+# ── contention ───────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+@_constraint("contention", "the workload declares no options for contention")
+def _no_contention_options(subject: Subject, choice: Choice) -> bool:
+    options = subject.tests[choice.workload].workload.contention_options
+    return choice.contention and options.keys() <= subject.typed_options.keys()
+
+
+@_constraint("options", "contention needs the workload's options for it, and others would dilute it")
+def _option_against_contention(subject: Subject, choice: Choice) -> bool:
+    option, value = choice.options[-1]
+    workload = subject.tests[choice.workload].workload
+    return choice.contention and value != workload.contention_options.get(option, workload.hunt_options[option][0])
+
+
+@_constraint("configuration", "weaker guarantees allow the anomalies of contention", factor=RARE)
+def _weak_contention(subject: Subject, choice: Choice) -> bool:
+    return choice.contention and choice.configuration != subject.plainest.configuration
+
+
+@_constraint("pace", "clients cannot race while the cluster is down")
+def _interrupted_contention(_subject: Subject, choice: Choice) -> bool:
+    return choice.contention and choice.pace != CALM
+
+
+# ── crash points and follow-ups ──────────────────────────────────────────────────────────────────────────────────────
+
+
+@_constraint("crash_phase", "the servers cannot be traced here", is_reported=True)
+def _no_tracer(subject: Subject, choice: Choice) -> bool:
+    return bool(choice.crash_phase) and not subject.can_trace
+
+
+@_constraint("crash_phase", "the servers fail when they are traced", is_reported=True)
+def _harmful_tracer(subject: Subject, choice: Choice) -> bool:
+    return bool(choice.crash_phase) and subject.is_tracer_harmful
+
+
+@_constraint("crash_phase", "the plan sets the targets or times of faults", is_reported=True)
+def _tuned_faults(subject: Subject, choice: Choice) -> bool:
+    return bool(choice.crash_phase) and not subject.uses_scenarios and not subject.spares_majority
+
+
+@_constraint("crash_phase", "the system is not known to keep its data", is_reported=True)
+def _never_durable(subject: Subject, choice: Choice) -> bool:
+    return bool(choice.crash_phase) and not subject.has_durable_setup
+
+
+@_constraint("crash_phase", "no type of crash suits the run")
+def _no_crash_type(subject: Subject, choice: Choice) -> bool:
+    return bool(choice.crash_phase) and not _can_crash(subject, choice)
+
+
+def _can_crash(subject: Subject, choice: Choice) -> bool:
+    kinds = (kind for kind in subject.plan.nemesis if subject.find_fault(kind).is_plain_crash)
+    return any(weigh(subject, choice.add("crash", kind), "crash") for kind in kinds)
+
+
+@_constraint("crash", "crash points need a crash")
+def _crash_points_without_crash(_subject: Subject, choice: Choice) -> bool:
+    return bool(choice.crash_phase) and not choice.crash
+
+
+@_constraint("crash", "only scenarios that the hunt chooses get a follow-up")
+def _unwanted_follow_up(subject: Subject, choice: Choice) -> bool:
+    chooses_scenarios = subject.uses_scenarios and not subject.plan.scenarios
+    return bool(choice.crash) and not choice.crash_phase and not chooses_scenarios
+
+
+@_constraint("crash", "the system need not survive such a crash of all nodes")
+def _unsurvivable_crash(subject: Subject, choice: Choice) -> bool:
+    survives = subject.keeps_data(choice.setup) and subject.is_guaranteed(choice.setup, choice.faults)
+    return bool(choice.crash) and not survives
+
+
+# ── scenarios and background faults ──────────────────────────────────────────────────────────────────────────────────
+
+
+@_constraint(f"{SETUP} crash", "no scenario suits the run")
+def _no_scenario(subject: Subject, choice: Choice) -> bool:
+    # A setup is judged before its crash is sampled, so there only feasibility counts.
+    if not choice.crash:
+        return set(subject.list_feasible(choice.setup)).isdisjoint(subject.scenarios)
+    return not choice.scenarios and not any(
+        weigh(subject, choice.add("scenarios", name), "scenarios") for name in subject.scenarios
+    )
+
+
+@_constraint("scenarios", "the run has it already")
+def _repeated_scenario(_subject: Subject, choice: Choice) -> bool:
+    return choice.scenarios[-1] in choice.scenarios[:-1]
+
+
+@_constraint("scenarios background", "it needs more nodes, or nodes that keep their data")
+def _infeasible_fault(subject: Subject, choice: Choice) -> bool:
+    return (choice.background or choice.scenarios[-1]) not in subject.list_feasible(choice.setup)
+
+
+@_constraint("scenarios", "it does not cause the phase that the crash points wait for")
+def _other_phase(subject: Subject, choice: Choice) -> bool:
+    if choice.crash_phase in ("", SERVING):
+        return False
+    return subject.find_scenario(choice.scenarios[-1]).causes != choice.crash_phase
+
+
+@_constraint("scenarios background", "a process can have only one tracer, and a failing disk keeps crashes from a node")
+def _fault_against_crash_points(subject: Subject, choice: Choice) -> bool:
+    kinds = subject.list_faults(choice.faults) if choice.crash_phase else []
+    return any(TRACER in kind.uses or (kind.is_condition and kind.holds) for kind in kinds)
+
+
+@_constraint("scenarios", "no server guarantees to survive a crash while it first creates its files")
+def _crash_of_new_member(subject: Subject, choice: Choice) -> bool:
+    return bool(choice.crash) and any(kind.changes_members for kind in subject.list_faults(choice.scenarios))
+
+
+@_constraint("scenarios", "a server may reject writes after a disk error, and hide a loss, until it is restarted")
+def _damage_without_restart(subject: Subject, choice: Choice) -> bool:
+    if choice.crash or all(kind.damage != "until restarted" for kind in subject.list_faults(choice.scenarios[-1:])):
+        return False
+    return _can_crash(subject, choice)
+
+
+@_constraint("scenarios", "it would void the guarantees that the run's other faults test")
+def _spoiling_scenario(subject: Subject, choice: Choice) -> bool:
+    if len(choice.scenarios) == 1 and not choice.crash_phase and not choice.contention:
+        return False
+    return subject.is_guaranteed(choice.setup, choice.faults[:-1]) and _unguaranteed(subject, choice)
+
+
+@_constraint("scenarios background", "nothing is guaranteed, so only a crash can be a finding", factor=RARE)
+def _unguaranteed(subject: Subject, choice: Choice) -> bool:
+    return not subject.is_guaranteed(choice.setup, choice.faults)
+
+
+@_constraint("background", "a scenario changes the same links, clocks or disks")
+def _conflicting_background(subject: Subject, choice: Choice) -> bool:
+    return any(
+        (kind.slot and kind.slot == other.slot) or kind.family == other.family == "disk"
+        for kind in subject.list_faults([choice.background])
+        for other in subject.list_faults(choice.scenarios)
+    )
+
+
+@_constraint("background", "verifying it takes seconds, while crashed servers wait for their start")
+def _slow_links_with_crash_points(subject: Subject, choice: Choice) -> bool:
+    sets_links = any(kind.sets_links for kind in subject.list_faults([choice.background]))
+    return sets_links and bool(choice.crash_phase) and not subject.is_simulated
+
+
+# ── pace and load ────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+@_constraint("pace", "servers must serve for a while to reach their crash points")
+def _no_time_to_serve(_subject: Subject, choice: Choice) -> bool:
+    return choice.crash_phase == SERVING and choice.pace != CALM
+
+
+@_constraint("pace", "a node that has lost its data or its role must catch up before the next fault")
+def _no_time_to_rebuild(subject: Subject, choice: Choice) -> bool:
+    kinds = subject.list_faults(choice.scenarios)
+    loses_data = not subject.keeps_data(choice.setup) and any(kind.facts.crashes for kind in kinds)
+    loses_role = any(kind.changes_members or kind.effect == "fails over" for kind in kinds)
+    return choice.pace == FAST and (loses_data or loses_role)
+
+
+@_constraint("pace", "the servers were running before the hunt, and may need time to reconnect", is_reported=True)
+def _fast_pace_on_users_servers(subject: Subject, choice: Choice) -> bool:
+    return choice.pace == FAST and subject.test.environment.attaches
+
+
+@_constraint("rate", "too few operations would succeed between the faults")
+def _starved_run(subject: Subject, choice: Choice) -> bool:
+    needs_writes = choice.pace == FAST or bool(choice.crash_phase) or _needs_many_writes(subject, choice)
+    return needs_writes and choice.rate < subject.plan.rate
+
+
+@_constraint("rate", "contention, snapshots and compactions need many writes", factor=RARE)
+def _too_few_writes(subject: Subject, choice: Choice) -> bool:
+    return not subject.is_simulated and choice.rate <= subject.plan.rate and _needs_many_writes(subject, choice)
+
+
+def _needs_many_writes(subject: Subject, choice: Choice) -> bool:
+    causes = [subject.find_scenario(name).causes for name in choice.scenarios] if subject.uses_scenarios else []
+    return choice.contention or choice.crash_phase == SERVING or CATCH_UP in causes
+
+
+@_constraint("concurrency", "a few clients cannot send that much")
+def _too_few_clients(subject: Subject, choice: Choice) -> bool:
+    return choice.rate >= HEAVY_RATE * subject.plan.rate and choice.concurrency == subject.plan.concurrency

@@ -1,0 +1,165 @@
+"""Lists the faults of a run as a series of trials. A *trial* is one scenario, and often a follow-up:
+
+    ├─ scenario ─┤ recovery, acknowledged writes ├─ follow-up ─┤ recovery, pause ├─ next scenario ─┤
+
+Damage to a node's files often stays hidden while the node has the data in memory, or while it is a follower. The
+follow-up exposes it with a restart, or with a failover to that node. The follow-up varies from trial to trial, and so
+do the target and the duration of a scenario that is a single fault.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from splitbrain.harness.campaigns.hunt.dimensions import CALM, FAST, Choice
+from splitbrain.harness.campaigns.hunt.sampler import Draw, Sampler
+from splitbrain.harness.campaigns.hunt.subject import Subject
+from splitbrain.harness.faults.disk import nodes_to_damage
+from splitbrain.harness.faults.fault import FaultKind, sample_log_uniform
+from splitbrain.harness.faults.schedule.scenarios import (
+    ELECTION_S_MIN,
+    FAULTS_MAX,
+    PAUSE_S,
+    QUORUM_NODES,
+    SCENARIOS,
+    FaultMaker,
+)
+from splitbrain.harness.faults.targets import SPARED
+from splitbrain.history.profile import Profile
+from splitbrain.plan import Plan
+from splitbrain.plan.script import SAME_NODE, PlannedFault
+from splitbrain.randomness.streams import Random
+
+TARGETS: Final = {"leader": 3.0, "one": 1.5, "all": 2.0}
+QUORUM_TARGETS: Final = {"followers": 1.0, "majority": 0.5}
+"""The weight of each target, and of those that only a cluster with a majority has."""
+DURATIONS: Final = {(0.02, 0.4): 3.0, (0.4, 2.0): 2.0, (2.0, 6.0): 1.0}
+"""The weight of each range, in election times: far below the system's timeouts, near them, and above them."""
+MET_S_MIN: Final = 0.1
+"""The shortest duration of a fault that has an effect only if a server runs into it."""
+SINGLE_NODE_UNIT_S: Final = 0.05
+"""Replaces the election time for a single node that is down. No other node could time out meanwhile."""
+NOTHING: Final = "nothing"
+RESTART_NODE: Final = "restart the node"
+RESTART_ALL: Final = "restart all nodes"
+RESTART_IN_TURN: Final = "restart the nodes in turn"
+FAILOVER: Final = "fail over to the node"
+RESTARTS: Final = {RESTART_ALL: 2.0, RESTART_NODE: 1.0}
+FOLLOW_UPS: Final = {NOTHING: 3.0, **RESTARTS}
+QUORUM_FOLLOW_UPS: Final = {FAILOVER: 2.0, RESTART_IN_TURN: 1.0}
+FAST_PAUSE_S: Final = (0.02, 0.3)
+"""For how long writes are acknowledged before a follow-up, and before the next trial at a fast pace."""
+CALM_PAUSE: Final = (0.15, 0.3)
+BACKGROUND_START: Final = (0.1, 0.5)
+DAMAGE_START: Final = (0.5, 0.65)
+DAMAGE_DURATION: Final = (0.1, 0.2)
+"""Fractions of the main phase. Permanent damage comes late, since it may stop the cluster."""
+
+
+class Trials:
+    """Samples the trials of one run.
+
+    Args:
+        plan: The run's plan, with its seed and length.
+        lag_writes: By how many writes a follower must lag to need a snapshot.
+    """
+
+    def __init__(
+        self, subject: Subject, choice: Choice, plan: Plan, profile: Profile, random: Random, lag_writes: int
+    ) -> None:
+        self._subject = subject
+        self._choice = choice
+        self._plan = plan
+        self._recovery_s = profile.recovery_s
+        self._random = random
+        self._has_quorum = plan.nodes >= QUORUM_NODES and not plan.has_roles
+        self._maker = FaultMaker(max(ELECTION_S_MIN, profile.election_s), random, lag_writes)
+        self._crash_maker = FaultMaker(SINGLE_NODE_UNIT_S, random) if plan.nodes == 1 else self._maker
+        self._sampler = Sampler()  # for this run alone, since it is unknown how many trials will fit
+
+    def list_faults(self) -> list[PlannedFault]:
+        """List enough trials to fill the run even if the system recovers at once, and the background fault."""
+        scenarios = self._choice.scenarios
+        faults: list[PlannedFault] = []
+        number = 0
+        shortest_s = 0.0
+        while number < len(scenarios) or (shortest_s < self._plan.time_limit_s and len(faults) < FAULTS_MAX):
+            name = scenarios[number % len(scenarios)]
+            number += 1
+            first, *others = self._sample_trial(name)
+            first = replace(first, at_s=round(self._sample_pause_s(is_first=number == 1), 6), cue="started")
+            faults += [replace(fault, scenario=f"{name}#{number}") for fault in (first, *others)]
+            shortest_s += first.at_s + max(fault.duration_s or 0.0 for fault in (first, *others))
+        if self._choice.background:
+            faults.append(self._sample_background(self._choice.background))
+        if self._plan.nodes == 1:  # it has no successor, and between its crashes it is seldom known to be the leader
+            return [replace(fault, target="all", until="") for fault in faults]
+        return faults
+
+    def _sample_pause_s(self, *, is_first: bool) -> float:
+        if self._choice.pace == CALM:
+            return self._random.uniform(*CALM_PAUSE) * self._plan.time_limit_s
+        if is_first:  # the success rate before the first fault is the baseline for the recovery
+            return self._random.uniform(*PAUSE_S)
+        if self._choice.pace == FAST:
+            return sample_log_uniform(self._random, FAST_PAUSE_S)
+        return max(self._random.uniform(*PAUSE_S), self._recovery_s)
+
+    def _sample_trial(self, name: str) -> list[PlannedFault]:
+        draws: list[Draw] = []
+        self._sampler.draw({name: 1.0}, draws, None)
+        scenario = self._subject.find_scenario(name)
+        maker = self._crash_maker if scenario.needs_disk else self._maker
+        faults = scenario.build(maker)
+        kind = self._subject.find_fault(faults[0].kind)
+        if name not in SCENARIOS and _takes_any_target(kind):
+            target = self._sampler.draw(TARGETS | QUORUM_TARGETS if self._has_quorum else TARGETS, draws, self._random)
+            duration_s = maker.elections(*self._sampler.draw(DURATIONS, draws, self._random))
+            faults = [maker.fault(name, target, duration_s if kind.facts.crashes else max(MET_S_MIN, duration_s))]
+        if not self._choice.crash or self._subject.plan.scenarios:
+            return faults
+
+        if kind.damage == "until restarted":
+            is_on_one_node = faults[0].target in ("leader", "one")
+            faults += self._follow_up(RESTARTS if is_on_one_node else {RESTART_ALL: 1.0}, draws)
+        return faults + self._follow_up(FOLLOW_UPS | QUORUM_FOLLOW_UPS if self._has_quorum else FOLLOW_UPS, draws)
+
+    def _follow_up(self, weights: dict[str, float], draws: list[Draw]) -> list[PlannedFault]:
+        maker = self._crash_maker
+        crash = self._choice.crash
+        name = self._sampler.draw(weights, draws, self._random)
+        if name == NOTHING:
+            return []
+        if name == FAILOVER:
+            # The other follower misses the last writes, so it cannot win the election.
+            rival = maker.fault(crash, SPARED, 0.0, until="last")
+            faults = [rival, maker.replace_leader(crash, at_s=maker.elections(0.1, 0.4))]
+        elif name == RESTART_IN_TURN:
+            faults = maker.crash_in_turn(crash)
+        else:
+            faults = [maker.fault(crash, SAME_NODE if name == RESTART_NODE else "all", maker.elections(0.02, 0.3))]
+        at_s = round(sample_log_uniform(self._random, FAST_PAUSE_S), 6)
+        return [replace(faults[0], cue="recovered", at_s=at_s), *faults[1:]]
+
+    def _sample_background(self, name: str) -> PlannedFault:
+        random = self._random
+        length_s = self._plan.time_limit_s
+        fault = PlannedFault(kind=name, draw=random.getrandbits(32))
+        if self._subject.find_fault(name).damage != "permanent":
+            at_s = round(random.uniform(*BACKGROUND_START) * length_s, 3)
+            return replace(fault, at_s=at_s, target=random.choice(list(TARGETS)))
+        nodes = self._plan.node_names()
+        return replace(
+            fault,
+            at_s=round(random.uniform(*DAMAGE_START) * length_s, 3),
+            duration_s=round(random.uniform(*DAMAGE_DURATION) * length_s, 3),
+            target=random.choice(nodes_to_damage(nodes, self._plan.seed) or nodes),  # it may stay down
+        )
+
+
+def _takes_any_target(kind: FaultKind) -> bool:
+    """Whether a fault type makes sense on any group of nodes, and for any duration."""
+    is_general = not kind.system_needs and not kind.is_own and kind.damage != "permanent"
+    return is_general and (kind.holds or kind.is_partition)

@@ -1,0 +1,46 @@
+"""The sampler covers values and then pairs, and shares the cost by weight."""
+
+from collections import Counter
+
+import pytest
+
+from splitbrain.harness.campaigns.hunt.sampler import Sampler
+from splitbrain.randomness.streams import Streams
+
+
+@pytest.fixture(params=range(3))
+def random(request):
+    return Streams(request.param).stream("test")
+
+
+def test_equal_values_are_all_tried_before_one_is_repeated(random):
+    sampler = Sampler()
+    assert {sampler.draw(dict.fromkeys(range(20), 1.0), [], random) for _ in range(20)} == set(range(20))
+
+
+def test_pairs_are_covered_in_little_more_than_the_minimum_of_runs(random):
+    sampler = Sampler()
+    pairs = set()
+    for _ in range(45):  # independent sampling would miss about ten
+        draws = []
+        pairs.add(tuple(sampler.draw(dict.fromkeys(values, 1.0), draws, random) for values in ("abcdef", "uvwxyz")))
+    assert len(pairs) == 36
+
+
+def test_the_cost_is_shared_by_weight(random):
+    sampler = Sampler()
+    spent = Counter()
+    for _ in range(400):
+        draws = []
+        value = sampler.draw({"heavy": 2.0, "light": 1.0, "slow": 1.0}, draws, random)
+        cost = 5 if value == "slow" else 1
+        sampler.charge(draws[0], cost - 1)
+        spent[value] += cost
+    assert spent == pytest.approx({"heavy": 250, "light": 125, "slow": 125}, abs=6)
+
+
+def test_a_value_that_was_excluded_does_not_crowd_out_the_others_afterwards(random):
+    sampler = Sampler()
+    for _ in range(50):
+        sampler.draw({"a": 1.0, "b": 1.0}, [], random)
+    assert Counter(sampler.draw(dict.fromkeys("abc", 1.0), [], random) for _ in range(9))["c"] == 3

@@ -1,0 +1,181 @@
+"""The search space of a hunt: every permitted pair is sampled, and no excluded one."""
+
+from itertools import combinations, pairwise
+
+import pytest
+
+from splitbrain.harness.campaigns.hunt.hunt_run import HuntRun, HuntRunFacts
+from splitbrain.harness.campaigns.hunt.sampler import Sampler
+from splitbrain.harness.campaigns.hunt.swarm import Swarm
+from splitbrain.harness.campaigns.planned_runs import InvalidPlanError
+from splitbrain.harness.clients.programs import WrongClientError
+from splitbrain.harness.environments.docker import availability
+from splitbrain.harness.runs.guarantees import find_guaranteed
+from splitbrain.harness.runs.resolve import resolve
+from splitbrain.randomness.streams import Streams
+
+
+@pytest.fixture(autouse=True)
+def loop_disks(monkeypatch):
+    monkeypatch.setattr(availability, "why_no_host_access", lambda: None)
+    monkeypatch.setattr(availability, "why_no_loop_device", lambda: None)
+    monkeypatch.setattr("shutil.which", lambda program, **_: program if program == "nsenter" else None)
+    monkeypatch.setattr("splitbrain.harness.environments.local.environment.why_no_tracing", lambda: "")
+
+
+def sample_plans(fields, runs):
+    swarm = Swarm(fields)
+    plans = []
+    for seed in range(1, runs + 1):
+        plan, sample = swarm.sample(seed, 20.0)
+        swarm.learn(plan, sample, HuntRunFacts(operations=1, took_effect=frozenset(sample.faults)), is_decided=True)
+        plans.append(plan)
+    return plans
+
+
+OPERATIONS = frozenset({"read", "write", "append", "delete", "large-value"})
+HTTP = {"http_read": "GET /{key}", "http_write": "PUT /{key} {value}", "http_append": "POST /{key} {value}"}
+CLIENTS = {
+    "program": {"client": "true"},
+    "url": {"client": "etcd://{host}:{port}"},
+    "http": {"client": "http://{host}:{port}", **HTTP},
+}
+ENVIRONMENTS = {
+    "local": {"server": "true {data}"},
+    "docker": {"server": "true {data}", "image": "db", "disk": "loop"},
+    "running": {"addresses": "127.0.0.1:1"},
+}
+FAULTS = {"local": ("kill", "pause"), "docker": ("kill", "disk-full"), "running": ("lost-response", "client-reset")}
+SUBJECTS = {
+    f"{on}, {client}": {"on": on, "nemesis": FAULTS[on], "options": ENVIRONMENTS[on] | CLIENTS[client]}
+    for on in ENVIRONMENTS
+    for client in CLIENTS
+} | {
+    "sim": {"nemesis": ("power", "latency"), "workload": "append", "check": ("linearizability", "durability")},
+    "one node": {"system": "etcd", "nodes": 1, "nemesis": ("kill", "disk-full"), "options": {"disk": "loop"}},
+}
+
+
+def sample_choices(fields):
+    """Yield points of the space, once the usual size has served."""
+    swarm = Swarm(fields)
+    swarm.subject.served_sizes.add(swarm.plan.nodes)
+    swarm.subject.supported = OPERATIONS
+    sampler, random = Sampler(), Streams(1).stream("test")
+    while True:
+        yield swarm.space.sample(sampler, random)
+
+
+@pytest.mark.parametrize("name", SUBJECTS)
+def test_every_permitted_pair_is_sampled(name):
+    main = {"nodes", "workload", "scenarios", "background", "crash", "crash-phase", "pace", "value-bytes"}
+    permitted, sampled = set(), set()
+    for number, (_, draws) in enumerate(sample_choices(SUBJECTS[name])):
+        for first, second in combinations([draw for draw in draws if draw.value.name in main], 2):
+            sampled.add(frozenset({first.value, second.value}))
+            permitted.update(frozenset({first.value, candidate}) for candidate in second.shares)
+        if number >= 3000 or (number >= 50 and sampled == permitted):
+            break
+    assert len(sampled) > 30
+    assert permitted - sampled == set()
+
+
+def test_a_single_node_gets_disk_errors_with_large_values_and_is_restarted_after_each():
+    fields = {"system": "etcd", "workload": "register", "nemesis": ("kill", "disk-full"), "options": {"disk": "loop"}}
+    plans = [plan for plan in sample_plans(fields, 60) if "disk-full" in plan.nemesis]
+    assert any(plan.nodes == 1 and plan.options.get("value-bytes") for plan in plans)
+    following = [second for plan in plans for first, second in pairwise(plan.faults) if first.kind == "disk-full"]
+    assert {(fault.kind, fault.cue) for fault in following} == {("kill", "recovered")}
+
+
+def test_any_fault_gets_every_target_duration_and_follow_up():
+    plans = sample_plans({"system": "etcd", "nodes": 3, "workload": "append", "nemesis": ("kill", "pause")}, 40)
+    faults = [fault for plan in plans for fault in plan.faults if fault.scenario.startswith("pause#")]
+    pauses = [fault for fault in faults if fault.kind == "pause"]
+    assert {fault.target for fault in pauses} == {"leader", "one", "all", "followers", "majority"}
+    assert max(fault.duration_s for fault in pauses) > 10 * min(fault.duration_s for fault in pauses)
+    assert {fault.target for fault in faults if fault.cue == "recovered"} >= {"there", "all", "spared"}
+
+
+def test_most_runs_repeat_one_or_two_scenarios():
+    plans = sample_plans({"system": "etcd", "workload": "append"}, 12)
+    counts = [len({fault.scenario.partition("#")[0] for fault in plan.faults} - {""}) for plan in plans]
+    assert sum(count <= 2 for count in counts) > len(plans) / 2
+
+
+@pytest.mark.parametrize(("nodes", "kills_all"), [(1, True), (3, False)])
+def test_eventual_consistency_is_tested_under_kills_where_no_replica_could_restore_the_data(nodes, kills_all):
+    options = {"server": "true", "client": "true"}
+    plans = sample_plans({"nodes": nodes, "check": ("eventual",), "nemesis": ("kill", "pause"), "options": options}, 4)
+    assert any((fault.kind, fault.target) == ("kill", "all") for plan in plans for fault in plan.faults) == kills_all
+
+
+def test_the_summary_names_the_data_that_no_run_can_send():
+    swarm = Swarm(SUBJECTS["local, program"])
+    assert {"large values", "deletes"} <= set(swarm.space.list_not_tested())
+    swarm.subject.supported = OPERATIONS
+    assert {"large values", "deletes"}.isdisjoint(swarm.space.list_not_tested())
+
+
+def test_only_a_size_that_has_never_served_must_serve_soon():
+    swarm = Swarm(SUBJECTS["local, program"])
+    limits = {}
+    for seed in range(30):
+        plan, sample = swarm.sample(seed, 10.0)
+        swarm.learn(plan, sample, HuntRunFacts(), is_decided=True)
+        limits.setdefault(plan.nodes, []).append(sample.service_limit_s)
+    assert limits[1][:2] == [5.0, None]
+    assert set(limits[3]) == {None}
+
+
+def test_transactions_often_race_on_fresh_keys_under_the_strongest_guarantees():
+    plans = sample_plans({"system": "postgres", "workload": "txn", "nodes": 3}, 8)
+    wanted = {"ops-per-key": 6, "slow_request_ms": 20, "isolation": "serializable"}
+    assert sum(wanted.items() <= plan.options.items() for plan in plans) >= 3
+
+
+def test_a_race_leaves_the_options_of_the_user_alone():
+    plans = sample_plans({"system": "postgres", "workload": "txn", "options": {"ops-per-key": 50}}, 3)
+    assert {plan.options["ops-per-key"] for plan in plans} == {50}
+
+
+def test_redis_guarantees_durability_only_on_one_node_and_is_killed_as_a_whole_only_there():
+    def guaranteed(nodes, fsync, kind):
+        test = resolve({"system": "redis", "nodes": nodes, "nemesis": (), "options": {"fsync": fsync}})
+        return find_guaranteed(test, [kind])
+
+    assert "durability" in guaranteed(1, "always", "power")
+    assert not guaranteed(1, "everysec", "kill")
+    assert not guaranteed(3, "always", "power")
+    plans = sample_plans({"system": "redis"}, 16)
+    killed = [plan for plan in plans if any(fault.scenario.startswith("kill-all") for fault in plan.faults)]
+    assert {(plan.nodes, plan.options["fsync"]) for plan in killed} == {(1, "always")}
+
+
+@pytest.mark.parametrize("offered", [{"txn"}, {"txn", "range-read"}])
+def test_a_client_program_gets_ranges_only_if_it_says_that_it_reads_them(offered):
+    swarm = Swarm({"nemesis": ("kill",), "options": {"server": "true {data}", "client": "true"}})
+    swarm.learn(*swarm.sample(1, 20.0), HuntRunFacts(operations=1, supported=frozenset(offered)), is_decided=True)
+    workloads = {column.value for column in swarm.space.list_values(["workload"])}
+    assert "txn" in workloads
+    assert ("ranges" in workloads) == ("range-read" in offered)
+
+
+@pytest.mark.parametrize(("other", "warns"), [("partition", True), ("kill", False)])
+def test_disk_errors_without_kills_get_a_warning(other, warns):
+    swarm = Swarm({"system": "etcd", "nemesis": (other, "disk-full"), "options": {"disk": "loop"}})
+    assert any("add kill to --nemesis" in sentence for sentence in swarm.describe_undetectable_bugs()) == warns
+
+
+def test_a_wrong_client_ends_a_hunt_only_until_a_run_was_served():
+    class Context:
+        def execute(self, *_, **__):
+            raise InvalidPlanError("wrong response") from WrongClientError("wrong response")
+
+    swarm = Swarm({"nemesis": ("kill",), "options": {"server": "true {data}", "client": "true"}})
+    plan, sample = swarm.sample(1, 20.0)
+    with pytest.raises(InvalidPlanError):
+        HuntRun(name="run", plan=plan, sample=sample, may_be_unsupported=True).make(Context())
+    swarm.learn(plan, sample, HuntRunFacts(operations=1, has_served=True), is_decided=True)
+    plan, sample = swarm.sample(2, 20.0)
+    assert HuntRun(name="run", plan=plan, sample=sample, may_be_unsupported=True).make(Context()).outcome == "untested"
