@@ -48,6 +48,8 @@ REST_S: Final = 0.25
 """After a crash, the next one waits until the cluster has acknowledged writes for this long."""
 REST_S_MAX: Final = 5.0
 """If the cluster acknowledges no write for this long, the next crash comes anyway."""
+IN_A_ROW_MAX: Final = 2
+"""After this many crashes without an acknowledged write, those that wait for a phase let the cluster serve too."""
 DISARM_RETRIES: Final = 5
 POLL_S: Final = 0.005
 PHASE_POLL_S: Final = 0.05
@@ -118,6 +120,7 @@ class CrashPoints:
         self._resting_until_ns = 0
         self._pausing_until_ns = 0
         self._rest_s = REST_S
+        self._crashes_in_a_row = 0
         self._faults = faults
         self._healing: int | None = None  # the index of the fault that the nemesis has last begun to heal
         self._busy_since_ns: int | None = None  # of the nemesis
@@ -149,6 +152,7 @@ class CrashPoints:
     def on_event(self, op: Op) -> None:
         """Follow what the nemesis does, and whether the cluster acknowledges writes."""
         if op.type == "ok" and may_write(op):
+            self._crashes_in_a_row = 0
             self._resting_until_ns = min(self._resting_until_ns, self._ns_from_now(self._rest_s))
         if op.process != NEMESIS:
             return
@@ -166,6 +170,7 @@ class CrashPoints:
                 self._resting_until_ns = self._ns_from_now(REST_S_MAX)
                 self._pausing_until_ns = self._ns_from_now(self._pause_s)
                 self._rest_s = REST_S
+                self._crashes_in_a_row += 1
                 self._audit = "due"
             self._injecting.settled.set()
 
@@ -254,7 +259,7 @@ class CrashPoints:
         if point.armed_ns is None:
             return False
         if point.needs_cause:
-            return self._now_ns() >= point.armed_ns
+            return self._now_ns() >= point.armed_ns and self._crashes_in_a_row < IN_A_ROW_MAX
         if self._audit == "running" or (self._is_nemesis_slow() and point is not self._injecting):
             return False
         return self._now_ns() >= max(point.armed_ns, self._resting_until_ns, self._pausing_until_ns)
