@@ -9,15 +9,16 @@ from __future__ import annotations
 from splitbrain.checkers.datatypes import AppendOnly
 from splitbrain.interfaces.protocols import Option
 from splitbrain.workloads import messages
-from splitbrain.workloads.objects import ObjectWorkload, object_options
+from splitbrain.workloads.data import VALUE_BYTES
+from splitbrain.workloads.objects import CollectionWorkload, object_options
 
-WORKLOAD = ObjectWorkload(
+WORKLOAD = CollectionWorkload(
     name="append",
     summary="appends to lists and reads of whole lists; checked for lost, duplicated or reordered elements",
     model="list",
     examples=messages.LIST,
     change="append",
-    options=object_options("key", ops_per_key=200, reads=Option("reads", 0.4, "fraction of reads")),
+    options=(*object_options("key", ops_per_key=200, reads=Option("reads", 0.4, "fraction of reads")), VALUE_BYTES),
     create_checkers=lambda: (AppendOnly(),),
     has_impatient_clients=True,
 )

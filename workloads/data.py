@@ -8,17 +8,18 @@ from typing import Final
 from splitbrain.generator import BUSY, Context, Pending
 from splitbrain.interfaces.protocols import Option
 from splitbrain.interfaces.system import VALUE_BYTES_MAX
+from splitbrain.workloads.padding import BULK_VALUE_BYTES
 
 VALUE_BYTES: Final = Option(
     name="value-bytes",
     default=0,
-    help="pad values to sizes from one byte to this, or to the system's limit; 0: plain numbers",
+    help="pad values to sizes up to this, or to the system's limit; 0: plain numbers",
     minimum=0,
     maximum=VALUE_BYTES_MAX,
     is_implicit=True,
 )
-VALUE_SIZES: Final = (0, VALUE_BYTES_MAX, 20_000)
-"""The values that hunts try. With the last, most values are padded, and many cross a page boundary."""
+VALUE_SIZES: Final = (0, VALUE_BYTES_MAX, BULK_VALUE_BYTES)
+"""The values that hunts try. With the last, most values are large."""
 SLOW_MS: Final = Option(
     name="slow_request_ms",
     default=0,

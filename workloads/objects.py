@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from typing import Final
 
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.generator import BUSY, Context, Generator, Pending
@@ -11,13 +12,18 @@ from splitbrain.history import Header
 from splitbrain.history.functions import READ_ONLY
 from splitbrain.history.op import Op
 from splitbrain.interfaces.protocols import Option
+from splitbrain.interfaces.system import LARGE_VALUE
 from splitbrain.plan import Plan, Setting
 from splitbrain.workloads.client_examples import Example
 from splitbrain.workloads.convergence import find_convergence_timeout_s, read_until_complete
+from splitbrain.workloads.data import VALUE_BYTES, VALUE_SIZES
 from splitbrain.workloads.keys import RotatingKeys, list_reads
 from splitbrain.workloads.protocol import Workload
 from splitbrain.workloads.read_back import read_from_every_node
 from splitbrain.workloads.roles import Roles, assign_roles
+
+LARGE_OPS_PER_KEY: Final = 10
+"""The limit of `--ops-per-key` with large elements. Every read returns them all, and many systems rewrite them all."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,7 +103,7 @@ class ObjectWorkload(Workload):
 
     @property
     def hunt_options(self) -> Mapping[str, Sequence[Setting]]:  # type: ignore[override]  # it is never assigned
-        keys, ops_per_key, reads = self.options
+        keys, ops_per_key, reads = self.options[:3]
         return {
             keys.name: (keys.default, 1, 16),
             ops_per_key.name: (ops_per_key.default, 10),
@@ -117,7 +123,7 @@ class ObjectWorkload(Workload):
 
     def parse_options(self, plan: Plan) -> tuple[RotatingKeys, float]:
         """Return the keys and the fraction of reads that the plan's `object_options` specify."""
-        count, limit, reads = (plan.options[option.name] for option in self.options)
+        count, limit, reads = (plan.options[option.name] for option in self.options[:3])
         return RotatingKeys.of(int(count), int(limit)), float(reads)
 
     def roles(self, plan: Plan) -> Roles:
@@ -133,3 +139,20 @@ class ObjectWorkload(Workload):
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         return self.create_checkers()
+
+
+class CollectionWorkload(ObjectWorkload):
+    """A workload of lists or sets that only grow. Its last option is `VALUE_BYTES`, which pads their elements."""
+
+    operation_by_option = {VALUE_BYTES.name: LARGE_VALUE}
+    large_values_per_key = 2 * LARGE_OPS_PER_KEY  # the probes after the final reads add some more
+
+    @property
+    def hunt_options(self) -> Mapping[str, Sequence[Setting]]:  # type: ignore[override]  # it is never assigned
+        return {**super().hunt_options, VALUE_BYTES.name: VALUE_SIZES}
+
+    def parse_options(self, plan: Plan) -> tuple[RotatingKeys, float]:
+        keys, reads = super().parse_options(plan)
+        if self.find_value_bytes(plan):
+            keys = RotatingKeys.of(len(keys.live), min(keys.limit, LARGE_OPS_PER_KEY))
+        return keys, reads

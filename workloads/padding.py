@@ -7,6 +7,7 @@ truncated, corrupt, or spliced from two writes is recorded as a short descriptio
 checkers report it.
 
 Sizes are spread evenly over the orders of magnitude. If that would fill disks and memories, fewer values are large.
+With a small `--value-bytes`, a run can afford more: all values are near that size, until they add up to `BULK_BYTES`.
 """
 
 from __future__ import annotations
@@ -25,6 +26,10 @@ from splitbrain.interfaces.protocols import Client
 
 BYTES_PER_S: Final = 1_000_000
 """The mean throughput of large values, if every operation writes one."""
+BULK_VALUE_BYTES: Final = 16_000
+"""Up to this `--value-bytes`, a run begins with values that are all large. These span several pages and buffers."""
+BULK_BYTES: Final = 32_000_000
+"""The total size of those values. A server with a heap of 128 MB may keep them all in memory."""
 SMALL_BYTES: Final = 256
 """The maximum size of the other values."""
 PLAIN_BYTES_MAX: Final = 40
@@ -40,11 +45,13 @@ class Padding:
         bytes_max: The size of the largest text.
         rate: Operations per second.
         seed: The run's seed. With it, a value that an earlier run left behind does not pass.
+        bulk_count: Each number below this gets at least a quarter of `bytes_max`. Workloads count their values up.
     """
 
     bytes_max: int
     rate: float
     seed: int
+    bulk_count: int = 0
 
     def pad(self, value: Any) -> Any:
         """Return the text for a non-negative integer. Other values, and tiny sampled sizes, get no padding."""
@@ -82,10 +89,18 @@ class Padding:
         digest = hashlib.shake_128(f"size {self.seed} {number}".encode()).digest(8)
         class_sample = int.from_bytes(digest[:4]) / 2**32
         size_sample = int.from_bytes(digest[4:]) / 2**32
+        if number < self.bulk_count:
+            return int(self.bytes_max * (1 + 3 * size_sample) / 4)
         mean_bytes = self.bytes_max / math.log(self.bytes_max + 1)
         is_large = class_sample * mean_bytes * self.rate < BYTES_PER_S
         largest = self.bytes_max if is_large else min(self.bytes_max, SMALL_BYTES)
         return int((largest + 1) ** size_sample)
+
+
+def count_bulk_values(value_bytes: int) -> int:
+    """Return `Padding.bulk_count` for a positive `--value-bytes`."""
+    mean_bytes = (value_bytes / 4 + value_bytes) / 2
+    return int(BULK_BYTES / mean_bytes) if value_bytes <= BULK_VALUE_BYTES else 0
 
 
 class PaddedValues:
@@ -103,7 +118,7 @@ class PaddedValues:
         await self._client.close()
 
     def _pad_argument(self, op: Op) -> Any:
-        if op.f in ("write", "put"):
+        if op.f in ("write", "put", "append", "add"):
             return self._padding.pad(op.value)
         if op.f == "cas":
             return [self._padding.pad(value) for value in op.value]

@@ -15,7 +15,7 @@ from splitbrain.interfaces.system import LARGE_VALUE
 from splitbrain.plan import Plan, Setting
 from splitbrain.workloads.client_examples import Example
 from splitbrain.workloads.data import VALUE_BYTES
-from splitbrain.workloads.padding import PaddedValues, Padding
+from splitbrain.workloads.padding import PaddedValues, Padding, count_bulk_values
 from splitbrain.workloads.read_back import FinalRead
 from splitbrain.workloads.roles import Roles
 
@@ -48,6 +48,7 @@ class Workload:
         compares_replicas: Whether the replicas are compared on the keys that it changes. Each change must name its key,
             a read of that key must change nothing, and a change of an unused key must be harmless.
         reads_ranges: Whether its transactions read ranges of keys, so that the system must support that.
+        large_values_per_key: How many large values one key may hold. They share the system's limit for one value.
     """
 
     name: str
@@ -65,6 +66,7 @@ class Workload:
     switches_nodes: bool = False
     compares_replicas: bool = False
     reads_ranges: bool = False
+    large_values_per_key: int = 1
 
     @property
     def allows_further_writes(self) -> bool:
@@ -86,10 +88,20 @@ class Workload:
         Args:
             value_bytes_max: The largest value that the system accepts, in bytes.
         """
-        bytes_max = min(int(plan.options.get(VALUE_BYTES.name, 0)), value_bytes_max)
-        if bytes_max <= 0 or LARGE_VALUE in self.omitted_operations:
+        value_bytes = self.find_value_bytes(plan)
+        if not value_bytes:
             return client
-        return PaddedValues(client, Padding(bytes_max=bytes_max, rate=plan.rate, seed=plan.seed))
+        padding = Padding(
+            bytes_max=min(value_bytes, max(1, value_bytes_max // self.large_values_per_key)),
+            rate=plan.rate,
+            seed=plan.seed,
+            bulk_count=count_bulk_values(value_bytes),
+        )
+        return PaddedValues(client, padding)
+
+    def find_value_bytes(self, plan: Plan) -> int:
+        """Return `--value-bytes`; 0 if the system takes no large values."""
+        return 0 if LARGE_VALUE in self.omitted_operations else int(plan.options.get(VALUE_BYTES.name, 0))
 
     def without(self, operations: frozenset[str]) -> Self:
         """Return a copy that sends none of these optional operations."""

@@ -9,15 +9,16 @@ from __future__ import annotations
 from splitbrain.checkers.datatypes import SetFull
 from splitbrain.interfaces.protocols import Option
 from splitbrain.workloads import messages
-from splitbrain.workloads.objects import ObjectWorkload, object_options
+from splitbrain.workloads.data import VALUE_BYTES
+from splitbrain.workloads.objects import CollectionWorkload, object_options
 
-WORKLOAD = ObjectWorkload(
+WORKLOAD = CollectionWorkload(
     name="set",
     summary="adds to sets and reads of whole sets; checked for lost elements and stale reads",
     model="set",
     examples=messages.SET,
     change="add",
-    options=object_options("key", ops_per_key=200, reads=Option("reads", 0.4, "fraction of reads")),
+    options=(*object_options("key", ops_per_key=200, reads=Option("reads", 0.4, "fraction of reads")), VALUE_BYTES),
     create_checkers=lambda: (SetFull(),),
     has_impatient_clients=True,
 )

@@ -17,7 +17,8 @@ from splitbrain.harness.testing.plans import run_plan
 from splitbrain.history.op import Op
 from splitbrain.interfaces.protocols import Client, Cluster
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
-from splitbrain.workloads.padding import BYTES_PER_S, Padding
+from splitbrain.workloads.data import VALUE_SIZES
+from splitbrain.workloads.padding import BYTES_PER_S, Padding, count_bulk_values
 from tests.support.any_machine import pretend_docker_works
 
 RICH = {"deletes": 0.5, "value-bytes": 1_000_000, "write-once": 0.6}
@@ -125,6 +126,34 @@ def test_sizes_range_from_a_byte_to_a_megabyte_within_the_budget() -> None:
     assert 500_000 < max(sizes) <= 1_000_000
     assert sum(sizes) / len(sizes) * PADDING.rate < 2 * BYTES_PER_S
     assert PADDING.strip([{"k": padded}]) == [{"k": list(range(4000))}]
+
+
+def test_hunts_try_a_size_with_which_most_values_are_large_within_a_budget() -> None:
+    size = VALUE_SIZES[-1]
+    padding = Padding(bytes_max=size, rate=1000, seed=1, bulk_count=count_bulk_values(size))
+    sizes = sorted(len(str(padding.pad(number))) for number in range(6000))  # the writes of ten seconds
+    assert sizes[3000] > 4096
+    assert sum(sizes) < 40_000_000
+
+
+@pytest.mark.parametrize("workload", ["append", "set"])
+def test_a_collection_of_large_elements_fits_into_one_value(workload: str) -> None:
+    system = Tampered()
+    assert run(system, workload=workload, options={"value-bytes": 16_000}).outcome == "valid"
+    sizes = Counter[str]()
+    for op in system.sent:
+        sizes[op.key] += len(str(op.value))
+    assert system.value_bytes_max / 8 < max(sizes.values()) < system.value_bytes_max
+
+
+@pytest.mark.parametrize("workload", ["append", "set"])
+def test_a_truncated_element_is_detected(workload: str) -> None:
+    def cut(op: Op) -> Op:
+        return replace(op, value=[text[:300] for text in op.value]) if op.f == "read" and op.value else op
+
+    result = run(Tampered(on_answer=cut), workload=workload, options={"value-bytes": 16_000})
+    assert result.outcome == "violation"
+    assert any("wrong from byte 300" in anomaly.sentence for anomaly in list_anomalies(result))
 
 
 def test_a_corrupted_value_is_never_read_as_a_number() -> None:
