@@ -211,6 +211,8 @@ class HttpClient:
             return op.fail(_format_error(status, response), node=node)
         if op.f == "cas" and status in api.mismatch:
             return op.fail("mismatch", node=node)
+        if op.f == "delete" and status in api.absent:
+            return op.ok(value=False, node=node)
         if status in api.refused or (op.f == "cas" and status in api.absent):
             return op.fail(_format_error(status, response), node=node)
         if status not in api.done:
@@ -285,6 +287,8 @@ class Trial:
                 await self._repeat(self._try_long_list)
             if tries_cas:
                 await self._repeat(self._try_cas)
+            if tries_changes and change == "write" and "delete" in self._service.api.changes:
+                await self._repeat(partial(self._try_delete, tries_cas=tries_cas))
         finally:
             await self._client.close()
 
@@ -373,6 +377,20 @@ class Trial:
                 " If the response reports whether it wrote, specify that field, as in `-> succeeded`."
             )
         self._service.accepts_null = await self._creates_from_null(key)
+
+    async def _try_delete(self, key: str, *, tries_cas: bool) -> None:
+        """Delete a key twice: a service that only marks it as deleted may not let a write or a cas create it again."""
+        advice = "Check the request. If that means success, list the status in --http-done."
+        for value in TRIAL_VALUES[:2]:
+            await self._require_success("write", key, value, advice="A write must create a deleted key again.")
+            await self._wait_for(key, value, after="write")
+            deletion = await self._require_success("delete", key, advice=advice)
+            if deletion.value is False:
+                raise SetupError(f"{self._name('delete')} got a status of --http-absent for a key that exists.")
+            await self._wait_for(key, None, after="delete")
+        if tries_cas and self._service.accepts_null:
+            creation = await self._client.invoke(Op(f="cas", key=key, value=[None, TRIAL_VALUES[2]], node=self._node))
+            self._service.accepts_null = creation.type == "ok"
 
     async def _creates_from_null(self, key: str) -> bool:
         """Try a few times, because an error may be transient rather than a rejection of null."""

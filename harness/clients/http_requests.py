@@ -26,6 +26,7 @@ from splitbrain.plan.flags import format_flag
 READS: Final = {
     "write": "http_read",
     "cas": "http_read",
+    "delete": "http_read",
     "append": "http_read_list",
     "increment": "http_read_counter",
     "add": "http_read_set",
@@ -42,6 +43,7 @@ CONDITIONS: Final = {
     "http_read_list": when_set("http_append"),
     "http_read_set": when_set("http_add"),
     "http_read_counter": when_set("http_increment"),
+    "http_delete": when_set("http_write"),
     "http_mismatch": when_set("http_cas"),
 }
 OPTIONS: Final = tuple(
@@ -50,6 +52,7 @@ OPTIONS: Final = tuple(
         ("http_read", "", "HTTP: reads a key; -> names the value's field: 'GET /items/{key} -> value'"),
         ("http_write", "", "HTTP: replaces the value of a key: 'PUT /items/{key} {value}'"),
         ("http_cas", "", "HTTP: writes {value} only if the key holds {old}"),
+        ("http_delete", "", "HTTP: removes a key that --http-write has written: 'DELETE /items/{key}'"),
         ("http_append", "", "HTTP: adds {value} to the end of a list"),
         ("http_add", "", "HTTP: adds {value} to a set"),
         ("http_increment", "", "HTTP: adds 1 to a counter"),
@@ -146,7 +149,7 @@ def parse_api(options: Mapping[str, Any]) -> Api:
             raise PlanError(
                 f"Specify how to read what {format_flag(f'http_{f}')} has written: --http-read 'GET /…/{{key}}'."
             )
-    if not changes.keys() - {"cas"}:
+    if not changes.keys() - {"cas", "delete"}:
         raise PlanError(
             "Specify how to update a key with --http-write, --http-append, --http-add or --http-increment,"
             " as in --http-write 'PUT /items/{key} {value}' (docs/how-to/test-a-service.md)."
@@ -240,7 +243,7 @@ def _check_placeholders(request: Request) -> None:
     flag = format_flag(request.option)
     needed = ["key"]
     known = ["key", "id"]
-    if not request.option.startswith("http_read"):
+    if not request.option.startswith(("http_read", "http_delete")):
         known.append("value")
         if request.option != "http_increment":
             needed.append("value")

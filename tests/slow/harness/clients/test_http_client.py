@@ -54,6 +54,8 @@ class Store(ThreadingHTTPServer):
             self.values[key] = self.values.get(key, 0) + (2 if len(self.ids) > self.repeats_after else 1)
         elif key not in self.values:
             return 404, {}
+        elif method == "DELETE":
+            return 200, {"value": self.values.pop(key)}
         elif method == "PATCH":
             if self.values[key] != body[0]:
                 return 412, {}
@@ -81,7 +83,7 @@ class Handler(BaseHTTPRequestHandler):
         except ConnectionError:
             pass
 
-    do_GET = do_PUT = do_PATCH = do_POST = serve
+    do_GET = do_PUT = do_PATCH = do_POST = do_DELETE = serve
 
     def log_message(self, *_: Any) -> None:
         pass
@@ -177,6 +179,14 @@ def test_a_loss_in_the_long_list_is_left_to_the_run(store: Store, monkeypatch: p
     assert send(store, LIST, Op(f="read", key="k"))[0].type == "ok"
 
 
+def test_a_delete_removes_a_key_and_reports_an_absent_one(store: Store) -> None:
+    store.values["k"] = 1
+    ops = [Op(f="delete", key=key) for key in ("k", "k", "status-500")]
+    completions = send(store, REGISTER | {"http_delete": "DELETE /{key}"}, *ops)
+    assert [(op.type, op.value) for op in completions] == [("ok", None), ("ok", False), ("info", None)]
+    assert "k" not in store.values
+
+
 def test_null_is_not_sent_to_a_service_that_does_not_take_it_for_absent(store: Store) -> None:
     [completion] = send(store, REGISTER, Op(f="cas", key="new", value=[None, 1]))
     assert (completion.type, store.ids) == ("fail", [])
@@ -203,6 +213,8 @@ def test_one_error_in_the_trial_does_not_rule_null_out(store: Store, monkeypatch
         ({"http_read": "GET /{key} -> data"}, "no `data`"),
         ({"http_read": "GET /other-{key} -> value"}, "the same object"),
         ({"http_cas": "PUT /{key} {value}\nIf-Match: {old}"}, "succeeded although"),
+        ({"http_delete": "DELETE /other-{key}"}, "for a key that exists"),
+        ({"http_delete": "GET /{key}"}, "after --http-delete"),
     ],
 )
 def test_an_error_in_the_plan_causes_no_false_positive(
