@@ -137,6 +137,7 @@ class WorkerContext:
         *,
         is_search: bool = False,
         service_limit_s: float | None = None,
+        monitors: Sequence[type[Monitor]] = (),
     ) -> FinishedRun:
         """Execute the planned run, and return it even if it was interrupted.
 
@@ -145,6 +146,7 @@ class WorkerContext:
                 store may exchange messages forever. It records no messages, which is faster. And on real nodes it
                 ends early at an exit that is a violation.
             service_limit_s: As for `execute`.
+            monitors: Further monitors.
         """
         if self.interrupted_by:
             return check_crashed_run(test, self.run, Failure("infrastructure", self.interrupted_by), [self.watchdog])
@@ -162,7 +164,7 @@ class WorkerContext:
                 record=record,
                 cpu_limit_s=cpu_limit_s,
                 service_limit_s=service_limit_s,
-                extra_monitors=_list_search_monitors(test) if is_search else (),
+                extra_monitors=[*monitors, *_list_search_monitors(test)] if is_search else monitors,
             )
         except RunInterrupted as interruption:
             finished = interruption.finished

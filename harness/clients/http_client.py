@@ -85,6 +85,7 @@ class HttpByUrl(UrlClients):
     options = OPTIONS
     follows_node = True
     isolates_runs = False
+    may_take_large_values = True
     api: Api
     change = ""
     accepts_null = True
@@ -117,7 +118,7 @@ class HttpByUrl(UrlClients):
         self._has_cas = "cas" in self.operations & workload.operations
 
     def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> HttpClient:
-        return HttpClient(self, cluster, home, options["deadline_s"])
+        return HttpClient(self, cluster, home, options["deadline_s"], options.get("change", self.change))
 
     async def begin_run(self, cluster: Cluster, options: Mapping[str, Any], deadline_s: float) -> None:
         """Wait until the service serves reads, and try each request."""
@@ -129,10 +130,9 @@ class HttpByUrl(UrlClients):
         """An application opens its port long before its database is back."""
         await Trial(self, cluster, deadline_s).run()
 
-    def build_headers(self, node: str) -> dict[str, str]:
+    def build_headers(self, cluster: Cluster, node: str) -> dict[str, str]:
         """Return the headers that follow from the URL. Host names the node, also if a proxy stands in between."""
-        assert self.servers is not None
-        server = self.members_of(self.servers)[node]
+        server = self.members_of(self.servers or cluster)[node]  # after the run, `cluster` has no proxy
         headers = {"Host": format_address(server.host, server.ports["client"]).removesuffix(f":{self.port}")}
         if self.url.user:
             headers["Authorization"] = f"Basic {_encode_login(self.url)}"
@@ -140,10 +140,15 @@ class HttpByUrl(UrlClients):
 
 
 class HttpClient:
-    """A `Client` that sends each operation as one request, to the node that it names or else to its own."""
+    """A `Client` that sends each operation as one request, to the node that it names or else to its own.
 
-    def __init__(self, service: HttpByUrl, cluster: Cluster, home: str, timeout_s: float) -> None:
+    Args:
+        change: The operation whose keys it reads, such as "append".
+    """
+
+    def __init__(self, service: HttpByUrl, cluster: Cluster, home: str, timeout_s: float, change: str) -> None:
         self._service = service
+        self._change = change
         self._api = service.api
         self._cluster = cluster
         self._home = home
@@ -156,7 +161,7 @@ class HttpClient:
         is_read = op.f == "read"
         if op.f == "cas" and op.value[0] is None and not self._service.accepts_null:
             return op.fail("unsupported: the service does not take null for an absent key", node=node)
-        request = self._api.reads[self._service.change] if is_read else self._api.changes[op.f]
+        request = self._api.reads[self._change] if is_read else self._api.changes[op.f]
         try:
             async with asyncio.timeout(self._timeout_s):
                 status, response = await self._send(request, op, node)
@@ -184,7 +189,7 @@ class HttpClient:
         path, body, headers = request.fill_in(format_values(op.f, op.key, op.value, str(uuid.uuid4())))
         url = self._service.url
         path = quote(f"/{url.path}".rstrip("/")) + path
-        headers = self._service.build_headers(node) | headers
+        headers = self._service.build_headers(self._cluster, node) | headers
         member = self._service.members_of(self._cluster)[node]  # a restarted container may have a new address
         certified_name = None
         if self._service.tls_mode is TlsMode.VERIFY_NAME:
@@ -205,7 +210,7 @@ class HttpClient:
             return op.fail(reason, node=node) if op.f == "read" else op.info(reason, node=node)
         if op.f == "read":
             if status in api.absent:
-                return op.ok(copy.copy(EMPTY[self._service.change]), node=node)
+                return op.ok(copy.copy(EMPTY[self._change]), node=node)
             if status in api.done:
                 return op.ok(self._read_value(response, request), node=node)
             return op.fail(_format_error(status, response), node=node)
@@ -228,7 +233,7 @@ class HttpClient:
 
     def _read_value(self, response: Any, request: Request) -> Any:
         value = find_value(response, request.place)
-        empty = EMPTY[self._service.change]
+        empty = EMPTY[self._change]
         if value is None:
             return copy.copy(empty)
         if isinstance(empty, list):
@@ -266,7 +271,7 @@ class Trial:
 
     def __init__(self, service: HttpByUrl, cluster: Cluster, deadline_s: float) -> None:
         self._service = service
-        self._client = HttpClient(service, cluster, cluster.client_facing_nodes[0], TRIAL_S)
+        self._client = HttpClient(service, cluster, cluster.client_facing_nodes[0], TRIAL_S, service.change)
         self._nodes = cycle(cluster.client_facing_nodes)
         self._node = next(self._nodes)
         self._deadline_s = deadline_s

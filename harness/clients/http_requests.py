@@ -70,6 +70,7 @@ FIRST_LINE: Final = re.compile(r"(?P<method>[A-Z]+) +(?P<path>/\S*)(?P<body>.*?)
 HEADER: Final = re.compile(r"(?P<name>[\w-]+): *(?P<value>.*)")
 PLACEHOLDER: Final = re.compile(r"\$\{(?P<variable>\w+)\}|\{(?P<name>[A-Za-z_]\w*)\}")
 NUMBER: Final = re.compile(r"-?\d{1,19}(?:\.0*)?")
+QUOTED_LARGE_VALUE: Final = re.compile(r'"\d+:\w+"')
 
 
 class ResponseShapeError(Exception):
@@ -205,6 +206,8 @@ def _to_numbers(value: Any) -> Any:
         return [_to_numbers(element) for element in value]
     if isinstance(value, str | float) and NUMBER.fullmatch(str(value)):
         return int(str(value).partition(".")[0])
+    if isinstance(value, str) and QUOTED_LARGE_VALUE.fullmatch(value):  # the service did not decode it as JSON
+        return value[1:-1]
     return value
 
 
@@ -278,7 +281,13 @@ def _parse_statuses(option: str, settings: Mapping[str, Any]) -> frozenset[int]:
 
 def _fill_in(template: str, values: Mapping[str, str], encode: Callable[[str], str] = str) -> str:
     def replace(match: re.Match[str]) -> str:
-        return encode(os.environ[match["variable"]] if match["variable"] else values[match["name"]])
+        if match["variable"]:
+            return encode(os.environ[match["variable"]])
+        text = values[match["name"]]
+        is_in_quotes = template.endswith('"', 0, match.start()) and template.startswith('"', match.end())
+        if is_in_quotes and text.startswith('"'):  # a large value is a JSON string already
+            text = text[1:-1]
+        return encode(text)
 
     return PLACEHOLDER.sub(replace, template)
 

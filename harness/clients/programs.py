@@ -53,6 +53,7 @@ CHECK_CLIENT: Final = Option(
 CHECK_S: Final = 45.0
 """After this time, the run continues without the rest of the check."""
 FIRST_CHECKING_PROCESS: Final = 2_000_000
+FIRST_TRIAL_PROCESS: Final = 3_000_000
 FRESH_READS: Final = frozenset({"linearizability", "read-your-writes", "strict-serializable"})
 """The guarantees under which a client must see its own write."""
 OPEN_S: Final = 30.0
@@ -385,6 +386,21 @@ class _CheckedSession:
         self._program = None
 
 
+class _TrialClient:
+    """A `Client` with its own program, which may crash or hang at a value that it does not expect."""
+
+    def __init__(self, programs: ClientPrograms, request: dict[str, Any], timeout_s: float) -> None:
+        self._programs = programs
+        self._session = _CheckedSession(programs, request)
+        self._timeout_s = timeout_s
+
+    async def invoke(self, op: Op) -> Op:
+        return await self._session.invoke(op, self._timeout_s)
+
+    async def close(self) -> None:
+        await self._programs.close()
+
+
 async def check_program(
     programs: ClientPrograms, plan: Plan, workload: WorkloadOperations, cluster: Cluster, options: Mapping[str, Any]
 ) -> None:
@@ -460,11 +476,14 @@ def with_client_programs(system: System, plan: Plan, workload: WorkloadOperation
 class _GivenPrograms(CustomClients):
     """Client programs, in the place of a system's own clients."""
 
+    may_take_large_values = True
+
     def __init__(self, system: System, plan: Plan, workload: WorkloadOperations) -> None:
         super().__init__(system)
         self._plan = plan
         self._workload = workload
         self._programs = ClientPrograms(plan, workload)
+        self._trial_processes = itertools.count(FIRST_TRIAL_PROCESS, step=100)
 
     async def wait_ready(self, cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
         await super().wait_ready(cluster, options, timeout_s)
@@ -475,6 +494,10 @@ class _GivenPrograms(CustomClients):
 
     def open(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> ProgramClient:
         return ProgramClient(self._programs, cluster, home, options)
+
+    def open_for_trial(self, cluster: Cluster, home: str, options: Mapping[str, Any], change: str) -> _TrialClient:
+        request = _open_request(cluster, options, next(self._trial_processes), home)
+        return _TrialClient(ClientPrograms(self._plan, self._workload), request, options["deadline_s"])
 
     async def close(self) -> None:
         await self._programs.close()

@@ -181,6 +181,7 @@ class UrlClients(System):
         target_variables: The environment variables from which the driver takes the database or the schema.
         tls_mode: The mode that the URL selects.
         reports_roles: Whether `status` works with the URL's login, so that the nodes can report their roles.
+        may_take_large_values: As in `CustomClients`. The option `change` then names the operation that a client tries.
         url: The user's URL.
         data_name: The name of the run's table, topic or range of keys.
         servers: The cluster, once it is ready. Clients may get another one, whose addresses are those of proxies.
@@ -192,6 +193,7 @@ class UrlClients(System):
     known_parameters: Collection[str] | None = ()
     target_variables: Collection[str] = ()
     reports_roles = False
+    may_take_large_values = False
 
     def __init__(self, url: ClientUrl, options: Mapping[str, Setting]) -> None:
         """Take the URL, and the options that the plan has set.
@@ -481,6 +483,7 @@ class _GivenUrl(CustomClients):
     def __init__(self, system: System, clients: UrlClients, plan: Plan) -> None:
         super().__init__(system)
         self._clients = clients
+        self.may_take_large_values = clients.may_take_large_values
         names_hosts = any(host != "{host}" for host, _ in clients.url.hosts)
         self._data_outlives_run = environment_traits(plan.on).attaches or system.may_hold_old_data or names_hosts
         # A service that clients call knows nothing of the others' roles.
@@ -500,6 +503,9 @@ class _GivenUrl(CustomClients):
 
     def open(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> Client:
         return self._clients.client(cluster, home, options, seed)
+
+    def open_for_trial(self, cluster: Cluster, home: str, options: Mapping[str, Any], change: str) -> Client:
+        return self._clients.client(cluster, home, {**options, "change": change}, 0)
 
     async def cluster_status(self, cluster: Cluster) -> ClusterStatus:
         status = await super().cluster_status(cluster)

@@ -46,4 +46,5 @@ running = EnvironmentKind(
     f"{__package__}.running.environment:RunningEnvironment",
     clean=f"{__package__}.cleaning:clean_local",
     attaches=True,
+    may_have_users=True,
 )

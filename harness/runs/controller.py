@@ -60,6 +60,7 @@ class Controller:
     service_limit_s: float | None = None
     interrupts: Interrupts = field(default_factory=Interrupts, init=False)
     controls: Controls | None = field(default=None, init=False)
+    _completed_monitors: Sequence[Monitor] = field(default=(), init=False)
 
     def execute(self) -> None:
         """Run all phases on the environment's event loop, including the teardown.
@@ -111,6 +112,7 @@ class Controller:
                 await self._run_final_reads(run)
                 await self._wait_for(recovery, "confirm")
             run.nemesis.require_healed()
+            self._completed_monitors = monitors
 
     @asynccontextmanager
     async def _provision(self) -> AsyncIterator[Cluster]:
@@ -128,6 +130,9 @@ class Controller:
                     timeout_s = deadlines.ABANDONED_LOGS_S
                 await collect_logs(self.test, cluster, self.directory, timeout_s)
                 self._enter_phase("tear down")
+            if not self.interrupts.count:
+                for monitor in self._completed_monitors:
+                    await monitor.before_tear_down()
 
     @asynccontextmanager
     async def _set_up(self, cluster: Cluster) -> AsyncIterator[Controls | None]:

@@ -15,6 +15,7 @@ from splitbrain.harness.faults.catalogue import find_fault, find_needs
 from splitbrain.harness.faults.schedule.scenarios import find_scenario
 from splitbrain.harness.runs.resolve import Selection, Test, find_environments_with, select
 from splitbrain.interfaces.conditions import FAULTS, Condition, RunTraits
+from splitbrain.interfaces.system import LARGE_VALUE
 from splitbrain.plan import Plan
 from splitbrain.plan.flags import FLAGS, THRESHOLDS, format_flag
 from splitbrain.plan.plan import TABLES, Fields
@@ -150,6 +151,9 @@ def _list_option_conditions(name: str, value: Any, selection: Selection) -> Iter
     supported = selection.system.find_operations()  # None for a client program; the report names what it lacks
     if selection.plan.options.get("client") and selection.system.custom_clients is None:
         return  # only `resolve` gives the system these clients
+    clients = selection.system.custom_clients
+    if operation == LARGE_VALUE and clients is not None and clients.may_take_large_values:
+        return  # the run finds that out
     if value and operation and supported is not None:
         yield Condition(f"a system with the operation {operation}", lambda _run: operation in supported)
 

@@ -23,6 +23,7 @@ from splitbrain.harness.runs.deadlines import QUERY_S, READY_GRACE_S, deadline, 
 from splitbrain.harness.runs.default_faults import without_clock_faults
 from splitbrain.harness.runs.driver import clients_burst_at_faults
 from splitbrain.harness.runs.interpreter import Interpreter
+from splitbrain.harness.runs.large_values import list_changes_to_try, measure_large_values
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.harness.runs.run_clients import RunClients, find_home_node, find_unsupported_operations
@@ -32,6 +33,7 @@ from splitbrain.history.recorder import Recorder
 from splitbrain.history.responses import ResponseCheck
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.protocols import Client, Cluster, MayMissPrograms, Traced
+from splitbrain.interfaces.system import LARGE_VALUE
 from splitbrain.plan import Plan
 from splitbrain.randomness.streams import Streams
 
@@ -75,6 +77,7 @@ class SetUp:
 
         record_key_prefix(cluster, clients.key_prefix, has_own_client="client" in self.test.plan.options)
         await system.find_clients().check(cluster, self.test.settings)
+        await measure_large_values(self.test, cluster, clients.key_prefix)
         why_no_clocks = await self._skip_unreachable_clocks()
         plan = self.test.plan
         if why_no_clocks:
@@ -156,7 +159,11 @@ class SetUp:
             sentences += list_not_tested(self.environment, plan.options, plan.list_custom_faults())
         if why_no_clocks:
             sentences.append(describe_not_tested("clocks", why_no_clocks))
-        if unsupported := find_unsupported_operations(self.test):
+        unsupported = find_unsupported_operations(self.test)
+        if LARGE_VALUE in unsupported and list_changes_to_try(self.test, self.test.workload.operations):
+            unsupported -= {LARGE_VALUE}
+            sentences.append("No large values were sent: the preflight check could not write one and read it back.")
+        if unsupported:
             sentences.append(_describe_unsupported(plan, unsupported))
         if sentences:
             self.directory.write(BLIND_SPOTS_FILE, "\n".join(sentences).encode())

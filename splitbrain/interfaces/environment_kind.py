@@ -150,6 +150,7 @@ class EnvironmentKind:
         is_simulated: Runs use virtual time, and the same seed gives the same run.
         is_remote: Nodes are other machines. The user lists them, and their clocks may differ from ours.
         attaches: The servers are running already, so the environment does not start them.
+        may_have_users: The servers may serve others too, so they get large values only if the user asks for that.
     """
 
     summary: str
@@ -160,6 +161,7 @@ class EnvironmentKind:
     is_simulated: bool = False
     is_remote: bool = False
     attaches: bool = False
+    may_have_users: bool = False
 
     def __call__(self, seed: int, base_image: str | None) -> Environment:
         available = {"seed": seed, "base_image": base_image}

@@ -294,11 +294,16 @@ class System:
 
     def find_operations(self) -> frozenset[str] | None:
         """Return the `f` values that its clients understand; None if they are programs that have not declared them."""
-        return self.operations if self.custom_clients is None else self.custom_clients.find_operations()
+        if self.custom_clients is None:
+            return self.operations
+        declared = self.custom_clients.find_operations()
+        return declared | {LARGE_VALUE} if declared and self.custom_clients.measured_value_bytes else declared
 
     def find_value_bytes_max(self) -> int:
         """Return `value_bytes_max`, or the limit of the clients of `--client`."""
-        return self.value_bytes_max if self.custom_clients is None else self.custom_clients.find_value_bytes_max()
+        if self.custom_clients is None:
+            return self.value_bytes_max
+        return self.custom_clients.measured_value_bytes or self.custom_clients.find_value_bytes_max()
 
     def are_nodes_assumed(self) -> bool:
         """Whether the clients of `--client` cannot tell which node responded."""
@@ -659,7 +664,19 @@ class Clients:
 
 
 class CustomClients(Clients):
-    """The clients given with `--client`. `System` delegates its queries about clients to them."""
+    """The clients given with `--client`. `System` delegates its queries about clients to them.
+
+    Attributes:
+        may_take_large_values: Whether large values may work although they do not list `LARGE_VALUE`.
+        measured_value_bytes: The size of the largest value that a trial has written and read back; 0 if none.
+    """
+
+    may_take_large_values = False
+    measured_value_bytes = 0
+
+    def open_for_trial(self, cluster: Cluster, home: str, options: Mapping[str, Any], change: str) -> Client:
+        """Create a client that sends the operation `change` and its read. Its failures are not the run's."""
+        raise NotImplementedError
 
     def find_operations(self) -> frozenset[str] | None:
         """Return the `f` values that they understand; None if that is not known yet."""

@@ -28,6 +28,7 @@ from splitbrain.harness.environments.simulation.compare import compare
 from splitbrain.harness.health.log_pattern import LOG_PATTERN
 from splitbrain.harness.health.recovery import NO_RECOVERY, NOT_BACK
 from splitbrain.harness.runs.finished import FinishedRun
+from splitbrain.harness.runs.monitors.try_large_values import TryLargeValues
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.shrink.suspects import describe_fault
 from splitbrain.history.exit_reasons import make_signature
@@ -199,6 +200,7 @@ class HuntRun(PlannedRun[HuntRunFacts]):
             error.
         time_left_s: The hunt's remaining time when the run was sampled.
         may_kill: Whether any run of the hunt may kill servers.
+        tries_large_values: Whether it finds out, for later runs, if the clients take large values.
     """
 
     number: int = 1
@@ -209,6 +211,7 @@ class HuntRun(PlannedRun[HuntRunFacts]):
     may_be_unsupported: bool = False
     time_left_s: float = math.inf
     may_kill: bool = False
+    tries_large_values: bool = True
 
     is_always_stored: ClassVar[bool] = False
 
@@ -216,9 +219,11 @@ class HuntRun(PlannedRun[HuntRunFacts]):
         test = resolve(self.plan, base_image=self.base_image)
         deadline_s = clock.monotonic_ns() / 1e9 + self.time_left_s
         stopwatch = Stopwatch()
+        monitors = [TryLargeValues] if self.tries_large_values else []
         try:
             observers = [] if self.is_simulated else [stopwatch]
-            finished = context.execute(test, observers, is_search=True, service_limit_s=self.sample.service_limit_s)
+            limit_s = self.sample.service_limit_s
+            finished = context.execute(test, observers, is_search=True, service_limit_s=limit_s, monitors=monitors)
         except InvalidPlanError as plan_error:
             is_client_unusable = (
                 isinstance(plan_error.__cause__, WrongClientError) and not self.sample.cluster_has_served
