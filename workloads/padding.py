@@ -30,6 +30,8 @@ BULK_VALUE_BYTES: Final = 16_000
 """Up to this `--value-bytes`, a run begins with values that are all large. These span several pages and buffers."""
 BULK_BYTES: Final = 32_000_000
 """The total size of those values. A server with a heap of 128 MB may keep them all in memory."""
+SIMULATED_BULK_BYTES: Final = 3_000_000
+"""A simulation keeps the logs and snapshots of all nodes in the harness's memory."""
 SMALL_BYTES: Final = 256
 """The maximum size of the other values."""
 PLAIN_BYTES_MAX: Final = 40
@@ -97,10 +99,11 @@ class Padding:
         return int((largest + 1) ** size_sample)
 
 
-def count_bulk_values(value_bytes: int) -> int:
+def count_bulk_values(value_bytes: int, *, is_simulated: bool = False) -> int:
     """Return `Padding.bulk_count` for a positive `--value-bytes`."""
     mean_bytes = (value_bytes / 4 + value_bytes) / 2
-    return int(BULK_BYTES / mean_bytes) if value_bytes <= BULK_VALUE_BYTES else 0
+    total_bytes = SIMULATED_BULK_BYTES if is_simulated else BULK_BYTES
+    return int(total_bytes / mean_bytes) if value_bytes <= BULK_VALUE_BYTES else 0
 
 
 class PaddedValues:

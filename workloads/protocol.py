@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Self
 from splitbrain.generator import Generator, clients, stagger
 from splitbrain.history import Header
 from splitbrain.history.op import Op
+from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.protocols import Client, Option
 from splitbrain.interfaces.system import LARGE_VALUE
 from splitbrain.plan import Plan, Setting
@@ -95,7 +96,7 @@ class Workload:
             bytes_max=min(value_bytes, max(1, value_bytes_max // self.large_values_per_key)),
             rate=plan.rate,
             seed=plan.seed,
-            bulk_count=count_bulk_values(value_bytes),
+            bulk_count=count_bulk_values(value_bytes, is_simulated=environment_traits(plan.on).is_simulated),
         )
         return PaddedValues(client, padding)
 
