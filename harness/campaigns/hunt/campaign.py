@@ -241,6 +241,7 @@ class Hunt(Campaign):
             may_be_unsupported=self.swarm.subject.chooses_workload,
             time_left_s=math.inf if self._is_simulated else self._limit_s - self._elapsed_s(),
             may_kill=self._may_kill,
+            tries_large_values=self.swarm.should_try_large_values(),
         )
 
     def _learn_from_prerequisites(self) -> bool:

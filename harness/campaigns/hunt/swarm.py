@@ -24,11 +24,14 @@ from splitbrain.harness.runs.resolve import Test, can_stop_early
 from splitbrain.harness.shrink.suspects import describe_fault
 from splitbrain.history.profile import Profile
 from splitbrain.interfaces.protocols import TRACER
+from splitbrain.interfaces.system import LARGE_VALUE
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import Fields
 from splitbrain.plan.script import SAME_NODE, PlannedFault
 from splitbrain.randomness.streams import Random, Streams
+from splitbrain.workloads.data import VALUE_BYTES
 
+LARGE_VALUE_TRIES: Final = 3
 PCT_DEPTHS: Final = (2, 3, 4)
 NEW_BEHAVIOR_COST: Final = 0.5
 NO_EFFECT_COST: Final = 0.5
@@ -61,6 +64,7 @@ class Swarm:
         self._states = ReachedStates()
         self._novelty = Novelty()
         self._runs = 0
+        self._valid_runs = 0
         self._set_up_s = 0.0  # the longest of a run that served
         self._may_stop_early = True
         self._has_opened_clients = False
@@ -135,6 +139,11 @@ class Swarm:
             draws=tuple(draws),
         )
 
+    def should_try_large_values(self) -> bool:
+        """Whether the next run is to find out if the clients take large values."""
+        is_known = LARGE_VALUE in (self.subject.supported or ()) or self._valid_runs >= LARGE_VALUE_TRIES
+        return not is_known and VALUE_BYTES.name not in self.subject.typed_options
+
     def _resolve(self, choice: Choice) -> tuple[Test, Choice]:
         """Return the test of a choice, and the choice without any options that the workload rejects together."""
         workload = self.subject.tests[choice.workload].workload
@@ -180,11 +189,13 @@ class Swarm:
         subject = self.subject
         self.profile = self.profile.merge(facts.profile)
         self._states.learn(facts.states)
+        self._valid_runs += is_decided and not facts.violations
         self._has_opened_clients |= facts.operations > 0
         self._may_stop_early &= not facts.was_false_positive
         subject.is_tracer_harmful |= facts.is_caused_by_tracer
         if facts.supported is not None:
-            subject.supported = facts.supported
+            # A run that ends with a dead cluster cannot show that large values work.
+            subject.supported = facts.supported | ((subject.supported or frozenset()) & {LARGE_VALUE})
         if plan.watch_files and facts.operations and not facts.is_caused_by_tracer:
             self._crash_points.learn(facts.file_operations)
         if facts.time_use and is_decided and plan.seed != self.plan.seed:  # the first run may have built an image

@@ -21,17 +21,22 @@ class TryLargeValues(Monitor):
         largest = 0
         for change in list_changes_to_try(run.test, CHANGES):
             trial = SizeTrial(run.test, run.cluster, run.clients.key_prefix, change)
+            running = await self._list_running()
             await trial.run(VALUE_BYTES_MAX)
             if not trial.has_survived:
-                await self._restart_users_servers()
+                await self._restart_users_servers(running - await self._list_running())
                 return
             largest = max(largest, trial.largest)
         clients.measured_value_bytes = largest
 
-    async def _restart_users_servers(self) -> None:
+    async def _list_running(self) -> set[str]:
         cluster = self.run.cluster
-        if cluster.processes is None or not self.run.test.environment.attaches:
-            return
-        for node in cluster.nodes:
-            if await cluster.processes.state(node) == "stopped":
-                await cluster.processes.start(node)
+        if cluster.processes is None:
+            return set()
+        return {node for node in cluster.nodes if await cluster.processes.state(node) == "running"}
+
+    async def _restart_users_servers(self, nodes: set[str]) -> None:
+        processes = self.run.cluster.processes
+        if processes is not None and self.run.test.environment.attaches:
+            for node in sorted(nodes):
+                await processes.start(node)
