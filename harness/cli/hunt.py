@@ -65,11 +65,7 @@ def build_parser() -> Parser:
     add("--runs", type=arguments.count, metavar="N", help="stop after N runs (disables the default time limit)")
     add("--run-time", type=arguments.seconds, metavar="TIME", help="length of a run (default: suits the system)")
     add("--keep-going", action="store_true", help="continue after the first finding")
-    add(
-        "--no-shrink",
-        action="store_true",
-        help="do not shrink findings; they are still rerun without strace",
-    )
+    add("--no-shrink", action="store_true", help="do not shrink findings")
     add_campaign_options(parser, usual_jobs="one per core on sim, else up to 4 while cores are idle")
     arguments.add_store(parser)
     arguments.add_json(parser)
@@ -173,7 +169,7 @@ def _write_line(out: TextIO, lead: str, text: str) -> None:
 def _print_counterexample(run: Run) -> None:
     if (counterexample := read_counterexample(run)) is not None:
         sys.stdout.write("\n")
-        print_verdict(run.result(), counterexample, run, with_commands=False)
+        print_verdict(run.result(), counterexample, run, is_final=False)
         sys.stdout.write("\n")
 
 

@@ -105,7 +105,7 @@ def print_verdict(
     console: Console | None = None,
     *,
     details: bool = False,
-    with_commands: bool = True,
+    is_final: bool = True,
 ) -> None:
     """Print the report. The console's own settings (NO_COLOR, a pipe) decide about colour.
 
@@ -113,13 +113,13 @@ def print_verdict(
         run: None for a history file.
         console: None for standard output.
         details: Whether to print every checker's summary and the run's coverage first.
-        with_commands: Whether to end with the commands to try next.
+        is_final: False if a summary follows, which gives the verdict and the commands to try next.
     """
     console = console or make_console()
     wrapper = _LineWrapper(min(console.width, WIDEST), unicode="utf" in console.encoding.lower())
     writer = _ReportWriter(result, counterexample, run, wrapper)
     lines = list(writer.format_details()) if details else []
-    lines += writer.lay_out(with_commands=with_commands)
+    lines += writer.lay_out(is_final=is_final)
     for line in lines:
         # The terminal wraps these itself. So a command stays intact for copying; see `_format_command`.
         if line.no_wrap is False or console.width < NARROWEST:
@@ -294,12 +294,12 @@ class _ReportWriter:
         self._wrapper = wrapper
         self._glyphs = UNICODE if wrapper.unicode else ASCII
 
-    def lay_out(self, *, with_commands: bool) -> list[Text]:
+    def lay_out(self, *, is_final: bool) -> list[Text]:
         """Return the verdict, the counterexample with its timeline, and the labelled lines."""
         counterexample = self._counterexample
         wrapper = self._wrapper
 
-        head = [*self._format_head(), *self._format_guarantees(), *self._format_faults()]
+        head = [*self._format_head(is_final=is_final), *self._format_guarantees(), *self._format_faults()]
         if self._result.counts.operations and not counterexample.groups:
             head += wrapper.label("operations", describe_outcomes(self._result), max_lines=None)
         tail = self._format_findings() if counterexample.groups else list(self._format_not_tested())
@@ -313,7 +313,7 @@ class _ReportWriter:
         if self._lacks_evidence():
             advice = sanitize(" ".join(list_advice(self._result)), SENTENCE_LIMIT)
             tail += wrapper.label("next", advice, "bold", max_lines=None) if advice else []
-        if with_commands:
+        if is_final:
             tail += self._format_commands()
 
         if counterexample.moments:
@@ -330,11 +330,13 @@ class _ReportWriter:
             lines += [Text(), *block] if position < spare else block
         return lines
 
-    def _format_head(self) -> list[Text]:
+    def _format_head(self, *, is_final: bool) -> list[Text]:
         """Format the verdict with its headline, and the subject of the run. A plain pass needs no headline."""
         result = self._result
         wrapper = self._wrapper
         verdict = f"{format_outcome(result)} {GLYPHS[result.outcome].choose(unicode=wrapper.unicode)}"
+        if not is_final:
+            verdict = "Found:"
         subject = ", ".join([sanitize(result.title, limit=120), *list_facts(result)])
         if self._counterexample.groups:  # the other reports have a line for the operations
             subject += f", {format_count(result.counts.operations, 'operation')}"

@@ -332,7 +332,7 @@ class Hunt(Campaign):
             limit_s = choose_recovery_limit_s(lifecycle)
             return f"run {number} is overdue; to confirm a hang, each rerun waits up to {limit_s:g} s"
         if plan.traces_files:
-            return f"run {number} continues; if it has a finding, it is rerun without {TRACER}"
+            return f"run {number} continues; if a server crashed, it is rerun without {TRACER}"
         return ""
 
     # ── results ──────────────────────────────────────────────────────────────────────────────────────────────────────

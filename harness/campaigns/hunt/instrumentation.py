@@ -1,9 +1,9 @@
-"""Reruns a finding without the instrumentation that ran inside its servers, which can itself break a program.
+"""Decides whether a finding is caused by the tracer, which can itself break a program.
 
-LeakSanitizer, for example, fails under a tracer. But a finding that does not reproduce may also be rare, or need its
-crash point. So a failure is attributed to the tracer only if no guarantee was violated, and the servers fail again with
-the tracer alone. Nor is a failed start attributed to it if another server has restarted under it, since the state after
-a crash is random.
+LeakSanitizer, for example, fails under a tracer. A failure is attributed to the tracer if it disappears in a rerun
+without the tracer, and returns with the tracer alone. Reruns delay the report, so only a finding that the tracer could
+explain gets them. It cannot explain a violated guarantee about data, or a failed start if a server has restarted under
+it.
 
 A server that worked under the tracer, and fails to start from the files left by a crash point, is not rerun. No run
 without the tracer could leave the same files.
@@ -27,6 +27,7 @@ from splitbrain.harness.health.recovery import LIVENESS
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history.faults import FaultWindow, fault_windows
+from splitbrain.history.operations import OK
 from splitbrain.history.servers import RUNS, STABILITY
 from splitbrain.plan import Plan
 from splitbrain.plan.script import SAME_NODE, PlannedFault
@@ -45,7 +46,7 @@ TRACER_FAILURE: Final = f"The servers fail under {TRACER}, which looks for crash
 
 
 class InstrumentationCheck(NamedTuple):
-    """The result of the uninstrumented reruns.
+    """The result of the reruns without the tracer.
 
     Attributes:
         sentence: For the counterexample; "" if the run was not instrumented.
@@ -59,24 +60,20 @@ class InstrumentationCheck(NamedTuple):
 def check_instrumentation(
     finished: FinishedRun, anomalies: Collection[str], context: WorkerContext
 ) -> InstrumentationCheck:
-    """Check in at most two runs whether an anomaly with one of these identities reproduces uninstrumented."""
+    """Check in at most two runs whether the anomalies with these identities are caused by the tracer."""
     if finished.test.environment.is_simulated:
         return InstrumentationCheck()
-    have_only_servers_failed = _have_only_servers_failed(finished, anomalies)
-    crashes = _find_crashes_before(finished, anomalies) if have_only_servers_failed else []
-    if crashes and all(crash.crash_point for crash in crashes):
-        return InstrumentationCheck(NEEDS_CRASH_POINT)
-    tools = []
-    shortened = _shorten(finished.plan, finished.result.duration_ns / 1e9)
-    plain = shortened
-    if plain.traces_files:
-        tools.append(TRACER)
-        plain = without_tracer(plain)
-    if any(map(_shifts_clocks, plain.nemesis)) and finished.test.build_environment().preloads_clocks(plain.options):
-        tools.append(FAKETIME)
-        plain = without_faketime(plain)
+    tools = _list_tools(finished)
     if not tools:
         return InstrumentationCheck()
+    ran_with = f"The servers ran with {join_words(tools)}."
+    if TRACER not in tools or not _have_only_servers_failed(finished, anomalies):
+        return InstrumentationCheck(ran_with)
+    crashes = _find_crashes_before(finished, anomalies)
+    if crashes and all(crash.crash_point for crash in crashes):
+        return InstrumentationCheck(NEEDS_CRASH_POINT)
+    if crashes and (_has_any_server_recovered(finished) or _has_served_after_like(crashes[0], finished)):
+        return InstrumentationCheck(f"{ran_with} Other restarts succeeded under {TRACER}.")
 
     def reproduces(plan: Plan) -> bool | None:
         """None means that the rerun did not start or did not finish."""
@@ -90,24 +87,27 @@ def check_instrumentation(
             return True
         return None if rerun.result.interrupted or rerun.result.outcome in FAILED else False
 
-    names = join_words(tools)
-    reproduces_uninstrumented = reproduces(plain)
-    if reproduces_uninstrumented is None:
-        return InstrumentationCheck(f"The servers ran with {names}. No uninstrumented run finished.")
-    if reproduces_uninstrumented:
-        return InstrumentationCheck(f"The servers ran with {names}. It also reproduces uninstrumented.")
-    may_be_coincidence = bool(crashes) and _has_any_server_recovered(finished)
-    if (
-        TRACER in tools
-        and have_only_servers_failed
-        and not may_be_coincidence
-        and reproduces(replace(plain, watch_files=True))
-    ):
+    shortened = _shorten(finished.plan, finished.result.duration_ns / 1e9)
+    plain = without_tracer(shortened)
+    reproduces_untraced = reproduces(plain)
+    if reproduces_untraced is None:
+        return InstrumentationCheck(f"{ran_with} No run without {TRACER} finished.")
+    if reproduces_untraced:
+        return InstrumentationCheck(f"{ran_with} It also reproduces without {TRACER}.")
+    if reproduces(replace(plain, watch_files=True)):
         return InstrumentationCheck(TRACER_FAILURE, is_caused_by_tracer=True)
-    sentence = f"The servers ran with {names}. It did not reproduce in one uninstrumented run"
-    if plain.faults != shortened.faults or plain.nemesis != shortened.nemesis:
-        sentence += ", which lacked the crash points or clock faults that need it"
+    sentence = f"{ran_with} It did not reproduce in one run without {TRACER}"
+    if plain.faults != shortened.faults:
+        sentence += ", which lacked the crash points"
     return InstrumentationCheck(f"{sentence}.")
+
+
+def _list_tools(finished: FinishedRun) -> list[str]:
+    plan = finished.plan
+    tools = [TRACER] if plan.traces_files else []
+    if any(map(_shifts_clocks, plan.nemesis)) and finished.test.build_environment().preloads_clocks(plan.options):
+        tools.append(FAKETIME)
+    return tools
 
 
 def _shorten(plan: Plan, took_s: float) -> Plan:
@@ -123,15 +123,6 @@ def without_tracer(plan: Plan) -> Plan:
     """Return the plan with a fault at a fixed time in place of each crash point."""
     faults = None if plan.faults is None else tuple(map(_without_crash_point, plan.faults))
     return replace(plan, faults=faults, watch_files=False)
-
-
-def without_faketime(plan: Plan) -> Plan:
-    """Return the plan without its clock faults, and without the scenarios that have one."""
-    if plan.faults is None:
-        return replace(plan, nemesis=tuple(kind for kind in plan.nemesis if not _shifts_clocks(kind)))
-    scenarios = {fault.scenario for fault in plan.faults if _shifts_clocks(fault.kind)} - {""}
-    faults = [fault for fault in plan.faults if not _shifts_clocks(fault.kind) and fault.scenario not in scenarios]
-    return replace(plan, faults=tuple(faults))
 
 
 def _without_crash_point(fault: PlannedFault) -> PlannedFault:
@@ -175,6 +166,20 @@ def _has_any_server_recovered(finished: FinishedRun) -> bool:
     failed = {result.node for result in servers.probes if not result.has_passed}
     exited = {server_exit.node for server_exit in servers.exits or ()}
     return any(result.probe == RUNS and result.node in crashed - exited - failed for result in servers.probes)
+
+
+def _has_served_after_like(crash: FaultWindow, finished: FinishedRun) -> bool:
+    """Whether an operation succeeded after every node had had a crash of this type. A restarted server served it."""
+    assert finished.history is not None
+    spared = set(finished.plan.node_names())
+    for fault in fault_windows(finished.history.events):
+        if fault.kind == crash.kind and fault.injected_proven and not fault.program:
+            spared.difference_update(fault.nodes)
+        if not spared:
+            operations = finished.history.operations
+            is_between = (operations.invoke > fault.certain_from) & (operations.completion < crash.start_index)
+            return bool((is_between & (operations.status == OK)).any())
+    return False
 
 
 def _have_only_servers_failed(finished: FinishedRun, identities: Collection[str]) -> bool:

@@ -1,4 +1,4 @@
-"""An instrumented finding is rerun without instrumentation, and attributed to the tracer only with evidence."""
+"""A finding is rerun only if the tracer could explain it, and is attributed to the tracer only with evidence."""
 
 from __future__ import annotations
 
@@ -7,9 +7,11 @@ from types import SimpleNamespace as Stub
 import pytest
 
 from splitbrain.harness.campaigns.hunt import instrumentation
-from splitbrain.harness.campaigns.hunt.instrumentation import check_instrumentation, without_faketime, without_tracer
+from splitbrain.harness.campaigns.hunt.instrumentation import check_instrumentation, without_tracer
 from splitbrain.harness.environments.docker import environment as docker_environment
+from splitbrain.history import Header, History
 from splitbrain.history.faults import FaultWindow
+from splitbrain.history.op import Op
 from splitbrain.history.servers import RUNS, ProbeResult, ServerExit
 from splitbrain.plan import Plan
 from splitbrain.plan.script import SAME_NODE, PlannedFault, Trigger
@@ -41,12 +43,11 @@ def finish(plan: Plan, checker: str, took_s: float = 1000) -> Stub:
 @pytest.mark.parametrize(
     ("first", "untraced", "traced", "words", "is_caused_by_tracer"),
     [
-        ("servers", "servers", "servers", "It also reproduces uninstrumented", False),
+        ("servers", "servers", "servers", "It also reproduces without strace", False),
         ("servers", "", "servers", "fail under strace", True),
         ("logs", "", "logs", "fail under strace", True),
         ("servers", "", "", "did not reproduce", False),  # it needs the crash point
-        ("durability", "", "durability", "did not reproduce", False),
-        ("servers", "cut", "servers", "No uninstrumented run finished", False),
+        ("servers", "cut", "servers", "No run without strace finished", False),
     ],
 )
 def test_failures_are_attributed_to_the_tracer_only_for_servers_that_fail_with_it_and_not_without(
@@ -67,9 +68,9 @@ def test_a_run_that_ended_at_its_finding_is_repeated_only_for_as_long(monkeypatc
     context = Stub(interrupted_by="", execute_extra=lambda plan: repeated.append(plan) or finish(plan, ""))
     faults = tuple(PlannedFault(kind="kill", at_s=at_s) for at_s in (5, 40))
     traced = Plan(on="local", watch_files=True, time_limit_s=60, faults=faults)
-    check = check_instrumentation(finish(traced, "durability", took_s=20), {"found"}, context)
-    assert [(plan.time_limit_s, plan.faults) for plan in repeated] == [(20, faults[:1])]
-    assert check.sentence.endswith("It did not reproduce in one uninstrumented run.")
+    check = check_instrumentation(finish(traced, "servers", took_s=20), {"found"}, context)
+    assert [(plan.time_limit_s, plan.faults) for plan in repeated] == [(20, faults[:1])] * 2
+    assert check.sentence.endswith("It did not reproduce in one run without strace.")
 
 
 @pytest.mark.parametrize(
@@ -129,6 +130,26 @@ def test_without_the_tracer_a_crash_point_becomes_a_crash_at_its_time() -> None:
     assert without_tracer(TRACED).faults == (PlannedFault(kind="kill", target="one", at_s=1.0, duration_s=0.5),)
 
 
-def test_without_libfaketime_a_scenario_with_a_clock_fault_is_omitted_entirely() -> None:
-    scenario = tuple(PlannedFault(kind=kind, scenario="clock-in-partition#1") for kind in ("partition", "clock-skew"))
-    assert without_faketime(Plan(faults=(*scenario, CRASH))).nemesis == ("kill",)
+def test_a_violated_guarantee_about_data_is_reported_without_a_rerun() -> None:
+    check = check_instrumentation(finish(TRACED, "durability"), {"found"}, None)
+    assert check == ("The servers ran with strace.", False)
+
+
+@pytest.mark.parametrize(
+    ("nodes", "earlier_kind", "outcome", "is_caused_by_tracer"),
+    [(1, "kill", "ok", False), (1, "kill", "fail", True), (1, "stop", "ok", True), (2, "kill", "ok", True)],
+)
+def test_a_failed_start_is_not_attributed_to_the_tracer_if_the_server_has_served_after_such_a_crash(
+    nodes: int, earlier_kind: str, outcome: str, is_caused_by_tracer: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    earlier = FaultWindow("first", earlier_kind, nodes=("n1",), injected_proven=True, certain_from=-1)
+    crash = FaultWindow("last", "kill", nodes=("n1",), start_ns=10**9, start_index=2)
+    monkeypatch.setattr(instrumentation, "resolve", lambda plan, base_image: plan)
+    monkeypatch.setattr(instrumentation, "fault_windows", lambda _events: [earlier, crash])
+    finished = finish(Plan(on="local", nodes=nodes, watch_files=True, faults=()), "servers")
+    finished.servers = Stub(exits=[ServerExit(node="n1", code=1, last_lines="", started_s=2, noticed_s=3)], probes=())
+    read = [Op(index=0, process=0, type="invoke", f="read"), Op(index=1, process=0, type=outcome, f="read")]
+    finished.history = History(Header(model="register"), read)
+    finished.result.counts = Stub(ok=1)
+    context = Stub(interrupted_by="", execute_extra=lambda plan: finish(plan, "servers" if plan.traces_files else ""))
+    assert check_instrumentation(finished, {"found"}, context).is_caused_by_tracer == is_caused_by_tracer
