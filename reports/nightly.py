@@ -285,7 +285,8 @@ class NightlySummary:
         command = ""
         if has_plan and findings[0].state in (*SEEN, "untested"):
             is_simulated = environment_traits(example.configuration.on).is_simulated
-            arguments = ["replay", str(path)] if is_simulated else ["run", str(path / "plan.json")]
+            can_replay = is_simulated or example.outcome == "violation"
+            arguments = ["replay", str(path)] if can_replay else ["run", str(path / "plan.json")]
             command = sanitize(add_to_command(shlex.join(["splitbrain", *arguments])), DETAIL_MAX)
         return NightlyEntry(findings=tuple(findings), run=run, reproduce=command)
 

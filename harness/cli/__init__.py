@@ -29,7 +29,7 @@ GROUPS: Final = {
     },
     "understand": {
         "show": "show a run in the terminal viewer, as an HTML report, or as text",
-        "replay": "rerun a simulated run and verify that it is identical",
+        "replay": "reproduce a simulated run, or a finding on a real cluster",
         "shrink": "minimize a failing run and write a regression test",
         "runs": "list and summarize stored runs, and mark known findings",
     },

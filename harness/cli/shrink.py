@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -10,8 +9,7 @@ from typing import Final
 
 import msgspec
 
-from splitbrain.archive import trust
-from splitbrain.archive.store import Run, default_store, open_run
+from splitbrain.archive.store import default_store, open_run
 from splitbrain.base.errors import UsageError
 from splitbrain.harness.campaigns.shrinking import (
     REAL_LIMIT_S,
@@ -22,7 +20,7 @@ from splitbrain.harness.campaigns.shrinking import (
 )
 from splitbrain.harness.cli.plan_arguments import warn_of_ignored
 from splitbrain.harness.cli.result_output import print_result
-from splitbrain.harness.cli.stored_runs import find_latest, find_run
+from splitbrain.harness.cli.stored_runs import find_latest, find_run, open_trusted
 from splitbrain.harness.clients.choices import COMMANDS, with_commands
 from splitbrain.harness.runs.ignored_options import GivenSettings
 from splitbrain.harness.runs.resolve import Test, resolve, select
@@ -80,8 +78,7 @@ def main(argv: Sequence[str]) -> int:
         test = _resolve_file(source, commands)
         reduced = shrink_simulated(test, store, args.time_limit, args.jobs, args.anomaly, report)
     else:
-        is_named_plan = source.is_file() and source == args.run  # by naming plan.json, the user says that they trust it
-        run = open_run(source.parent) if is_named_plan else _open_trusted(source)
+        run = open_trusted(source, args.run, "shrink")
         plan = resolve(with_commands(run.plan(), commands)).plan
         reduced = shrink_finding(
             run, plan, store, time_limit_s=args.time_limit, jobs=args.jobs, anomaly=args.anomaly, report=report
@@ -99,18 +96,6 @@ def _is_plan_of_real_run(path: Path) -> bool:
     if path.name != "plan.json" or not path.with_name("verdict.json").is_file():
         return False
     return not environment_traits(open_run(path.parent).plan().on).is_simulated
-
-
-def _open_trusted(directory: Path) -> Run:
-    """Open a run whose plan the user has not named, and so may not have read."""
-    run = open_run(directory)
-    if not trust.is_trusted(run.plan()):
-        plan_file = shlex.quote(str(directory / "plan.json"))
-        raise UsageError(
-            f"Shrinking {directory} would start commands, servers or faults that you have never run in this directory."
-            f" Read its plan. If you trust it, name the file: `splitbrain shrink {plan_file}`."
-        )
-    return run
 
 
 def _print_listing(reduced: ShrunkFinding, shrunk: ShrinkResult) -> None:

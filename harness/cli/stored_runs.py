@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import shlex
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
-from splitbrain.archive.store import Run, find_runs, latest_run
+from splitbrain.archive import trust
+from splitbrain.archive.store import Run, find_runs, latest_run, open_run
 from splitbrain.base.errors import UsageError
 from splitbrain.verdicts.hunt import HuntReport
 
@@ -32,6 +34,28 @@ def find_latest(store: Path) -> Path:
     return hunts[-1] if hunt_began > run_began else run
 
 
+def open_trusted(source: Path, named: Path | None, command: str) -> Run:
+    """Open a run whose plan `command` will execute.
+
+    Args:
+        source: Its directory, or its plan.json.
+        named: The path on the command line. By naming plan.json, the user says that they trust it.
+
+    Raises:
+        UsageError: The user has neither named nor run its plan, and so may not have read it.
+    """
+    if source == named and source.name == "plan.json" and source.is_file():
+        return open_run(source.parent)
+    run = open_run(source)
+    if not trust.is_trusted(run.plan()):
+        plan_file = shlex.quote(str(source / "plan.json"))
+        raise UsageError(
+            f"Rerunning {source} would start commands, servers or faults that you have never run in this directory."
+            f" Read its plan. If you trust it, name the file: `splitbrain {command} {plan_file}`."
+        )
+    return run
+
+
 def read_hunt(path: Path) -> HuntReport | None:
     """The report in a hunt's directory, with the current paths of its HTML report and runs; None for any other path.
 
@@ -40,7 +64,7 @@ def read_hunt(path: Path) -> HuntReport | None:
     """
     if not (path / REPORT).is_file():
         return None
-    directory = Run(path)
+    directory = Run(path.resolve() if path.is_symlink() else path)  # the next hunt moves `latest`
     report = directory.decode(REPORT, HuntReport)
 
     def locate(run: str) -> str:

@@ -169,13 +169,16 @@ def _suggest_commands(run: Run, result: Result, *, is_shrunk: bool) -> Iterator[
     path = shlex.quote(str(directory))
     can_shrink = result.outcome == "violation" and not is_shrunk
     shrink_command = plugin_files.add_to_command(f"splitbrain shrink {path}")
+    replay_command = plugin_files.add_to_command(f"splitbrain replay {path}")
 
+    if result.outcome == "violation" and not _is_simulated(result):
+        yield "Rerun it until the finding shows", replay_command
     if result.repeat:
         yield "The same run", plugin_files.add_to_command(add_directory(result.repeat, directory))
     if _is_simulated(result):
         if can_shrink:
             yield "Shrink it and write a regression test", shrink_command
-        yield "Replay it", plugin_files.add_to_command(f"splitbrain replay {path}")
+        yield "Replay it", replay_command
     elif can_shrink:
         yield "Shrink it to the faults that it needs", shrink_command
     yield "Check the recorded history again", plugin_files.add_to_command(f"splitbrain check {path}")

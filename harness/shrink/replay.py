@@ -9,32 +9,19 @@ from typing import Any
 import msgspec
 
 from splitbrain.archive.store import Run
-from splitbrain.base.errors import SplitbrainError, UsageError
+from splitbrain.base.errors import SplitbrainError
 from splitbrain.harness.publishing.counterexamples import list_finished
 from splitbrain.harness.publishing.saving import without_certificates
 from splitbrain.harness.runs.execute import execute, scratch_directory
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.resolve import Test, resolve
+from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history.files import digest_of, read_content
-from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.recording import Recording
 from splitbrain.reports.traces.chrome_trace import build_chrome_trace
 from splitbrain.reports.traces.full_trace import format_events
 from splitbrain.verdicts.result import Result
 
 DIGEST_CHARACTERS = 32
-
-
-def resolve_simulated(run: Run) -> Test:
-    """Return the test of a stored run, to replay it.
-
-    Raises:
-        UsageError: The run was not simulated, or cannot run here.
-    """
-    plan = run.plan()
-    if not environment_traits(plan.on).is_simulated:
-        raise UsageError(f"{run.path} ran on {plan.on}. Only simulated runs can be replayed exactly.")
-    return resolve(plan)
 
 
 def replay(run: Run, trace_form: str | None = None) -> tuple[dict[str, Any], bytes]:
@@ -48,10 +35,10 @@ def replay(run: Run, trace_form: str | None = None) -> tuple[dict[str, Any], byt
         The comparison as JSON data, with the digests of both runs, and the trace (empty without `trace_form`).
 
     Raises:
-        UsageError: The run was not simulated.
+        UsageError: The run cannot be executed here.
         SplitbrainError: It recorded no history this time.
     """
-    test = resolve_simulated(run)
+    test = resolve(run.plan())
     with scratch_directory() as directory:
         replayed = execute(test, directory, record="everything" if trace_form else "nothing")
         if not replayed.history_digest or (trace_form and replayed.history is None):

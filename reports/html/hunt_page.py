@@ -58,7 +58,7 @@ def _describe_run(
         "picture": draw_counterexample(counterexample) if counterexample else None,
         "link": _link(first.run, directory),
         "reduced_link": _link(first.reduced, directory),
-        "command": plugin_files.add_to_command(f"splitbrain run {shlex.quote(first.plan)}"),
+        "command": plugin_files.add_to_command(f"splitbrain replay {shlex.quote(first.reduced or first.run)}"),
     }
 
 

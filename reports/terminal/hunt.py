@@ -83,7 +83,9 @@ def _describe_run(findings: list[HuntFinding], *, with_headline: bool) -> Iterat
     yield from _wrap_all("found", [first.counterexample_headline, found] if with_headline else [found])
     yield from _wrap_all("faults", [first.means])
     yield from _wrap_all("reruns", [" ".join(first.tried)])
-    yield format_row("reproduce", plugin_files.add_to_command(f"splitbrain run {shlex.quote(first.plan)}"))
+    yield format_row(
+        "reproduce", plugin_files.add_to_command(f"splitbrain replay {shlex.quote(first.reduced or first.run)}")
+    )
 
 
 def _wrap_all(label: str, sentences: Iterable[str]) -> Iterator[str]:

@@ -133,6 +133,10 @@ def format_run_path(path: Path) -> str:
     latest = path.parent.parent / "latest"
     if latest.is_symlink() and latest.resolve() == path.resolve():
         path = latest
+    return _format_relative(path)
+
+
+def _format_relative(path: Path) -> str:
     here = Path.cwd()
     if path.is_relative_to(here):
         path = path.relative_to(here)
@@ -483,9 +487,11 @@ class _ReportWriter:
         yield _format_command("report", f"{directory}/report.html" if has_report else f"splitbrain show {path} --web")
 
     def _format_reproduce_command(self, run: Run) -> Text:
-        path = shlex.quote(sanitize(format_run_path(run.path), PARAGRAPH_LIMIT))
+        directory = run.path.resolve() if run.path.is_symlink() else run.path  # the next run moves `store/latest`
+        path = shlex.quote(sanitize(_format_relative(directory), PARAGRAPH_LIMIT))
         is_simulated = environment_traits(self._result.plan.get("on")).is_simulated
-        command = f"splitbrain replay {path}" if is_simulated else f"splitbrain run {path}/plan.json"
+        can_replay = is_simulated or self._result.outcome == "violation"
+        command = f"splitbrain replay {path}" if can_replay else f"splitbrain run {path}/plan.json"
         return _format_command("reproduce", add_to_command(command))
 
     def _find_untried_failover(self) -> str:

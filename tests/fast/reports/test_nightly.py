@@ -121,7 +121,7 @@ def test_a_real_run_is_reproduced_from_its_plan_unless_it_was_pruned() -> None:
     record = replace(make_record(2, "kill", "lost-write"), configuration=configuration)
     [entry] = summary(record).entries()
     assert entry.configuration == "etcd / register on docker, kill on all nodes (3 nodes)"
-    assert entry.reproduce == "splitbrain run store/s/2-kill/plan.json"
+    assert entry.reproduce == "splitbrain replay store/s/2-kill"
     assert summary(replace(record, page="")).entries()[0].reproduce == ""
 
 

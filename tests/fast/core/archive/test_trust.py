@@ -75,3 +75,12 @@ def test_known_commands_with_other_faults_are_not_trusted(started, tmp_path, cap
     main(["shrink", str(run.path)])
     assert started == []
     assert "never run in this directory" in capsys.readouterr().err
+
+
+def test_replay_starts_neither_foreign_nor_masked_commands(started, tmp_path, capsys) -> None:
+    run = store_run(tmp_path, "mine --password hunter2")
+    run.write("plan.json", run.file("plan.json").read_bytes().replace(b"mine", b"foreign"))
+    assert main(["replay", str(run.path)]) == 254
+    assert f"`splitbrain replay {run.path}/plan.json`" in capsys.readouterr().err
+    assert main(["replay", f"{run.path}/plan.json"]) == 254
+    assert "Give --server again" in capsys.readouterr().err
