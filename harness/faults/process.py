@@ -22,7 +22,7 @@ from splitbrain.harness.faults.fault import (
     on_each_node,
     repeat_until_healed,
 )
-from splitbrain.history.faults import FILE_DAMAGE
+from splitbrain.history.faults import FILE_DAMAGE, POSIX_ONLY
 from splitbrain.interfaces.protocols import (
     Disks,
     PowerLoss,
@@ -132,7 +132,9 @@ class PowerFailure(Silenced):
         blind_spots = sorted({loss.blind_spot for loss in results if loss.blind_spot})
         text = "; ".join([evidence.text, f"bytes lost: {bytes_lost}", *damage, *blind_spots])
         by_node = {node: list(loss.damage) for node, loss in zip(nodes, results, strict=True) if loss.damage}
-        return Evidence(text, proven=evidence.proven, figures={FILE_DAMAGE: by_node} if by_node else {})
+        posix_only = [node for node, loss in zip(nodes, results, strict=True) if loss.is_posix_only]
+        figures = {FILE_DAMAGE: by_node, POSIX_ONLY: posix_only} if by_node else {}
+        return Evidence(text, proven=evidence.proven, figures=figures)
 
 
 class Restart:

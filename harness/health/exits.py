@@ -31,6 +31,7 @@ from splitbrain.history.servers import (
     describe_program,
 )
 from splitbrain.history.upgrades import NodeUpgrade
+from splitbrain.verdicts.damage import find_earlier_damage, has_damaged
 from splitbrain.verdicts.fault_facts import name_fault
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
@@ -70,7 +71,10 @@ def check_servers(
             continue
         upgrade_s = upgraded_at_s.get(server_exit.node, math.inf)
         crash = find_crash_before(server_exit, faults, servers.exits or (), upgrade_s)
-        sentence = describe_exit(server_exit, crash)
+        causes = []
+        if crash is not None or _has_failed_immediately(server_exit):
+            causes = list_causes(server_exit.node, faults, crash, server_exit.started_s)
+        sentence = describe_exit(server_exit, causes)
         if server_exit.started_s > upgrade_s:
             sentence = f"{AFTER_UPGRADE}{sentence}"
         signature = make_signature(server_exit.reason)
@@ -82,6 +86,7 @@ def check_servers(
                 key=server_exit.node,
                 signature=signature,
                 proven_ns=to_ns(server_exit.noticed_s),
+                faults=tuple(cause.id for cause in causes),
             )
         )
 
@@ -122,26 +127,46 @@ def find_allowed_exits(servers: Servers | None, faults: Sequence[FaultWindow]) -
     return statuses
 
 
-def describe_exit(server_exit: ServerExit, crash: FaultWindow | None = None) -> str:
-    """Describe the exit and any crash before its start. Quote the log's last lines, or the one that says why."""
+def describe_exit(server_exit: ServerExit, causes: Sequence[FaultWindow] = ()) -> str:
+    """Describe the exit and the faults before its start. Quote the log's last lines, or the one that says why."""
     description = describe_exit_status(server_exit)
-    if crash is not None:
-        description += f" That start followed {describe_crash(crash, server_exit.node)}"
+    if causes:
+        description += f" That start followed {describe_causes(causes, server_exit.node)}"
     last_lines = keep_tail(server_exit.last_lines)
     # If it failed immediately, most of the last lines are those of the process that crashed.
-    has_failed_immediately = crash is not None and server_exit.noticed_s - server_exit.started_s < GRACE_S
+    has_failed_immediately = bool(causes) and _has_failed_immediately(server_exit)
     is_traceback = "Traceback" in last_lines or 'File "' in last_lines
     if server_exit.reason not in last_lines or (server_exit.reason and has_failed_immediately and not is_traceback):
         return f"{description} Its log says: {server_exit.reason}"
     return f"{description} Last lines: {last_lines}"
 
 
-def describe_crash(crash: FaultWindow, node: str) -> str:
-    """Return the end of a sentence such as "a kill at 2.5 s.", and one about what it did to the files of a node."""
-    description = f"a {name_fault(crash.kind)} at {crash.start_ns / 1e9:.1f} s"
-    if crash.crash_point:
-        description += f", {crash.crash_point}"
-    damage = [phrase for damaged_node, phrase in crash.file_damage if damaged_node == node]
+def _has_failed_immediately(server_exit: ServerExit) -> bool:
+    return server_exit.noticed_s - server_exit.started_s < GRACE_S
+
+
+def list_causes(
+    node: str, faults: Sequence[FaultWindow], crash: FaultWindow | None, started_s: float = math.inf
+) -> list[FaultWindow]:
+    """List the faults that left the files with which a server started: any earlier damage, and then `crash`."""
+    earlier = [
+        fault for fault in faults if fault.start_ns / 1e9 < started_s and (fault.had_effect or fault.file_damage)
+    ]
+    causes = filter(None, (find_earlier_damage(earlier, node, crash), crash))
+    return sorted(causes, key=lambda fault: fault.start_ns)
+
+
+def describe_causes(causes: Sequence[FaultWindow], node: str) -> str:
+    """Return the end of a sentence such as "a kill at 2.5 s.", and one about what became of the files of a node."""
+    phrases = []
+    for fault in causes:
+        if fault is causes[0] or has_damaged(fault, node):
+            crash_point = f", {fault.crash_point}" if fault.crash_point else ""
+            phrases.append(f"a {name_fault(fault.kind)} at {fault.start_ns / 1e9:.1f} s{crash_point}")
+        else:
+            phrases.append(f"a later {name_fault(fault.kind)}")
+    description = ", and ".join(phrases)
+    damage = [phrase for fault in causes for damaged_node, phrase in fault.file_damage if damaged_node == node]
     if damage:
         return f"{description}. On its disk, {'; '.join(damage[:DAMAGES_MAX])}."
     return f"{description}."

@@ -30,9 +30,11 @@ from splitbrain.harness.health.exemptions import SERVER_NOT_BACK, Exemption, fin
 from splitbrain.harness.health.exits import (
     AFTER_UPGRADE,
     TOO_SLOW,
-    describe_crash,
+    describe_causes,
     describe_exit,
+    find_crash_before,
     keep_tail,
+    list_causes,
 )
 from splitbrain.harness.health.recorded_run import (
     ADVICE_RERUN,
@@ -181,20 +183,24 @@ def _report_absence(result: ProbeResult, run: RecordedRun) -> Anomaly:
     exits = [server_exit for server_exit in run.exits if server_exit.node == node]
     signature = ""
     if result.ending == "crash loop" and exits:
-        sentence = f"{node} exits at every restart, although all faults are healed. {describe_exit(exits[-1])}"
         signature = make_signature(exits[-1].reason)
+        first = next(each for each in exits if make_signature(each.reason) == signature)
+        causes = list_causes(node, run.faults, find_crash_before(first, run.faults, exits), first.started_s)
+        sentence = f"{node} exits at every restart, although all faults are healed. {describe_exit(exits[-1], causes)}"
     else:
         sentence = _describe_failure(result)
         crashes = [
             each for each in run.faults if each.facts.crashes and node in each.nodes and not each.had_no_live_target
         ]
-        if crashes:
-            sentence += f" Its last crash was {describe_crash(crashes[-1], node)}"
+        causes = list_causes(node, run.faults, crashes[-1] if crashes else None)
+        if causes:
+            sentence += f" That followed {describe_causes(causes, node)}"
         if result.last_lines:
             sentence += f" Last lines: {keep_tail(result.last_lines)}"
     if node in run.upgrades and run.upgrades[node].stopping_ns is not None:
         sentence = f"{AFTER_UPGRADE}{sentence}"
-    return Anomaly(name=NOT_BACK.name, guarantee=LIVENESS, sentence=sentence, key=node, signature=signature)
+    ids = tuple(cause.id for cause in causes)
+    return Anomaly(name=NOT_BACK.name, guarantee=LIVENESS, sentence=sentence, key=node, signature=signature, faults=ids)
 
 
 def _describe_failure(result: ProbeResult, nodes: Sequence[str] = ()) -> str:

@@ -58,10 +58,14 @@ from splitbrain.reports.summary import NO_ANOMALIES
 from splitbrain.reports.text import LABEL_LIMIT, NOTE_LIMIT, SENTENCE_LIMIT, TITLE_LIMIT, sanitize
 from splitbrain.verdicts.anomalies import find_kind, list_anomalies, merge_symptoms
 from splitbrain.verdicts.result import Finding, Result
-from splitbrain.verdicts.verdict import AnomalyKind
+from splitbrain.verdicts.verdict import Anomaly, AnomalyKind
 
 NODES_MAX: Final = 1000
 """A stored plan is not trusted. If it claims more nodes than this, its count is ignored."""
+POSIX_ONLY_NOTE: Final = (
+    "POSIX allows this damage, but ext4 does not cause all of it: ext4 persists directory changes at any sync, and"
+    " tears an append only between pages. The bug may still occur on ext4."
+)
 _HEADLINES_WITHOUT_FINDING: Final = {
     "valid": NO_ANOMALIES,
     "infrastructure": "The run failed",
@@ -127,7 +131,11 @@ def build_counterexample(result: Result, sources: CounterexampleSources) -> Coun
 
     example = _choose_example(result, sources, groups[0], symptom_examples)
     if example is None or history is None:
-        summary = _find_first_sentence(result, groups[0])
+        anomaly = _find_first_anomaly(result, groups[0])
+        summary = "" if anomaly is None else sanitize(anomaly.sentence, SENTENCE_LIMIT)
+        is_posix_only = anomaly is not None and any(
+            anomaly.key in fault.posix_only for fault in result.faults if fault.fault in anomaly.faults
+        )
         counterexample = Counterexample(headline=groups[0].headline, summary=summary, nodes=tuple(nodes.values()))
     else:
         if worst_kind.witness == "missed change":
@@ -140,6 +148,8 @@ def build_counterexample(result: Result, sources: CounterexampleSources) -> Coun
         counterexample = with_services(
             replace(counterexample, headline=smallest.headline or counterexample.headline), relations
         )
+        shown = {step.fault for step in counterexample.moments}
+        is_posix_only = any(fault.posix_only for fault in result.faults if fault.fault in shown)
     advice = [sanitize(verdict.advice) for verdict in result.verdicts if verdict.answer == "invalid" and verdict.advice]
     return replace(
         counterexample,
@@ -148,6 +158,7 @@ def build_counterexample(result: Result, sources: CounterexampleSources) -> Coun
         why=_explain_group(result, groups[0]),
         tried=tuple(sanitize(sentence) for sentence in sources.tried),
         forced_kills=_list_forced_kills(result, sources),
+        damage_note=POSIX_ONLY_NOTE if is_posix_only else "",
         groups=tuple(groups),
         guarantees=list_guarantee_rows(result),
         untested=tuple(list_untested(result)),
@@ -234,11 +245,11 @@ def _format_why(finding: Finding) -> Why | None:
     return Why(guaranteed=False, text=text, reason=reason, option=option, remedy=remedy)
 
 
-def _find_first_sentence(result: Result, group: AnomalyGroup) -> str:
-    """Return the sentence of the group's first anomaly, or else of any."""
+def _find_first_anomaly(result: Result, group: AnomalyGroup) -> Anomaly | None:
+    """Return the group's first anomaly, or else any."""
     anomalies = [numbered.anomaly for numbered in list_anomalies(result)]
     candidates = [anomaly for anomaly in anomalies if anomaly.name == group.name] or anomalies
-    return sanitize(candidates[0].sentence, SENTENCE_LIMIT) if candidates else ""
+    return candidates[0] if candidates else None
 
 
 # ── choosing the example ─────────────────────────────────────────────────────────────────────────────────────────────
@@ -303,7 +314,7 @@ def _relate(
     is_foreign = not result.plan and not history.header.splitbrain  # other tools do not verify their faults
     return Relations(
         example=example,
-        faults=[fault for fault in result.faults if fault.proven or is_foreign],
+        faults=[fault for fault in result.faults if fault.proven or fault.file_damage or is_foreign],
         events=select_shards(sources.events, example, history),
         has_shards=any(event.shard for event in sources.events),
         nodes=nodes,

@@ -21,6 +21,7 @@ A fault is related if:
 - it kept the victim away from the change, or restarted a node that had it;
 - it was active when a change that is lost was acknowledged;
 - it was the first power loss of the node that had acknowledged such a change, and no log explains the loss;
+- it damaged the files of that node or of the victim, a restart may have revealed that, and no log explains the loss;
 - nothing else explains why the victim lacks the change, and it hit the victim shortly before the change was made;
 - no other fault is, and it was the last crash of one of several nodes whose responses disagree;
 - no other fault is, and it hit a node shortly before that node acknowledged a change that is lost.
@@ -48,10 +49,13 @@ from splitbrain.reports.counterexample.examples import AnomalyExample
 from splitbrain.reports.counterexample.logs import LogEvent
 from splitbrain.reports.counterexample.nodes import role_at
 from splitbrain.reports.counterexample.structure import NodeRow
+from splitbrain.verdicts.damage import find_earlier_damage, has_damaged
 from splitbrain.verdicts.result import FaultEvidence
 
 NOTICE_NS: Final = 500_000_000
 """A fault that ended at most this long before a leadership did may still have ended it."""
+DORMANT_CRASHES_MAX: Final = 2
+"""Damage is unrelated to a change if its node crashed more often than this between the two."""
 EXPLAINS: Final = 80
 """The weight of what shows how the anomaly came about."""
 TOUCHES: Final = 70
@@ -65,7 +69,7 @@ class Relations:
     """The events that relate to one example. If there are too many, those with the lowest weights are dropped.
 
     Attributes:
-        faults: The verified faults, or all that another tool reports, by time.
+        faults: The faults that were verified or damaged files, or all that another tool reports, by time.
         events: The log events, by time.
         nodes: The rows of the nodes, by name.
         needed_faults: As in `CounterexampleSources`.
@@ -407,8 +411,10 @@ class Relations:
                 if _overlaps(fault, acknowledged_ns, acknowledged_ns):
                     yield fault, TOUCHES
             for fault in self._find_power_loss(self.example.missed, faults):
-                is_damaged = any(node == self.example.missed.node for node, _ in fault.file_damage)
-                yield fault, EXPLAINS if is_damaged else TOUCHES
+                yield fault, TOUCHES
+
+        for fault in self._find_damage(faults):
+            yield fault, EXPLAINS
 
         for fault in (*self._find_backend_faults(faults), *self._find_backend_kill(faults)):
             yield fault, POSSIBLE
@@ -427,6 +433,30 @@ class Relations:
         if not any(self._victim in fault.nodes for fault in causes_of_loss):
             for fault in self._find_cause_of_lag():
                 yield fault, POSSIBLE
+
+    def _find_damage(self, faults: Sequence[FaultEvidence]) -> Iterator[FaultEvidence]:
+        """Yield the first damage to a node's files after the origin's change, and the last one shortly before it.
+
+        A failed or torn write can leave a hole in a log, and the next recovery then drops everything behind it.
+        """
+        if self.origin is None or self.is_loss_logged or self._has_stayed_in_queue:
+            return
+        seen = self.example.last_seen or self.origin
+        for node in dict.fromkeys((self.origin.node, self._victim)):
+            own = [fault for fault in faults if node in fault.nodes]
+            # An injection takes time, so a fault that began before the change may have taken effect after it.
+            later = [fault for fault in own if _overlaps(fault, response_ns(seen), self.end_ns)]
+            earlier = [fault for fault in own if fault not in later]
+            crashes = [fault for fault in later if fault.facts.crashes]
+            if crashes:
+                later = later[: later.index(crashes[-1]) + 1]  # no restart has revealed the others
+            elif not self.example.is_loss:
+                continue
+            yield from [fault for fault in later if has_damaged(fault, node)][:1]
+            if damage := find_earlier_damage(earlier, node, crashes[0] if crashes else None):
+                between = earlier[earlier.index(damage) + 1 :]
+                if sum(fault.facts.crashes for fault in between) <= DORMANT_CRASHES_MAX:
+                    yield damage
 
     def _find_power_loss(self, lost: ClientCall, faults: Sequence[FaultEvidence]) -> list[FaultEvidence]:
         """Return the first power loss that may have taken a change from the node that acknowledged it."""

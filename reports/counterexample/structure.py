@@ -323,6 +323,7 @@ class Counterexample(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=Tr
         why: what the configuration does not guarantee, or that this is a bug; None when the system does not say.
         tried: what experiments showed about the cause, as sentences; empty if none were made.
         forced_kills: a sentence for each kill that was no fault of the plan, such as at the end of a slow stop.
+        damage_note: a fixed note if a fault that it names did damage that ext4 does not cause; else "".
         groups: all anomalies by type, the most serious first.
         guarantees: one result for each guarantee that was requested, checked or left out.
         untested: what never happened, in sentences.
@@ -340,6 +341,7 @@ class Counterexample(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=Tr
     why: Why | None = None
     tried: tuple[str, ...] = ()
     forced_kills: tuple[str, ...] = ()
+    damage_note: str = ""
     groups: tuple[AnomalyGroup, ...] = ()
     guarantees: tuple[GuaranteeRow, ...] = ()
     untested: tuple[str, ...] = ()

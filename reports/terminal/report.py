@@ -250,6 +250,8 @@ def _format_log_line(counterexample: Counterexample, wrapper: _LineWrapper) -> l
 def _format_cause(counterexample: Counterexample, wrapper: _LineWrapper) -> list[Text]:
     """Report forced kills, whether the violation is a bug or expected, and what experiments showed."""
     lines = wrapper.label_list("killed", counterexample.forced_kills, max_lines=2)
+    if counterexample.damage_note:
+        lines += wrapper.label("disk", counterexample.damage_note, max_lines=None)
     if counterexample.why is not None:
         lines += wrapper.label("why", counterexample.why.text, max_lines=4)
     lines += wrapper.label_list("tried", counterexample.tried, max_lines=2)

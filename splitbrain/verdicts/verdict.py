@@ -136,6 +136,7 @@ class Anomaly(msgspec.Struct, frozen=True, omit_defaults=True):
             runs: the line with which a server exited, without its numbers. "" if only the name is known.
         proven_ns: The time by which it is proven, if its proof needs nothing later; null for the end of the history.
             No exemption that begins later covers it.
+        faults: For a server that failed, the ids of the faults that the sentence names.
     """
 
     name: str
@@ -150,6 +151,7 @@ class Anomaly(msgspec.Struct, frozen=True, omit_defaults=True):
     other_cause: str = ""
     signature: str = ""
     proven_ns: int | None = None
+    faults: tuple[str, ...] = ()
 
     @property
     def identity(self) -> str:

@@ -42,9 +42,9 @@ from splitbrain.base.undo_log import UndoLog
 from splitbrain.harness.environments.linux import unsynced_names
 from splitbrain.harness.environments.linux.host import ContainerOnHost, has_cgroup_v2, run_on_host
 from splitbrain.harness.environments.linux.node_image.disk_tool import find_written_size
-from splitbrain.harness.environments.linux.torn_writes import choose_kept_pieces
+from splitbrain.harness.environments.linux.torn_writes import Piece, choose_kept_pieces, is_posix_only
 from splitbrain.interfaces.protocols import PowerLoss
-from splitbrain.randomness.streams import Random, Streams
+from splitbrain.randomness.streams import Streams
 
 SIZE_BYTES: Final = 8 << 30
 """Only what is written takes up space. A server that fills a small disk on its own would be reported as a crash."""
@@ -195,15 +195,27 @@ class Volume:
         written = dict(before.values())
         inodes = {inode for inode, _ in written}
         torn = []
+        dropped = []
+        posix_only = bool(undone)
         for name, entry in self._list_files().items():
             if entry.inode() not in inodes:
                 continue
-            if phrase := self._tear(name, written.pop(_identify(Path(entry)), b""), random):
-                torn.append(phrase)
+            path = Path(entry)
+            content = written.pop(_identify(path), b"")
+            durable = _read_start(path, len(content))
+            if durable == content:
+                continue
+            kept_bytes = _write_pieces(path, choose_kept_pieces(durable, content, random))
+            kept = _read_start(path, len(content))
+            if not kept_bytes:
+                dropped.append(f"{name} lost its unsynced writes")
+            elif kept != content:
+                torn.append(f"{name} is torn: it kept {kept_bytes:,} unsynced bytes")
+                posix_only |= is_posix_only(durable, content, kept)
         lost_bytes = self._count_lost_bytes(before)
         self.resume_watcher()
-        phrases = [escape_unencodable(phrase) for phrase in (*undone[:PHRASES_MAX], *torn[:PHRASES_MAX])]
-        return PowerLoss(lost_bytes, phrases, blind_spot)
+        phrases = [escape_unencodable(phrase) for phrase in (*undone[:PHRASES_MAX], *(torn + dropped)[:PHRASES_MAX])]
+        return PowerLoss(lost_bytes, phrases, blind_spot, posix_only)
 
     def fill(self) -> None:
         """Allocate all free space to a filler file."""
@@ -301,25 +313,6 @@ class Volume:
             )
         return result["undone"], ""
 
-    def _tear(self, name: str, written: bytes, random: Random) -> str:
-        """Restore part of a file's lost data. Returns a description; "" if none or all of it was restored."""
-        path = self.directory / DATA / name
-        pieces = choose_kept_pieces(_read_start(path, len(written)), written, random)
-        if not pieces:
-            return ""
-        kept_bytes = 0
-        with path.open("r+b", buffering=0) as file:
-            try:
-                for piece in pieces:
-                    kept_bytes += os.pwrite(file.fileno(), piece.content, piece.offset)
-                os.fsync(file.fileno())
-            except OSError as error:
-                if error.errno != errno.ENOSPC:  # on a full disk, it just keeps less
-                    raise
-        if _read_start(path, len(written)) == written:
-            return ""
-        return f"{name} is torn: it kept {kept_bytes:,} unsynced bytes"
-
     def _find_device(self) -> str | None:
         for loop in Path("/sys/block").glob("loop*"):
             with contextlib.suppress(OSError):
@@ -375,6 +368,22 @@ class Volume:
 def _identify(path: Path) -> tuple[int, bytes]:
     with path.open("rb") as file:
         return os.fstat(file.fileno()).st_ino, fcntl.ioctl(file, FS_IOC_GETVERSION, bytes(8))
+
+
+def _write_pieces(path: Path, pieces: list[Piece]) -> int:
+    """Restore part of a file's lost data. Returns the number of bytes."""
+    if not pieces:
+        return 0
+    kept_bytes = 0
+    with path.open("r+b", buffering=0) as file:
+        try:
+            for piece in pieces:
+                kept_bytes += os.pwrite(file.fileno(), piece.content, piece.offset)
+            os.fsync(file.fileno())
+        except OSError as error:
+            if error.errno != errno.ENOSPC:  # on a full disk, it just keeps less
+                raise
+    return kept_bytes
 
 
 def _read_start(path: Path, size: int) -> bytes:

@@ -87,6 +87,37 @@ def test_an_exit_names_no_crash_if_another_start_lies_between(started_s, earlier
     assert "That start followed" not in check_servers(servers, [fault("kill")], upgrades).anomalies[-1].sentence
 
 
+@pytest.mark.parametrize(
+    ("last_kinds", "words"),
+    [
+        (["torn", "kill", "kill"], "a power loss at 47.0 s, and a later kill. On its disk, log is torn."),
+        (["torn", "power", "power"], "a power loss at 47.0 s, and a later power loss."),
+        (["torn", "kill", "torn"], "a power loss at 49.0 s. On"),
+        (["disk-failed-write", "kill", "kill"], "a disk-failed-write fault at 47.0 s, and a later kill."),
+        (["kill", "kill", "disk-failed-write"], "a disk-failed-write fault at 49.0 s"),
+    ],
+)
+def test_a_failed_start_names_the_damage_among_fifty_faults(last_kinds, words):
+    faults = [
+        FaultWindow(
+            id=str(second),
+            kind=kind.replace("torn", "power"),
+            nodes=("n2",),
+            start_ns=second * SECOND_NS,
+            healing_ns=second * SECOND_NS + 1,
+            stop_ns=second * SECOND_NS + 2,
+            injected_proven=True,
+            file_damage=(("n2" if kind == "torn" else "n1", "log is torn"),),
+        )
+        for second, kind in enumerate(["torn"] * 47 + last_kinds)
+    ]
+    server_exit = ServerExit(node="n2", code=1, last_lines="oh", started_s=49.5, noticed_s=50)
+    (anomaly,) = check_servers(make_servers(exits=(server_exit,), events=1), faults).anomalies
+    assert words in anomaly.sentence
+    assert anomaly.faults[-1] == "49"
+    assert len(anomaly.faults) <= 2
+
+
 def test_a_server_may_stop_after_a_random_failure_of_its_simulated_disk():
     server_exit = ServerExit(node="n2", code=1, last_lines="oh", has_bad_disk=True, started_s=0, noticed_s=15)
     assert check_servers(make_servers(exits=(server_exit,), events=1), []) is None

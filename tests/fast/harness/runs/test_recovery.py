@@ -369,7 +369,7 @@ def test_a_restart_may_take_longer_if_the_first_start_did(tmp_path, first_start_
     service = Service(lifecycle=ESTIMATED, first_start_s=first_start_s, ready_s={"n3": ready_s})
     finished = run_service(service, tmp_path)
     assert blamed(finished) == ([("server-not-back", "n3")] if is_blamed else [])
-    assert all("Its last crash was a kill at 4.0 s." in anomaly.sentence for anomaly in finished.anomalies())
+    assert all("That followed a kill at 4.0 s." in anomaly.sentence for anomaly in finished.anomalies())
 
 
 @pytest.mark.parametrize(("stalls_s", "outcome"), [(50, "valid"), (NEVER, "untested")])

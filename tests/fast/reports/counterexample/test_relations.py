@@ -84,6 +84,39 @@ def logged(time_ms: int, node: str, kind: str = "elected", **groups: Any) -> Log
 FIRST_ELECTION = logged(-1, "n1", generation=1, log_end=(0, 0))
 
 
+@pytest.mark.parametrize(
+    ("kind", "damage_ms", "is_shown"),
+    [
+        ("disk-failed-write", 3950, True),
+        ("disk-failed-write", 4350, True),
+        ("disk-failed-write", 950, False),  # the node has recovered many times since
+        ("disk-failed-write", 4950, False),  # no restart follows
+        ("power", 3950, True),
+        ("power", 4350, True),
+        ("power", 950, False),
+    ],
+)
+def test_the_damage_that_a_restart_reveals_is_shown_among_fifty_kills(
+    kind: str, damage_ms: int, is_shown: bool
+) -> None:
+    history = record([Succeeded(4020, 4030, "write", argument=1, result=1), Succeeded(5000, 5010, "read")])
+    damage = build_evidence(
+        "damage", kind, nodes=("n1",), start_ns=damage_ms * MS, stop_ns=(damage_ms + 10) * MS, proven=True
+    )
+    if kind == "power":
+        damage = msgspec.structs.replace(damage, file_damage=(("n1", "log is torn"),), posix_only=("n1",))
+    faults = sorted(
+        [damage, *(kill("n1", ms, ms + 10) for ms in range(0, 5000, 100))], key=lambda fault: fault.start_ns
+    )
+    result = analyze(history, suite_of(history.header), Budget(30.0), title="made")
+    counterexample = build_counterexample(
+        msgspec.structs.replace(result, faults=tuple(faults)), CounterexampleSources(history)
+    )
+    shown = [step.fault for step in counterexample.moments if step.form == "fault"]
+    assert set(shown) == ({"damage", "kill-4100"} if is_shown else {"kill-4100"})
+    assert bool(counterexample.damage_note) == (is_shown and kind == "power")
+
+
 def test_a_kill_of_an_uninvolved_node_is_left_out() -> None:
     assert counterexample_steps(record(MISSED), [kill("n3", 50, 950)], [FIRST_ELECTION]) == [WRITE, READ]
 

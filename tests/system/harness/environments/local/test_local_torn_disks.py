@@ -108,6 +108,7 @@ def test_a_power_loss_says_which_directory_entries_it_rolled_back(volume: Volume
         assert loss.blind_spot == ""
         if gone := before.keys() - read_tree(data).keys():
             assert loss.damage[0].startswith(f"the data directory was not synced: {min(gone)}")
+            assert loss.is_posix_only
             return
         assert loss.damage == []
     pytest.fail("no name was lost")
@@ -121,9 +122,9 @@ def test_a_name_that_is_not_utf_8_is_escaped(volume: Volume) -> None:
         with path.open("a") as file:
             file.write("x" * 10_000)
         if damage := volume.lose_power_tearing(seed).damage:
-            assert damage[0].startswith("log-\\udcff is torn")
+            assert damage[0].startswith("log-\\udcff ")
             return
-    pytest.fail("no file was torn")
+    pytest.fail("no file was damaged")
 
 
 def make_tree(data: Path) -> None:
@@ -228,6 +229,19 @@ def test_a_power_loss_tears_only_unsynced_data(volume: Volume, monkeypatch: pyte
     assert files["appended"] == "o" * 4096 + "n" * kept
     assert loss.lost_bytes == 4000 - kept
     assert loss.damage == [f"appended is torn: it kept {kept:,} unsynced bytes"]
+    assert loss.is_posix_only
+
+
+def test_a_file_that_keeps_none_of_its_unsynced_writes_is_named(
+    volume: Volume, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("splitbrain.harness.environments.linux.torn_writes.TORN_PROBABILITY", 0)
+    path = volume.directory / DATA / "log"
+    save(path, "synced")
+    with path.open("a") as file:
+        file.write("unsynced")
+    loss = volume.lose_power_tearing(1)
+    assert (loss.damage, loss.is_posix_only) == (["log lost its unsynced writes"], False)
 
 
 def with_server(test: Callable[[Any, Path], Awaitable[None]], *needs: str) -> None:
