@@ -34,6 +34,7 @@ from splitbrain.verdicts.fault_facts import STARTS_AGAIN, Damage, Verbs
 DAMAGES: Final = {"truncate": 4096, "bitflip": 8}
 """The ways to damage a file, each with the largest number of bytes that it affects."""
 ERRORS: Final = ("EIO", "ENOSPC")
+NTH_CALL_MAX: Final = 32
 TRACED: Final = ("error", "lying-fsync")
 NEEDS: Final = frozenset({"processes", "disks", "disk-failures"})
 UNUSED: Final = "no server uses a file in its data directory"
@@ -48,17 +49,18 @@ async def is_unused(disks: Disks, nodes: Nodes) -> bool:
 
 
 class BrokenDisk:
-    """Breaks the whole disk of a node. `failure_mode` says how, as `BreaksDisks.break_disk` takes it."""
+    """Breaks the whole disk of a node. `failure_mode` and `nth` say how, as `BreaksDisks.break_disk` takes them."""
 
-    def __init__(self, context: FaultContext, failure_mode: str) -> None:
+    def __init__(self, context: FaultContext, failure_mode: str, nth: int = 1) -> None:
         self._failure_mode = failure_mode
+        self._nth = nth
         self._disks = context.interface(BreaksDisks)
         self._processes = context.interface(Processes)
 
     async def inject(self, nodes: Nodes) -> Evidence:
         if await is_unused(self._disks, nodes):
             return Evidence(UNUSED, proven=False)
-        results = await on_each_node(nodes, lambda node: self._disks.break_disk(node, self._failure_mode))
+        results = await on_each_node(nodes, lambda node: self._disks.break_disk(node, self._failure_mode, self._nth))
         return Evidence(describe_nodes(nodes, results), proven=True)
 
     async def heal(self, nodes: Nodes) -> Evidence:
@@ -72,17 +74,19 @@ class BrokenDisk:
 
 
 class FailedCall(BrokenDisk):
-    """Fails the next "write" or the next "sync" of a server, with one of ERRORS."""
+    """Fails one of the next "write" or "sync" calls of a server, with one of ERRORS."""
 
     def __init__(self, context: FaultContext, call: str) -> None:
         self._error = context.random.choice(ERRORS)
-        super().__init__(context, f"{call}-{self._error}")
+        # Two of three times it is one of the first four. The others reach the end of a commit that makes many calls.
+        nth = round(NTH_CALL_MAX ** (context.random.random() ** 2))
+        super().__init__(context, f"{call}-{self._error}", nth)
 
     async def inject(self, nodes: Nodes) -> Evidence:
         states = await on_each_node(nodes, self._processes.state)
         if "stopped" in states:
             raise NotNow("a server that does not run makes no call")
-        return replace(await super().inject(nodes), detail=f"{' '.join(nodes)} ({self._error})")
+        return replace(await super().inject(nodes), detail=f"{' '.join(nodes)} ({self._error} at call {self._nth})")
 
 
 class Corruption:
@@ -212,8 +216,8 @@ DISK_FAILED_WRITE: Final = FaultKind(
     damage="until restarted",
     real_event="A disk has a transient error, or is full for a moment.",
     differs=(
-        "The write has no effect at all, while a real one may be partial. On real nodes, strace fails the next write"
-        " to a file that exists already, at most once per thread. It misses io_uring and mapped files."
+        "The write has no effect at all, while a real one may be partial. On real nodes, strace fails one of the next"
+        " writes to a file that exists already, at most once per thread. It misses io_uring and mapped files."
     ),
 )
 DISK_FAILED_SYNC: Final = FaultKind(
@@ -228,7 +232,7 @@ DISK_FAILED_SYNC: Final = FaultKind(
     real_event="A disk fails to write some pages, or a thin volume is full for a moment, and fsync reports it once.",
     differs=(
         "The data stays in the page cache, so a second fsync saves it, while Linux may drop it. On real nodes, strace"
-        " fails the next sync, at most once per thread. It misses io_uring, msync and O_SYNC."
+        " fails one of the next syncs, at most once per thread. It misses io_uring, msync and O_SYNC."
     ),
 )
 CORRUPT: Final = FaultKind(

@@ -294,11 +294,12 @@ class BreaksDisks(Disks, Protocol):
         "write-EIO", "write-ENOSPC", "sync-EIO" and "sync-ENOSPC".
         """
 
-    async def break_disk(self, node: str, kind: str) -> str:
+    async def break_disk(self, node: str, kind: str, nth: int = 1) -> str:
         """Inject a disk failure and return evidence as text, such as the error of a test write.
 
         Args:
             kind: One of `failure_types()`.
+            nth: For the failure of a single call, which of the next such calls fails (1 = the next).
 
         Raises:
             InfrastructureError: The type is not supported, or the fault did not take effect.

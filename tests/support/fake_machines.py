@@ -160,7 +160,7 @@ class FakeMachines(Cluster):
         await self.kill(node)
         return 0
 
-    async def break_disk(self, node: str, kind: str) -> str:
+    async def break_disk(self, node: str, kind: str, nth: int = 1) -> str:
         if not self.obeys("break_disk"):
             raise InfrastructureError(f"{node}: its disk should be {kind}, but a test write: written.")
         self.broken[node] = kind

@@ -66,9 +66,9 @@ class DockerDisks(TracedDisks):
             return TRACED_FAULTS.union(LOOP_DISK_FAULTS)
         return TRACED_FAULTS
 
-    async def break_disk(self, node: str, kind: str) -> str:
+    async def break_disk(self, node: str, kind: str, nth: int = 1) -> str:
         if kind not in LOOP_DISK_FAULTS or not self._volumes:
-            return await super().break_disk(node, kind)
+            return await super().break_disk(node, kind, nth)
         await self.repair_disk(node)
         self._active_faults[node] = kind
         if kind == "slow":

@@ -36,7 +36,7 @@ class TracedDisks(ABC):
     """
 
     encounter = "system calls affected: {}"
-    no_encounter = "no server made such a call during the fault"
+    no_encounter = "no server made enough such calls during the fault"
 
     def __init__(
         self, nodes: Mapping[str, SupervisedNode], volumes: Mapping[str, Volume], call_tracer: CallTracer | None
@@ -72,13 +72,13 @@ class TracedDisks(ABC):
     def failure_types(self) -> frozenset[str]:
         return TRACED_FAULTS
 
-    async def break_disk(self, node: str, kind: str) -> str:
+    async def break_disk(self, node: str, kind: str, nth: int = 1) -> str:
         if kind not in self.failure_types():
             raise InfrastructureError(f"{node}: its disk cannot be made {kind} here.")
         if node in self._active_faults:
             await self.repair_disk(node)
         self._active_faults[node] = kind
-        return await self._trace(node, kind)
+        return await self._trace(node, f"{kind}:{nth}")
 
     async def repair_disk(self, node: str) -> DiskRepair:
         self._active_faults.pop(node, None)

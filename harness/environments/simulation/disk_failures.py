@@ -51,11 +51,13 @@ class DiskFailures:
 
     Attributes:
         fault: The injected fault, or None.
+        calls_left: For the failure of a single call, how many such calls are to come, including the one that fails.
         has_misbehaved: Whether it has had one of the world's random failures, which no fault records.
     """
 
     def __init__(self, random: Random, world: World) -> None:
         self.fault: DiskFault | None = None
+        self.calls_left = 1
         self.has_misbehaved = False
         self._random = random
         is_bad = world.bad_disks > 0
@@ -70,6 +72,9 @@ class DiskFailures:
         number = self.find_fault_errno(call)
         if number is not None:
             if self.fault in SINGLE_FAILURES:
+                self.calls_left -= 1
+                if self.calls_left > 0:
+                    return None
                 self.fault = None
             return number
         if call in ("append", "write", "sync") and self._misbehaves(self._failed_writes):

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, Literal, get_args
 
 from splitbrain.base.errors import InfrastructureError
-from splitbrain.harness.environments.simulation.disk_failures import DISK_FAULTS, DiskFault
+from splitbrain.harness.environments.simulation.disk_failures import DISK_FAULTS, SINGLE_FAILURES, DiskFault
 from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.network import ROUND_TRIP_GAP_S
 from splitbrain.harness.environments.simulation.node import SimNode
@@ -139,8 +139,12 @@ class SimProcesses:
 class SimDisks:
     """Implements `Disks` and `BreaksDisks`."""
 
+    encounter = "disk calls affected: {}"
+    no_encounter = "no disk call failed during the fault"
+
     def __init__(self, nodes: Mapping[str, SimNode]) -> None:
         self._nodes = nodes
+        self._latest_faults: dict[str, str] = {}
 
     async def power_off(self, node: str) -> int:
         return await self._nodes[node].power_off()
@@ -148,7 +152,7 @@ class SimDisks:
     def failure_types(self) -> frozenset[str]:
         return DISK_FAULTS
 
-    async def break_disk(self, node: str, kind: str) -> str:
+    async def break_disk(self, node: str, kind: str, nth: int = 1) -> str:
         """Replaces any earlier fault on this disk."""
         if kind not in DISK_FAULTS:
             raise InfrastructureError(f"Unknown disk fault {kind!r}; choose from {', '.join(get_args(DiskFault))}.")
@@ -156,7 +160,15 @@ class SimDisks:
         host.repair_disk()
         host.disk_failures.fault = kind  # type: ignore[assignment]  # checked above
         host.loop.note("disk", node, f"breaks: {kind}")
-        return self._describe_test_write(host)
+        host.disk_failures.calls_left = nth
+        self._latest_faults[node] = kind
+        return self._describe_test_write(host) + (f" at attempt {nth}" if nth > 1 else "")
+
+    async def count_encounters(self, nodes: Sequence[str]) -> int | None:
+        """The number of single calls that have failed on these nodes; None for other faults."""
+        if not all(self._latest_faults.get(node) in SINGLE_FAILURES for node in nodes):
+            return None
+        return sum(self._nodes[node].disk_failures.calls_left == 0 for node in nodes)
 
     async def repair_disk(self, node: str) -> DiskRepair:
         host = self._nodes[node]

@@ -1,7 +1,7 @@
 """Runs on a node: makes the server's writes and syncs fail, do nothing or wait, by tracing its processes.
 
     python3 sync_faults.py STATE error DATA 14 15      from now on, all syncs of these processes and their children fail
-    python3 sync_faults.py STATE write-EIO DATA 14     the next write to a file in DATA fails; see INJECTIONS for others
+    python3 sync_faults.py STATE write-EIO:3 DATA 14   the third write to a file in DATA fails; see INJECTIONS for others
     python3 sync_faults.py STATE hold DATA 14          the next sync does not begin; returns then, or after HOLD_S
     python3 sync_faults.py STATE count                 prints how many calls were changed so far
     python3 sync_faults.py STATE off                   calls work normally again; prints the same
@@ -10,8 +10,8 @@ STATE is a directory for this program's files, and DATA the data directory as th
 Injecting a fault returns when a call of the server was changed, which is the best evidence, or after WAIT_S without
 one. strace changes the system calls themselves, so it works for every language and every user.
 
-Limitations: io_uring and writes to a mapped file are not changed. A single failure counts per thread, so until strace
-has ended, other threads may get one too.
+Limitations: io_uring and writes to a mapped file are not changed. strace counts the calls before a single failure per
+thread and system call. So more may pass, and until strace has ended, other threads may get a failure too.
 """
 
 from __future__ import annotations
@@ -40,11 +40,12 @@ PF_SIGNALED = 0x400
 
 
 class Injection(NamedTuple):
-    """Which calls strace changes and how, in the terms of its option `inject`, and whether only once."""
+    """Which calls strace changes and how, in the terms of its option `inject`, and whether only the `nth`."""
 
     calls: str
     change: str
     is_single: bool = False
+    nth: int = 1
 
 
 INJECTIONS = {
@@ -82,7 +83,7 @@ class Strace:
                 return changed[0].replace(f"{data}/", "")
             if has_ended:
                 sys.exit(f"strace ended: {self._errors.read_text()[-300:].strip()}")
-        return f"{self._count_attached()} processes are traced; none has made such a call yet"
+        return f"{self._count_attached()} processes are traced; no call was affected yet"
 
     def hold(self, processes: Sequence[str]) -> str:
         """Keep the next sync from beginning, and wait for one. The tracing ends when the server is killed."""
@@ -140,7 +141,7 @@ class Strace:
         self._trace.write_bytes(b"")
         if not processes:
             sys.exit("the server does not run")
-        change = f"{injection.change}:when=1" if injection.is_single else injection.change
+        change = f"{injection.change}:when={injection.nth}" if injection.is_single else injection.change
         command = ["strace", "-f", "-p", ",".join(processes), "-o", str(self._trace), *options]
         command += ["-e", f"trace={injection.calls}", "-e", f"inject={injection.calls}:{change}"]
         with self._errors.open("wb") as errors:
@@ -207,8 +208,9 @@ def main(state: str, verb: str, data: str = "", *pids: str) -> str:
     strace = Strace(Path(state))
     if verb == "hold":
         return strace.hold(pids)
-    if verb in INJECTIONS:
-        return strace.inject_errors(INJECTIONS[verb], Path(data), pids)
+    kind, _, nth = verb.partition(":")
+    if kind in INJECTIONS:
+        return strace.inject_errors(INJECTIONS[kind]._replace(nth=int(nth or 1)), Path(data), pids)
     if verb == "off":
         strace.end()
     return str(len(strace.list_changed_calls()))

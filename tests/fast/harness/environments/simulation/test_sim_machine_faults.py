@@ -114,6 +114,22 @@ def test_a_broken_disk_responds_with_its_error_until_it_is_repaired(kind, number
     assert find_times(notes, "error", node="n2") == []
 
 
+def test_only_the_chosen_sync_fails_and_counts_as_an_encounter():
+    notes = []
+
+    async def test(cluster, loop):
+        broken_ns = loop.now_ns()
+        await cluster.disks.break_disk("n1", "sync-EIO", 5)
+        assert await cluster.disks.count_encounters(["n1"]) == 0
+        await asyncio.sleep(1)
+        assert await cluster.disks.count_encounters(["n1"]) == 1
+        return broken_ns
+
+    broken_ns = simulate(syncing_server(notes), test)
+    (failed_ns,) = find_times(notes, "error")
+    assert len(find_times(notes, "synced", broken_ns, failed_ns)) == 4
+
+
 def test_a_slow_disk_delays_the_process_and_its_responses():
     notes = []
 

@@ -292,6 +292,17 @@ def test_a_single_call_of_the_server_fails() -> None:
     with_server(test)
 
 
+@pytest.mark.strace
+def test_the_writes_before_the_chosen_one_succeed() -> None:
+    async def test(cluster: Any, log: Path) -> None:
+        await cluster.disks.break_disk("n1", "write-EIO", 5)
+        trace = cluster.by_name["n1"].directory / "sync.trace"
+        await wait_until(lambda: "INJECTED" in trace.read_text())
+        assert trace.read_text().partition("INJECTED")[0].count("= 1000") == 4
+
+    with_server(test)
+
+
 def test_a_tracer_that_does_not_detach_is_killed(tmp_path: Path) -> None:
     stuck = "import signal, time; signal.signal(signal.SIGTERM, signal.SIG_IGN); print(flush=True); time.sleep(60)"
     with subprocess.Popen([sys.executable, "-c", stuck, tmp_path / "sync.trace"], stdout=subprocess.PIPE) as tracer:
