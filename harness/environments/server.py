@@ -59,8 +59,8 @@ MS_REC = 0x4000
 MS_SLAVE = 0x80000
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
 DOMAIN_NAME = "/proc/sys/kernel/domainname"
-TRIES = 500
-POLL_S = 0.01
+TRIES = 1250
+POLL_S = 0.004
 """A bounded wait polls TRIES times at this interval, for five seconds in total."""
 TAIL_BYTES = 16384
 STAT_BYTES = 4096
@@ -271,26 +271,45 @@ def _read_thread_stat(thread: int | str) -> ProcessStatus | None:
     )
 
 
+class ProcessTree:
+    """The parents of all processes. Reading them takes milliseconds, so each is remembered while that parent exists."""
+
+    def __init__(self) -> None:
+        # A process is its pid and the inode of its directory in /proc, which differs when the pid is reused.
+        self._parents: dict[tuple[int, int], tuple[int, int]] = {}
+
+    def list_children(self) -> dict[int, list[int]]:
+        """The pids of the children of each process. An orphan may count as its parent's until that is reaped."""
+        inodes = {int(entry.name): entry.inode() for entry in os.scandir(PROC) if entry.name.isdecimal()}
+        parents = {}
+        children: dict[int, list[int]] = {}
+        for pid, inode in inodes.items():
+            parent, parent_inode = self._parents.get((pid, inode), (0, 0))
+            if inodes.get(parent) != parent_inode:
+                status = _read_thread_stat(pid)
+                parent = status.parent if status else 0
+            parents[pid, inode] = (parent, inodes.get(parent, 0))
+            children.setdefault(parent, []).append(pid)
+        self._parents = parents
+        return children
+
+
+PROCESS_TREE = ProcessTree()
+
+
 def find_descendants(supervisor: int) -> dict[int, str]:
     """The state letter of every living descendant of a process, by pid, except those in its own session.
 
     A program has a session of its own. So `supervisor` may also be the tracer above a supervisor (`file_calls.py`).
     """
-    statuses: dict[int, ProcessStatus] = {}
-    children: dict[int, list[int]] = {}
-    for name in os.listdir(PROC):  # noqa: PTH208 (faster than pathlib)
-        status = read_stat(name) if name.isdecimal() else None
-        if status is not None:
-            statuses[int(name)] = status
-            children.setdefault(status.parent, []).append(int(name))
-
+    children = PROCESS_TREE.list_children()
     states = {}
     unvisited = [supervisor]
     while unvisited:
         for pid in children.get(unvisited.pop(), ()):
             unvisited.append(pid)
-            status = statuses[pid]
-            if status.session != supervisor and status.state not in ENDED_STATES:
+            status = read_stat(pid)
+            if status and status.session != supervisor and status.state not in ENDED_STATES:
                 states[pid] = status.state
     return states
 

@@ -203,7 +203,7 @@ class Provision:
         undo_log = self._disk_cleanup.enter_context(UndoLog(self._run_id))
         disks = plan_volumes(undo_log, nodes)
         for disk in disks.values():
-            self._disk_cleanup.callback(disk.stop_watcher)
+            self._disk_cleanup.callback(disk.close)
         await asyncio.gather(*(self._threads.run(disk.make) for disk in disks.values()))
         return disks
 

@@ -49,12 +49,14 @@ AGE_S_MAX = 5.0
 POLL_S = 0.02
 CPU_FRACTION_MAX = 0.05
 LISTINGS_MAX = 16
+TRACEPOINTS = ("ext4_sync_file_enter", "ext4_sync_fs")
 OLDEST_PROBABILITY = 0.6
 """Probability that a directory loses all of its unsynced changes."""
 
 # The names of these constants are the kernel's.
 PERF_EVENT_OPEN = {"x86_64": 298, "aarch64": 241, "riscv64": 241}
 PERF_TYPE_TRACEPOINT = 2
+PERF_FLAG_FD_CLOEXEC = 8
 PERF_SAMPLE_RAW = 1 << 10
 PERF_RECORD_SAMPLE = 9
 PERF_EVENT_IOC_SET_FILTER = 0x40082406
@@ -100,7 +102,7 @@ class Tracepoint:
         self._rings = []
         for processor in range(os.sysconf("SC_NPROCESSORS_CONF")):
             try:
-                event = _call(PERF_EVENT_OPEN[platform.machine()], attributes, -1, processor, -1, 0)
+                event = _call(PERF_EVENT_OPEN[platform.machine()], attributes, -1, processor, -1, PERF_FLAG_FD_CLOEXEC)
             except OSError as error:
                 if error.errno == errno.ENODEV:  # the processor is offline
                     continue
@@ -398,7 +400,7 @@ class Watcher:
         self.directories = Directories(top)
         self._mount_point = top.parent
         device = top.stat().st_dev
-        self._tracepoints = [Tracepoint("ext4_sync_file_enter", device), Tracepoint("ext4_sync_fs", device)]
+        self._tracepoints = [Tracepoint(name, device) for name in TRACEPOINTS]
         self._try_sync()
 
     def watch(self) -> bool:

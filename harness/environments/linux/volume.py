@@ -26,10 +26,10 @@ import errno
 import fcntl
 import json
 import os
+import socket
 import struct
-import subprocess
-import sys
 from collections.abc import Mapping, Sequence
+from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -40,6 +40,7 @@ from splitbrain.base.host_resources import list_mounts_below
 from splitbrain.base.output import escape_unencodable
 from splitbrain.base.undo_log import UndoLog
 from splitbrain.harness.environments.linux import unsynced_names
+from splitbrain.harness.environments.linux.fork_server import ForkedProcess, ForkServer
 from splitbrain.harness.environments.linux.host import ContainerOnHost, has_cgroup_v2, run_on_host
 from splitbrain.harness.environments.linux.node_image.disk_tool import find_written_size
 from splitbrain.harness.environments.linux.torn_writes import Piece, choose_kept_pieces, is_posix_only
@@ -81,6 +82,32 @@ class File(NamedTuple):
     content: bytes
 
 
+class Tool(NamedTuple):
+    """One of our programs that works on a disk, and the socket for its input and output."""
+
+    process: ForkedProcess
+    channel: socket.socket
+
+    def finish(self, request: str, timeout_s: float) -> str:
+        """Send it a request, and return its output once it has ended. Raises TimeoutError after killing it."""
+        self.channel.settimeout(timeout_s)
+        output = b""
+        try:
+            with contextlib.suppress(ConnectionError):  # it has ended already
+                self.channel.sendall(request.encode())
+            with contextlib.suppress(ConnectionError):  # it has ended without reading
+                while piece := self.channel.recv(BLOCK_BYTES):
+                    output += piece
+        finally:
+            self.kill()
+        return output.decode(errors="replace")
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+        self.channel.close()
+
+
 def why_no_loop_device() -> str:
     """Why root cannot create a volume on this machine, as "problem; remedy"; "" if it can."""
     for program in ("losetup", "mkfs.ext4"):
@@ -110,7 +137,8 @@ class Volume:
         self.directory = directory / node
         self._mount_point = self.directory / DISK
         self._watches_names = False
-        self._watcher: subprocess.Popen[str] | None = None
+        self._watcher: Tool | None = None
+        self._fork_server: ForkServer | None = None
 
     @property
     def parent_directory(self) -> Path:
@@ -153,30 +181,36 @@ class Volume:
                 if "busy" not in str(error) or pause_s == BUSY_PAUSES_S[-1]:
                     raise
 
+    def start_tool(self, argv: Sequence[str]) -> Tool:
+        """Run a Python file. Call `close` at the end."""
+        if self._fork_server is None:
+            self._fork_server = ForkServer()
+        channel, other_end = socket.socketpair()
+        with other_end:
+            return Tool(self._fork_server.spawn(argv, other_end.fileno(), other_end.fileno()), channel)
+
+    def close(self) -> None:
+        """End our processes. The undo log removes the disk."""
+        self.stop_watcher()
+        if self._fork_server is not None:
+            self._fork_server.close()
+
     def watch_names(self) -> None:
-        """From now on, let a power loss undo directory changes. Does not block. Call `stop_watcher` at the end."""
+        """From now on, let a power loss undo directory changes. Call `close` at the end."""
         self._watches_names = True
+        _keep_tracepoints_enabled()
         self.resume_watcher()
 
     def resume_watcher(self) -> None:
         """Start `unsynced_names.py`, if it is needed and not running. It ends with this process."""
         if self._watches_names and self._watcher is None:
-            command = [sys.executable, "-I", "-S", unsynced_names.__file__, str(self.directory / DATA)]
-            self._watcher = subprocess.Popen(  # noqa: S603 - our own program
-                command,
-                stdin=subprocess.PIPE,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.STDOUT,
-                text=True,
-                start_new_session=True,
-            )
+            self._watcher = self.start_tool([unsynced_names.__file__, str(self.directory / DATA)])
 
     def stop_watcher(self) -> None:
         """Stop the watcher, which keeps the disk busy and the space of removed files in use."""
         watcher, self._watcher = self._watcher, None
         if watcher is not None:
             watcher.kill()
-            watcher.communicate()
 
     def lose_power(self) -> int:
         """Drop what ext4 has not made durable; the server must be dead. Returns the bytes that were lost."""
@@ -297,11 +331,11 @@ class Volume:
         if watcher is None:
             return [], ""
         try:
-            output, _ = watcher.communicate(f"{seed}\n", timeout=UNDO_S)
+            output = watcher.finish(f"{seed}\n", UNDO_S)
             self._watcher = None
             result = json.loads(output)
         except (
-            subprocess.TimeoutExpired,
+            TimeoutError,
             ValueError,
         ) as error:  # it may have stopped halfway, which must not count against the server
             reason = output[-300:] if isinstance(error, ValueError) else "it took too long"
@@ -363,6 +397,14 @@ class Volume:
             if name in contents:
                 after[name] = _read_start(Path(entry), len(contents[name]))
         return count_lost_bytes(contents, after)
+
+
+@cache
+def _keep_tracepoints_enabled() -> None:
+    """Open the watchers' tracepoints until this process ends. The kernel delays their last user's exit by 0.15 s."""
+    with contextlib.suppress(OSError):  # the watcher reports it
+        for name in unsynced_names.TRACEPOINTS:
+            unsynced_names.Tracepoint(name, device=0)  # no disk has this number
 
 
 def _identify(path: Path) -> tuple[int, bytes]:

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import os
-import sys
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
 from types import ModuleType
 from typing import Final
 
-from splitbrain.base import commands
+from splitbrain.base.errors import RemoteError
 from splitbrain.harness.environments import server
 from splitbrain.harness.environments.linux.node_image import disk_tool, sync_faults
 from splitbrain.harness.environments.linux.traced_disks import Result, TracedDisks
@@ -51,14 +50,21 @@ class LocalDisks(TracedDisks):
         return await self._run_sync_faults(node, verb, data, *map(str, local_node.list_processes()))
 
     async def _run_sync_faults(self, node: str, *arguments: str) -> str:
-        return await self._run_program(sync_faults, str(self._nodes[node].directory), *arguments)
+        return await self._run_program(node, sync_faults, str(self._nodes[node].directory), *arguments)
 
     async def _run_disk_tool(self, node: str, verb: str, *arguments: str) -> str:
-        return await self._run_program(disk_tool, verb, self._nodes[node].data, *arguments)
+        return await self._run_program(node, disk_tool, verb, self._nodes[node].data, *arguments)
 
-    async def _run_program(self, program: ModuleType, *arguments: str) -> str:
-        command = [sys.executable, "-I", "-S", str(program.__file__), *arguments]
-        return (await self._run_blocking(partial(commands.check, command, timeout_s=TOOL_S))).strip()
+    async def _run_program(self, node: str, program: ModuleType, *arguments: str) -> str:
+        argv = [str(program.__file__), *arguments]
+        tool = self._get_volume(node).start_tool(argv)
+        try:
+            output = await self._run_blocking(partial(tool.finish, "", TOOL_S))
+        except TimeoutError as error:
+            raise RemoteError(node, " ".join(argv), None) from error
+        if tool.process.returncode != 0:
+            raise RemoteError(node, " ".join(argv), tool.process.returncode, output)
+        return output.strip()
 
     async def _run_blocking(self, function: Callable[[], Result]) -> Result:
         return await run_to_completion(function)

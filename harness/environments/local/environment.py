@@ -139,7 +139,7 @@ class LocalEnvironment(Environment):
                 volumes = plan_volumes(undo_log, nodes)
             for volume in volumes.values():
                 volume.make()  # not on a thread, which could mount the disk after the cleanup
-                stack.callback(volume.stop_watcher)
+                stack.callback(volume.close)
 
             # Start the nodes. libfaketime must be set up first, because programs load it when they start.
             is_traced = CRASH_POINTS in self.needs

@@ -24,10 +24,8 @@ from typing import IO, Final
 
 from splitbrain.base import commands
 from splitbrain.base.errors import InfrastructureError
+from splitbrain.harness.environments.linux.fork_server import CLONE_NEWPID, ForkedProcess, ForkServer
 
-CLONE_NEWPID: Final = 0x20000000
-OWN_PROC: Final = ("--mount-proc", "--propagation", "slave")
-"""Options of `unshare`: a /proc that shows the node's processes. Disks that the harness mounts later still appear."""
 KERNEL_SETTINGS: Final = Path("/proc/sys/kernel")
 
 
@@ -36,33 +34,36 @@ def can_create_pid_namespace() -> bool:
     """Whether this process may create a pid namespace, and mount a /proc for it."""
     if os.geteuid() != 0 or commands.find_program("unshare") is None:
         return False
-    return commands.run(["unshare", "--pid", "--fork", *OWN_PROC, "true"]).returncode == 0
+    return commands.run(["unshare", "--pid", "--fork", "--mount-proc", "true"]).returncode == 0
 
 
 class Machine:
     """The pid namespace of one node. Each command in it has a private mount namespace.
 
+    Args:
+        prefix: The arguments that run a command in the node's network namespace.
+
     Attributes:
+        fork_server: Starts the commands. It stays outside of the namespace.
         init: The first process. It adopts every process whose supervisor was killed.
 
     Raises:
         InfrastructureError: The kernel rejects the namespace.
     """
 
-    def __init__(self) -> None:
-        # `unshare` puts the future children of the calling thread into the namespace. So one thread starts them all.
-        self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="machine")
-        self._children: list[subprocess.Popen[bytes]] = []
+    def __init__(self, prefix: Sequence[str]) -> None:
+        self._children: list[ForkedProcess] = []
         try:
-            self.init = self._thread.submit(_start_init).result()
+            # `unshare` puts all future children of the calling thread into the namespace.
+            with ThreadPoolExecutor(max_workers=1) as thread:
+                self.init = thread.submit(_start_init).result()
         except (OSError, subprocess.SubprocessError) as error:
-            self._thread.shutdown()
             raise InfrastructureError(f"A node's pid namespace cannot be created: {error}.") from error
+        self.fork_server = ForkServer(prefix)
 
-    def spawn(self, command: Sequence[str], stdin: IO[bytes], output: IO[bytes]) -> subprocess.Popen[bytes]:
-        """Start a command in a new session. `pid` is the host's number for it. It sees 0 as its parent's."""
-        argv = [commands.find_program("unshare") or "unshare", *OWN_PROC, *command]
-        child = self._thread.submit(_start_session, argv, stdin, output).result()
+    def spawn(self, argv: Sequence[str], stdin: IO[bytes], output: IO[bytes]) -> ForkedProcess:
+        """Run a Python file in a new session. `pid` is the host's number for it. It sees 0 as its parent's."""
+        child = self.fork_server.spawn(argv, stdin.fileno(), output.fileno(), self.init.pid)
         self._children = [other for other in self._children if other.returncode is None]
         self._children.append(child)
         return child
@@ -70,16 +71,10 @@ class Machine:
     def end(self) -> None:
         """Kill every process of the node. Returns when none is left."""
         self.init.kill()
-        for child in self._children:  # the first process cannot end before these are reaped
+        for child in self._children:
             child.wait()
         self.init.communicate()
-        self._thread.shutdown()
-
-
-def _start_session(argv: Sequence[str], stdin: IO[bytes], output: IO[bytes]) -> subprocess.Popen[bytes]:
-    return subprocess.Popen(  # noqa: S603 - our own program
-        argv, stdin=stdin, stdout=output, stderr=output, start_new_session=True
-    )
+        self.fork_server.close()
 
 
 def _start_init() -> subprocess.Popen[bytes]:

@@ -16,7 +16,6 @@ import os
 import shutil
 import signal
 import subprocess
-import sys
 import tempfile
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
@@ -33,6 +32,7 @@ from splitbrain.harness.environments.installed import (
     expand_search_path,
     list_executables,
 )
+from splitbrain.harness.environments.linux.fork_server import PYTHON, ForkedProcess
 from splitbrain.harness.environments.linux.node_image import file_calls
 from splitbrain.harness.environments.linux.volume import DATA, Volume
 from splitbrain.harness.environments.local.machine import Machine, can_create_pid_namespace
@@ -41,6 +41,8 @@ from splitbrain.interfaces.product_protocol import Start
 from splitbrain.interfaces.protocols import ProcessState
 from splitbrain.interfaces.system import System
 from splitbrain.plan.script import NUMBERS
+
+Supervisor = ForkedProcess | subprocess.Popen[bytes]
 
 
 def require_installed(system: System, executables: Sequence[str]) -> None:
@@ -92,7 +94,7 @@ class LocalNode(SupervisedNode):
             self._disk_directories = [volume.directory.parent, volume.directory]
             self.host_directories.append(volume.parent_directory)
         self.logs = {program: directory / f"{program}.log" for program in system.programs}
-        self.supervisors: dict[str, subprocess.Popen[bytes]] = {}
+        self.supervisors: dict[str, Supervisor] = {}
         self.machine: Machine | None = None
         self.paused: set[str] = set()
         self.pausing = asyncio.Lock()
@@ -117,7 +119,7 @@ class LocalNode(SupervisedNode):
             return
         for program, supervisor in self.supervisors.items():
             _end(supervisor)
-            if supervisor.returncode < 0:  # the supervisor itself was killed
+            if supervisor.wait() < 0:  # the supervisor itself was killed
                 self._kill_orphans(program)
 
     def _kill_orphans(self, program: str) -> None:
@@ -156,9 +158,12 @@ class LocalNode(SupervisedNode):
 
     async def _prepare(self, files: Files, starts: Sequence[Start]) -> None:
         require_installed(self.system, list_executables(starts))
+        self._start_machine()
+        await asyncio.sleep(0)  # lets the fork servers of all nodes start concurrently
         changed = {name: content for name, content in files.items() if self._written.get(name) != content}
         try:
-            await asyncio.to_thread(write_files, changed, self.directory / "files")
+            if changed:
+                await asyncio.to_thread(write_files, changed, self.directory / "files")
             if any(start.user for start in starts) and server.has_other_users():
                 self._grant_directory_access()
                 server.chown_directory(self.data, starts[0].user)
@@ -254,27 +259,28 @@ class LocalNode(SupervisedNode):
         except OSError:
             return  # a full disk must not keep a program from being restarted
 
-    def _spawn(
-        self, start: Start, argv: Sequence[str], output: IO[bytes], *, is_traced: bool = False
-    ) -> subprocess.Popen[bytes]:
-        """Start a supervisor. It dies with the calling thread, so this must be the event loop's."""
-        python = [sys.executable, "-I", "-S"]
+    def _start_machine(self) -> None:
         if self.machine is None and can_create_pid_namespace():
-            self.machine = Machine()
+            self.machine = Machine(self._prefix)
+
+    def _spawn(self, start: Start, argv: Sequence[str], output: IO[bytes], *, is_traced: bool = False) -> Supervisor:
+        """Start a supervisor. It dies with the calling thread, so this must be the event loop's."""
+        self._start_machine()
         harness = str(os.getpid()) if self.machine is None else "0"  # it has no pid in the node's namespace
         if is_traced:
             # The tracer watches the harness, and the supervisor ends with the tracer.
-            tracer = [*python, file_calls.__file__, "run", self._tracer_state, self.data, NUMBERS, harness]
-            supervisor = [*self._prefix, *tracer, *python, server.__file__, "attend", "0"]
+            tracer = [file_calls.__file__, "run", self._tracer_state, self.data, NUMBERS, harness]
+            supervisor = [*tracer, *PYTHON, server.__file__, "attend", "0"]
         else:
-            supervisor = [*self._prefix, *python, server.__file__, "attend", harness]
+            supervisor = [server.__file__, "attend", harness]
         with tempfile.TemporaryFile() as description:
             description.write(build_command(self.system, self, start, argv).to_json())
             description.seek(0)
             if self.machine is not None:
                 return self.machine.spawn(supervisor, description, output)
+            command = [*self._prefix, *PYTHON, *supervisor]
             return subprocess.Popen(  # noqa: S603 - our own program
-                supervisor, stdin=description, stdout=output, stderr=subprocess.STDOUT, start_new_session=True
+                command, stdin=description, stdout=output, stderr=subprocess.STDOUT, start_new_session=True
             )
 
     def _grant_directory_access(self) -> None:
@@ -285,7 +291,7 @@ class LocalNode(SupervisedNode):
         (self.directory / "files").chmod(0o700)  # they may hold the run's password
 
 
-def _end(supervisor: subprocess.Popen[bytes]) -> None:
+def _end(supervisor: Supervisor) -> None:
     """Kill a supervisor's processes, and reap it. One that has only just started may not have a child yet."""
     while supervisor.poll() is None:
         server.signal_all(supervisor.pid, signal.SIGKILL)

@@ -69,7 +69,7 @@ def volume() -> Iterator[Volume]:
         volume = plan_volumes(run, ["n1"])["n1"]
         volume.make()
         yield volume
-        volume.stop_watcher()
+        volume.close()
 
 
 def save(path: Path, text: str) -> None:
