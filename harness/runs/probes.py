@@ -16,7 +16,7 @@ from splitbrain.history.final_responses import any_final_read_succeeded
 from splitbrain.history.servers import CAUGHT_UP, CLUSTER, LISTENS, READY, RUNNING, RUNS, find_unready
 
 QUIET_SHARE_MIN: Final = 1 / 3
-"""The fraction of the quiet period that always passes. It gives a restarted node time to start an election."""
+"""The fraction of the quiet period that passes in any cluster. It gives a restarted node time to start an election."""
 SILENCE_S: Final = 10.0
 """How much longer the quiet period lasts if no node responds, as during a slow election."""
 
@@ -67,7 +67,8 @@ class CaughtUp(Probe):
         if latest is None or not nodes:
             await asyncio.sleep(self._began_s + quiet_s - run.now_s())
             return ""
-        await asyncio.sleep(self._began_s + QUIET_SHARE_MIN * quiet_s - run.now_s())
+        if len(run.cluster.nodes) > 1 or run.test.environment.attaches:  # one address may stand for a whole cluster
+            await asyncio.sleep(self._began_s + QUIET_SHARE_MIN * quiet_s - run.now_s())
         reads = [run.clients.unrecorded.send(name, replace(latest.op, node=name)) for name in nodes]
         completions = await asyncio.gather(*reads)
         values = [completion.value for completion in completions if completion.type == "ok"]

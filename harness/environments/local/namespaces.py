@@ -13,6 +13,7 @@ Limitations: needs root or a user namespace, `ip`, `iptables-restore` and bash, 
 
 from __future__ import annotations
 
+import ctypes
 import hashlib
 import json
 import os
@@ -48,6 +49,8 @@ PREPARE: Final = 'mount -t tmpfs none /run && mkdir /run/netns && ip link set lo
 """`ip netns` and `iptables` write below /run, which belongs to the real root."""
 ADDRESS_RANGES: Final = ("10.192.0.0/10", "172.16.0.0/12", "192.168.0.0/16", "198.18.0.0/15")
 """Where a run looks for a free subnet, in this order. The last is reserved for tests of networks (RFC 2544)."""
+NAMESPACES: Final = Path("/var/run/netns")
+CLONE_NEWNET: Final = 0x40000000
 SUBNET_PREFIX: Final = 24
 SUBNET_SIZE: Final = 256
 WIDEST_PREFIX: Final = 8
@@ -180,6 +183,15 @@ class NodeNamespaces:
         """The command line that runs a command on a node."""
         return [commands.find_program("ip") or "ip", "netns", "exec", self.namespace(node), *command]
 
+    def enter(self, node: str) -> None:
+        """Move the calling thread to a node's network. Its commands then cost half as much as with `wrap_command`."""
+        try:
+            with (NAMESPACES / self.namespace(node)).open("rb") as namespace:
+                if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), CLONE_NEWNET) != 0:
+                    raise OSError(ctypes.get_errno(), "setns failed")
+        except OSError as error:
+            raise InfrastructureError(f"{node}: its network namespace cannot be entered: {error}.") from error
+
     def received_probes_directory(self, node: str) -> Path:
         """The directory in which the node's listener records received probes."""
         return self._directory / node / "probes" / "heard"
@@ -222,7 +234,8 @@ class NodeNamespaces:
 def make_control(namespaces: NodeNamespaces, threads: Executor) -> Control:
     """Build a `Control` that runs commands in each node's namespace, for `IptablesNet`.
 
-    Paths of the node image are rewritten to their local equivalents.
+    Paths of the node image are rewritten to their local equivalents. The `threads` stay in the nodes' namespaces, so
+    nothing else may use them.
     """
 
     def call(node: str, arguments: Sequence[str], stdin: bytes, timeout_s: float) -> CompletedCommand:
@@ -233,7 +246,8 @@ def make_control(namespaces: NodeNamespaces, threads: Executor) -> Control:
         command = list(arguments)
         for old, new in paths.items():
             command = [word.replace(old, new) for word in command]
-        result = commands.run(namespaces.wrap_command(node, command), stdin=stdin, timeout_s=timeout_s)
+        namespaces.enter(node)
+        result = commands.run(command, stdin=stdin, timeout_s=timeout_s)
         return CompletedCommand(
             status=result.returncode,
             output=result.stdout.decode(errors="replace"),
