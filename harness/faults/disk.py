@@ -27,7 +27,7 @@ from splitbrain.harness.faults.fault import (
     sample_log_uniform,
 )
 from splitbrain.history.faults import KILLED_TO_HEAL
-from splitbrain.interfaces.protocols import TRACER, BreaksDisks, Disks, FindsUsedFiles, Processes
+from splitbrain.interfaces.protocols import TRACER, BreaksDisks, Disks, FindsUsedFiles, OutlastsCrashes, Processes
 from splitbrain.randomness.streams import Streams
 from splitbrain.verdicts.fault_facts import STARTS_AGAIN, Damage, Verbs
 
@@ -56,6 +56,9 @@ class BrokenDisk:
         self._nth = nth
         self._disks = context.interface(BreaksDisks)
         self._processes = context.interface(Processes)
+        self.outlasts_crashes = (
+            isinstance(self._disks, OutlastsCrashes) and failure_mode in self._disks.lasting_failures
+        )
 
     async def inject(self, nodes: Nodes) -> Evidence:
         if await is_unused(self._disks, nodes):
@@ -181,7 +184,7 @@ DISK_SLOW: Final = _disk_fault(
     "slow",
     damage="while active",
     real_event="A disk is overloaded or failing, or a cloud volume is throttled.",
-    differs="The bandwidth is limited evenly, and only for the server.",
+    differs="The bandwidth is limited evenly, and only for the server. On local, strace delays each sync instead.",
 )
 DISK_HUNG: Final = _disk_fault(
     "make disk writes hang",

@@ -117,6 +117,7 @@ class FaultNemesis:
     def healing_ops(self) -> list[Op]:
         """Return operations that heal all active faults, ordered so that each can be verified."""
         indexes = [index for index, runner in self._runners.items() if runner.active is not None]
+        indexes.sort(key=lambda index: self._runners[index].outlasts_crashes)  # these wait for the crashes
         indexes.sort(key=lambda index: healing_order(self._runners[index].kind))
         ops = []
         for index in indexes:
@@ -207,6 +208,8 @@ class FaultNemesis:
         if planned.after is not None:
             # The fault that causes its phase does not protect the node, as a stop otherwise would.
             others = [other for other in others if other.context.kind != planned.after.phase]
+        if runner.kind.is_plain_crash:
+            others = [other for other in others if not other.outlasts_crashes]
 
         # Faults conflict if they change the same setting. Two of them may share the network only if their links are
         # known to differ.

@@ -12,6 +12,7 @@ from typing import Any
 
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.base.undo_log import MANUAL, Change, UndoEntry
+from splitbrain.harness.faults.disk import BrokenDisk
 from splitbrain.harness.faults.fault import (
     ChecksNodes,
     ChoosesTargets,
@@ -38,6 +39,7 @@ class FaultRunner:
         fault: The object that changes the nodes.
         active: The active fault, as recorded in the history; None if it is not active.
         phases: Notified when the fault makes its nodes start, catch up, or do other work.
+        outlasts_crashes: Whether a kill or a power loss may target the nodes that it holds.
         outlives_run: Whether the fault changes something that the run does not tear down.
         change: The undo log entry of such a fault, unless it records its own changes.
         has_failed_to_heal: Whether an attempt to heal such a fault has failed.
@@ -50,6 +52,7 @@ class FaultRunner:
         self.fault = kind.make(context)
         self.active: dict[str, Any] | None = None
         self.context = context
+        self.outlasts_crashes = isinstance(self.fault, BrokenDisk) and self.fault.outlasts_crashes
         self.outlives_run = kind.is_own or context.cluster.outlives_run
         self.change: Change | None = None
         self.has_failed_to_heal = False
@@ -89,6 +92,8 @@ class FaultRunner:
         record = self.active
         if record is None:
             return op.fail("nothing-to-heal")
+        if self.outlasts_crashes and not view.held.isdisjoint(record["nodes"]):
+            return op.fail("not-now: healing would start a server that another fault holds")
         if isinstance(self.fault, ChoosesTargets):
             self.fault.view = view
         try:

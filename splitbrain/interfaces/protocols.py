@@ -322,6 +322,13 @@ class BreaksDisks(Disks, Protocol):
         """
 
 
+@runtime_checkable
+class OutlastsCrashes(Protocol):
+    """On `disks`: the `lasting_failures` among its failure types stay while a server crashes and starts again."""
+
+    lasting_failures: frozenset[str]
+
+
 class DiskRepair(NamedTuple):
     """The evidence that a disk works again, and whether its server had to be killed for that."""
 

@@ -1,8 +1,8 @@
 """Disk faults that `docker` and `local` share: those that intercept the server's system calls, and torn writes.
 
 `strace` fails, skips or holds the calls (`node_image/sync_faults.py`), and the evidence is a call of the server
-itself. A process can have only one tracer. So where the crash-point tracer runs, that one holds the calls, and the
-other faults are rejected.
+itself. A process can have only one tracer. So where the crash-point tracer runs, that one holds or delays the calls,
+and the other faults are rejected.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ from splitbrain.harness.environments.traced_files import CallTracer
 from splitbrain.interfaces.protocols import DiskRepair, PowerLoss
 
 Result = TypeVar("Result")
-TRACED_FAULTS: Final = frozenset(INJECTIONS)
+TRACED_FAULTS: Final = frozenset(INJECTIONS) - {"slow"}
 ONE_TRACER: Final = "a process can have only one tracer; omit crash points and watch_files"
 
 
 class TracedDisks(ABC):
-    """Implements `BreaksDisks` and `TearsWrites` of `splitbrain.interfaces.protocols`.
+    """Implements `BreaksDisks`, `OutlastsCrashes` and `TearsWrites` of `splitbrain.interfaces.protocols`.
 
     Args:
         nodes: By name.
@@ -37,6 +37,8 @@ class TracedDisks(ABC):
 
     encounter = "system calls affected: {}"
     no_encounter = "no server made enough such calls during the fault"
+    traced_faults = TRACED_FAULTS
+    lasting_failures: frozenset[str] = frozenset()
 
     def __init__(
         self, nodes: Mapping[str, SupervisedNode], volumes: Mapping[str, Volume], call_tracer: CallTracer | None
@@ -51,6 +53,8 @@ class TracedDisks(ABC):
             volume.watch_names()
 
     async def hold_at_sync(self, node: str) -> None:
+        if self._active_faults.get(node) in self.lasting_failures:
+            return  # with slow syncs, a server that writes is nearly always waiting for one
         if node in self._active_faults:  # else a test write would sync what is about to be lost
             await self.repair_disk(node)
         if await self._servers[node].state() in ("paused", "stopped"):
@@ -70,7 +74,7 @@ class TracedDisks(ABC):
         return await self._run_blocking(lambda: volume.lose_power_tearing(seed))
 
     def failure_types(self) -> frozenset[str]:
-        return TRACED_FAULTS
+        return self.traced_faults
 
     async def break_disk(self, node: str, kind: str, nth: int = 1) -> str:
         if kind not in self.failure_types():
@@ -86,7 +90,7 @@ class TracedDisks(ABC):
 
     async def count_encounters(self, nodes: Sequence[str]) -> int | None:
         """The number of changed calls on these nodes; None if no fault that changes calls is active."""
-        traced = [node for node in nodes if self._active_faults.get(node) in TRACED_FAULTS]
+        traced = [node for node in nodes if self._active_faults.get(node) in self.traced_faults]
         if not traced:
             return None
         return sum(map(int, await asyncio.gather(*(self._run_sync_faults(node, "count") for node in traced))))
@@ -110,7 +114,7 @@ class TracedDisks(ABC):
     async def _kill_for_power_loss(self, node: str) -> Volume:
         """Kill the server, and return its disk."""
         volume = self._get_volume(node)
-        if node in self._active_faults:
+        if node in self._active_faults and self._active_faults[node] not in self.lasting_failures:
             await self.repair_disk(node)
         await self._servers[node].power_off()
         return volume

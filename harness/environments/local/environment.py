@@ -80,6 +80,7 @@ class LocalEnvironment(Environment):
         if reason := why_no_tracing():
             reasons[CRASH_POINTS] = reason
             reasons[TRACER] = reason
+            reasons["disk slow"] = reason
         elif CRASH_POINTS in self.needs:
             reasons[TRACER] = ONE_TRACER
         reasons |= find_unsupported_local_clocks(options, self.system)

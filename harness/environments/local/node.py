@@ -240,7 +240,8 @@ class LocalNode(SupervisedNode):
             await asyncio.sleep(server.POLL_S)
         self._known_pids[program] = descendants
         state = server.summarize_state(descendants)
-        if state == "paused" and self._is_traced and program not in self.paused:
+        is_traced = self._is_traced or "t" in descendants.values()
+        if state == "paused" and is_traced and program not in self.paused:
             return "running"  # a traced process looks stopped during a call
         return state
 

@@ -5,6 +5,7 @@
     python3 file_calls.py watch STATE < points.json                arm these crash points; print where it is held
     python3 file_calls.py wait STATE < seconds                     print where it is held, once it is or time is up
     python3 file_calls.py hold STATE                               hold the next sync; print whether a thread is held
+    python3 file_calls.py delay STATE < seconds                    delay every sync, or none for 0; print `delayed`
     python3 file_calls.py count STATE                              print the calls since the last `count`
 
 STATE is a file that the tracers of a node share, DATA the data directory, and MASK a regular expression for the parts
@@ -89,6 +90,8 @@ def lock_state(path: str) -> Iterator[dict[str, Any]]:
     matches:  by id, how many calls have matched so far
     held:     the ids of those at which a thread is held
     hold:     until when a sync has to wait for a power loss, on the monotonic clock, and whether one does
+    delay_s:  how long every sync has to wait
+    delayed:  how many syncs have waited since `delay_s` was last 0
     seen:     by "event file", how many calls succeeded
     known:    the same names, which `count` does not reset
     """
@@ -135,6 +138,14 @@ def hold_next_sync(path: str) -> bool:
 
 def _is_holding(state: dict[str, Any]) -> bool:
     return "hold" in state and time.monotonic() < state["hold"]["until_s"]
+
+
+def delay_syncs(path: str, delay_s: float) -> int:
+    """Set the state's `delay_s`, and return its `delayed`."""
+    with lock_state(path) as state:
+        state["delay_s"] = delay_s
+        delayed: int = state.get("delayed", 0) if delay_s else state.pop("delayed", 0)
+    return delayed
 
 
 def take_counts(path: str) -> dict[str, int]:
@@ -310,9 +321,15 @@ class Tracer:
         """Count a call. At a crash point, block until the harness releases the thread or kills it."""
         with lock_state(self._state) as state:
             point = record_call(state, call, when)
-            awaits_power_loss = point is None and (call.event, when) == ("sync", "before") and _is_holding(state)
+            begins_sync = point is None and (call.event, when) == ("sync", "before")
+            awaits_power_loss = begins_sync and _is_holding(state)
+            delay_s = state.get("delay_s", 0) if begins_sync else 0
+            if delay_s:
+                state["delayed"] = state.get("delayed", 0) + 1
         if awaits_power_loss:
             self._await_power_loss(thread)
+        elif delay_s:
+            time.sleep(delay_s)
         has_main = point is not None and bool(self._main) and not _is_killed(self._main)
         while point is not None:
             time.sleep(PAUSE_S)
@@ -378,13 +395,15 @@ def attach(state: str, data: str, mask: str, *pids: str) -> None:
 
 
 def handle_request(verb: str, state: str, request: bytes) -> str:
-    """Execute `watch`, `wait`, `hold` or `count`, with JSON as input and output."""
+    """Execute `watch`, `wait`, `hold`, `delay` or `count`, with JSON as input and output."""
     if verb == "watch":
         return json.dumps(watch(state, json.loads(request)))
     if verb == "wait":
         return json.dumps(wait_until_held(state, float(request)))
     if verb == "hold":
         return json.dumps(hold_next_sync(state))
+    if verb == "delay":
+        return json.dumps(delay_syncs(state, float(request)))
     return json.dumps(take_counts(state))
 
 

@@ -1,7 +1,7 @@
 """Runs on a node: makes the server's writes and syncs fail, do nothing or wait, by tracing its processes.
 
     python3 sync_faults.py STATE error DATA 14 15      from now on, all syncs of these processes and their children fail
-    python3 sync_faults.py STATE write-EIO:3 DATA 14   the third write to a file in DATA fails; see INJECTIONS for others
+    python3 sync_faults.py STATE write-EIO:3 DATA 14   the third write to a file in DATA fails; see INJECTIONS for more
     python3 sync_faults.py STATE hold DATA 14          the next sync does not begin; returns then, or after HOLD_S
     python3 sync_faults.py STATE count                 prints how many calls were changed so far
     python3 sync_faults.py STATE off                   calls work normally again; prints the same
@@ -32,6 +32,7 @@ UNFINISHED = " <unfinished ...>"
 ATTACH_S = 4.0
 WAIT_S = 1.0
 HOLD_S = 0.3
+SLOW_S = 0.2
 DETACH_S = 0.5
 END_S = 4.0
 POLL_S = 0.005
@@ -51,6 +52,7 @@ class Injection(NamedTuple):
 INJECTIONS = {
     "error": Injection(SYNCS, "error=EIO"),
     "lying-fsync": Injection(SYNCS, "retval=0"),
+    "slow": Injection(f"{SYNCS},msync", f"delay_enter={int(SLOW_S * 1e6)}"),
     "sync-EIO": Injection(SYNCS, "error=EIO", is_single=True),
     "sync-ENOSPC": Injection(SYNCS, "error=ENOSPC", is_single=True),
     "write-EIO": Injection(WRITES, "error=EIO", is_single=True),
@@ -125,7 +127,7 @@ class Strace:
             pid, _, text = " ".join(line.split()).partition(" ")
             if text.endswith(UNFINISHED):
                 unfinished[pid] = text.removesuffix(UNFINISHED)
-            elif text.endswith("(INJECTED)"):
+            elif text.endswith(("(INJECTED)", "(DELAYED)")):
                 _, resumed, result = text.partition(" resumed>")
                 if resumed and pid in unfinished:
                     calls.append(unfinished.pop(pid) + result)

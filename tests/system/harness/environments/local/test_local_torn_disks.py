@@ -22,7 +22,9 @@ from splitbrain.harness.environments.linux.volume import DATA, Volume, plan_volu
 from splitbrain.harness.environments.local.environment import LocalEnvironment
 from splitbrain.harness.products import Start
 from splitbrain.interfaces.protocols import CRASH_POINTS, TRACER
+from splitbrain.plan import Plan
 from tests.support.counting_system import CountingSystem
+from tests.support.oracle.single_faults import SingleFaults
 
 pytestmark = pytest.mark.volume
 
@@ -301,6 +303,31 @@ def test_the_writes_before_the_chosen_one_succeed() -> None:
         assert trace.read_text().partition("INJECTED")[0].count("= 1000") == 4
 
     with_server(test)
+
+
+@pytest.mark.strace
+@pytest.mark.parametrize("needs", [(), (CRASH_POINTS,)])
+def test_syncs_stay_slow_across_a_power_loss_until_the_disk_is_healed(needs: tuple[str, ...]) -> None:
+    async def no_leader() -> None:
+        return None
+
+    async def time_syncs(log: Path, count: int) -> float:
+        began_s = time.monotonic()
+        size = log.stat().st_size  # noqa: ASYNC240 - it takes microseconds
+        await wait_until(lambda: log.stat().st_size > size + 1000 * count)
+        return (time.monotonic() - began_s) / count
+
+    async def test(cluster: Any, log: Path) -> None:
+        nemesis = SingleFaults(Plan(nemesis=("disk-slow", "power"), nodes=1, target="n1"), cluster, no_leader)
+        for f in "start-disk-slow", "start-power":
+            assert (await nemesis.do(f)).value["proven"]
+        assert (await nemesis.do("stop-disk-slow")).error.startswith("not-now")
+        assert (await nemesis.do("stop-power")).value["proven"]
+        assert await time_syncs(log, 5) >= sync_faults.SLOW_S
+        assert (await nemesis.do("stop-disk-slow")).value["reached"]
+        assert await time_syncs(log, 100) < sync_faults.SLOW_S
+
+    with_server(test, *needs)
 
 
 def test_a_tracer_that_does_not_detach_is_killed(tmp_path: Path) -> None:
