@@ -31,7 +31,7 @@ from splitbrain.base.errors import InfrastructureError
 from splitbrain.base.undo_log import UndoEntry, UndoLog
 from splitbrain.base.workers import end_with_parent
 from splitbrain.harness.environments.linux.control import Control, ThreadedRemote
-from splitbrain.harness.environments.linux.node_image import CHAIN, PROBE_PORT
+from splitbrain.harness.environments.linux.node_image import CHAIN, PROBE_PORT, PYTHON
 from splitbrain.harness.environments.linux.node_image import DIRECTORY as NODE_DIRECTORY
 from splitbrain.harness.environments.ssh_connection import CompletedCommand
 
@@ -244,6 +244,8 @@ def make_control(namespaces: NodeNamespaces, threads: Executor) -> Control:
             "/run/splitbrain": str(namespaces.received_probes_directory(node).parent),
         }
         command = list(arguments)
+        if command[0] == PYTHON[0]:
+            command[0] = sys.executable  # the one on the PATH may be a slow wrapper, such as pyenv's
         for old, new in paths.items():
             command = [word.replace(old, new) for word in command]
         namespaces.enter(node)
