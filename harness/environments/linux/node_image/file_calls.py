@@ -215,7 +215,7 @@ class StraceParser:
             return None
         for directory in self._directories:
             if f"{path}/".startswith(f"{directory}/"):
-                masked = self._mask.sub("#", os.path.relpath(path, directory))
+                masked = self._mask.sub("#", path[len(directory) + 1 :] or ".")
                 if may_create and not os.path.lexists(f"/proc/{thread}/root{path}"):
                     return FileCall(event="create", file=masked)
                 return FileCall(event=EVENTS[name], file=masked) if changes_file else None
@@ -224,18 +224,18 @@ class StraceParser:
 
 def _find_path(thread: str, arguments: str) -> str:
     """The absolute path of the file that a call names; for a rename, the new one."""
-    process = Path("/proc", thread)
     paths: list[tuple[str, str]] = PATH.findall(arguments)  # (descriptor of a directory or "", path in hex)
     if not paths:  # the call takes a descriptor, as in fsync(3)
         descriptor = re.split(r"\D", arguments)[0]
-        return str((process / "fd" / descriptor).readlink()).removesuffix(" (deleted)")
+        return _read_link(thread, f"fd/{descriptor}").removesuffix(" (deleted)")
     descriptor, in_hex = paths[-1]
     name = bytes.fromhex(in_hex.replace("\\x", "")).decode(errors="replace")
-    if descriptor:
-        directory = (process / "fd" / descriptor).readlink()
-    else:
-        directory = (process / "cwd").readlink()
-    return os.path.normpath(directory / name)
+    directory = _read_link(thread, f"fd/{descriptor}" if descriptor else "cwd")
+    return os.path.normpath(name if name.startswith("/") else f"{directory}/{name}")
+
+
+def _read_link(thread: str, name: str) -> str:
+    return os.readlink(f"/proc/{thread}/{name}")  # noqa: PTH115 (several times as fast as pathlib)
 
 
 def record_call(state: dict[str, Any], call: FileCall, when: str) -> str | None:
