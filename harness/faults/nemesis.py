@@ -349,9 +349,11 @@ class FaultNemesis:
         self, followers: Sequence[str], lease_holder: str | None, others: Sequence[FaultRunner]
     ) -> Mapping[str, str]:
         """Return the node of each role other than leader. A role that no node has is omitted."""
-        # A node with slow links or a wrong clock still votes.
+        # A node with slow links, slow syncs or a wrong clock still votes.
         affected_nodes = _nodes_targeted_by(
-            other for other in others if other.kind.holds or not other.kind.is_condition
+            other
+            for other in others
+            if (other.kind.holds and not other.outlasts_crashes) or not other.kind.is_condition
         )
         healthy_followers = [node for node in followers if node not in affected_nodes]
         roles = {

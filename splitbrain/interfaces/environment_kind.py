@@ -37,6 +37,7 @@ class Environment:
         name: The name of its entry point.
         options: Its command-line options. `cluster` receives their values together with the system's.
         report_progress: Receives progress reports while a cluster is prepared; building images takes minutes.
+        outlasts_crashes: The `FaultKind.uses` of the disk faults that stay while a server crashes and starts again.
         needs: The subset of `faults` that the plan uses. Slow or intrusive features are set up only if needed.
         system: The system under test, for validation that depends on it; None without a plan.
         undo_log: The run's undo log, for changes to the user's system; None outside a run.
@@ -45,6 +46,7 @@ class Environment:
     name: str = ""
     options: tuple[Option, ...] = ()
     report_progress: ProgressCallback = staticmethod(ignore_progress)
+    outlasts_crashes: frozenset[str] = frozenset()
     needs: frozenset[str] = frozenset()
     system: System | None = None
     undo_log: UndoLog | None = None

@@ -19,6 +19,8 @@ from splitbrain.plan.script import CATCH_UP, SERVING
 Rule = Callable[[Subject, Choice], bool]
 RARE: Final = 0.1
 SETUP: Final = "nodes workload configuration"
+BUSY_RATE_MIN: Final = 50.0
+"""The operations per second that a run with frequent faults needs."""
 HEAVY_RATE: Final = 10
 """The multiple of the usual rate that the usual number of clients cannot send."""
 
@@ -227,7 +229,7 @@ def _other_phase(subject: Subject, choice: Choice) -> bool:
 @_constraint("scenarios background", "a process can have only one tracer, and a failing disk keeps crashes from a node")
 def _fault_against_crash_points(subject: Subject, choice: Choice) -> bool:
     kinds = subject.list_faults(choice.faults) if choice.crash_phase else []
-    return any(TRACER in kind.uses or (kind.is_condition and kind.holds) for kind in kinds)
+    return any(TRACER in kind.uses or (kind.is_condition and subject.blocks_crashes(kind)) for kind in kinds)
 
 
 @_constraint("scenarios", "no server guarantees to survive a crash while it first creates its files")
@@ -263,6 +265,15 @@ def _conflicting_background(subject: Subject, choice: Choice) -> bool:
     )
 
 
+@_constraint("background", "only a kill or a power loss can target a node whose disk is slow")
+def _held_by_background(subject: Subject, choice: Choice) -> bool:
+    is_holding = any(
+        kind.holds and not subject.blocks_crashes(kind) for kind in subject.list_faults([choice.background])
+    )
+    others = subject.list_faults(choice.scenarios)
+    return is_holding and any(kind.needs_process and not kind.is_plain_crash for kind in others)
+
+
 @_constraint("background", "verifying it takes seconds, while crashed servers wait for their start")
 def _slow_links_with_crash_points(subject: Subject, choice: Choice) -> bool:
     sets_links = any(kind.sets_links for kind in subject.list_faults([choice.background]))
@@ -292,13 +303,18 @@ def _fast_pace_on_users_servers(subject: Subject, choice: Choice) -> bool:
 
 @_constraint("rate", "too few operations would succeed between the faults")
 def _starved_run(subject: Subject, choice: Choice) -> bool:
-    needs_writes = choice.pace == FAST or bool(choice.crash_phase) or _needs_many_writes(subject, choice)
-    return needs_writes and choice.rate < subject.plan.rate
+    has_little_time = choice.pace == FAST or bool(choice.crash_phase)
+    return has_little_time and choice.rate < min(subject.plan.rate, BUSY_RATE_MIN)
 
 
-@_constraint("rate", "contention, snapshots and compactions need many writes", factor=RARE)
+@_constraint("rate", "contention, snapshots and compactions need many writes")
 def _too_few_writes(subject: Subject, choice: Choice) -> bool:
-    return not subject.is_simulated and choice.rate <= subject.plan.rate and _needs_many_writes(subject, choice)
+    return choice.rate < subject.plan.rate and _needs_many_writes(subject, choice)
+
+
+@_constraint("rate", "races need a high rate", factor=RARE)
+def _too_slow_to_race(subject: Subject, choice: Choice) -> bool:
+    return choice.contention and choice.rate <= subject.plan.rate and not subject.is_simulated
 
 
 def _needs_many_writes(subject: Subject, choice: Choice) -> bool:

@@ -74,11 +74,12 @@ CALM: Final = "calm"
 PACES: Final = {STEADY: 2.5, FAST: 6.0, CALM: 0.5}
 """How soon the next scenario follows a recovery (`trials.py`)."""
 SIMULATED_RATES: Final = {1.0: 4.0, 3.0: 3.0, 0.05: 0.8, 10.0: 0.3}
-REAL_RATES: Final = {3.0: 3.0, 1.0: 4.0, 15.0: 1.0, 0.05: 1.0}
-"""Multiples of the usual rate. Races and snapshots need a high one; nearly equal logs need a very low one."""
+REAL_RATES: Final = {1.0: 3.0, 0.3: 6.0, 3.0: 1.0, 15.0: 0.6, 0.05: 1.0}
+"""Multiples of the usual rate. Races and snapshots need a high one; nearly equal logs need a very low one. Real
+clusters share the CPUs, so a low rate leaves room for more runs. Their clients send a burst at each fault anyway."""
 OPERATIONS_MIN: Final = 200
 """The lowest rate is raised until a run has about this many operations, or it could not reach a verdict."""
-CLIENT_COUNTS: Final = {1: 6.0, 4: 1.0}
+CLIENT_COUNTS: Final = {1: 10.0, 4: 1.0}
 """Multiples of the usual number of clients."""
 SCHEDULERS: Final = {"fifo": 2.0, "random": 2.0, "pct": 1.0}
 REPEATED_FIELDS: Final = ("options", "settings", "scenarios")
@@ -172,7 +173,7 @@ def list_dimensions(subject: Subject, length_s: float) -> list[Dimension]:
         _dimension("crash_phase", _weigh_crash_phases(subject) if crashes else {}),
         _dimension("crash", dict.fromkeys(["", *crashes], 1.0)),
         _dimension("scenario_count", SCENARIO_COUNTS),
-        _dimension("scenarios", _weigh_faults(subject, subject.scenarios)),
+        _dimension("scenarios", _weigh_faults(subject)),
         _dimension("background", _weigh_backgrounds(subject)),
         _dimension("pace", PACES if has_scenarios else {}),
         *_list_settings(subject),
@@ -228,17 +229,17 @@ def _weigh_crash_phases(subject: Subject) -> dict[str, float]:
     return weights
 
 
-def _weigh_faults(subject: Subject, names: Sequence[str]) -> dict[str, float]:
+def _weigh_faults(subject: Subject) -> dict[str, float]:
     """Weigh scenarios or fault types. Those with the same effects overlap, so four of them get the time of two."""
     groups: defaultdict[Hashable, dict[str, float]] = defaultdict(dict)
-    for name in names:
+    for name in subject.scenarios:
         kinds = subject.list_faults([name])
         effects = frozenset((kind.effect, kind.damage, kind.loses_unsynced) for kind in kinds)
         groups[effects][name] = _weigh_fault(subject, name)
     weights: dict[str, float] = {}
     for group in groups.values():
         weights |= {name: weight / math.sqrt(max(1.0, sum(group.values()))) for name, weight in group.items()}
-    return {name: weights[name] for name in names}
+    return {name: weights[name] for name in subject.scenarios}
 
 
 def _weigh_fault(subject: Subject, name: str) -> float:
@@ -255,7 +256,13 @@ def _weigh_fault(subject: Subject, name: str) -> float:
 
 
 def _weigh_backgrounds(subject: Subject) -> dict[str, float]:
-    weights = _weigh_faults(subject, subject.backgrounds)
+    """Give links, clocks, disks and machines equal shares. Permanent damage leaves less to check."""
+    kinds = {name: subject.find_fault(name) for name in subject.backgrounds}
+    group_sizes = Counter((kind.effect, kind.damage) for kind in kinds.values())
+    weights = {
+        name: (MINOR if kind.damage == "permanent" else 1.0) / group_sizes[kind.effect, kind.damage]
+        for name, kind in kinds.items()
+    }
     return {"": sum(weights.values()) * (1 / BACKGROUND_SHARE - 1), **weights} if weights else {}
 
 

@@ -21,8 +21,8 @@ SERVING_S: Final = 0.4
 """About how long a cluster serves between two crash points."""
 SINGLE_NODE_CRASHES: Final = 10
 """A single node has no elections, so its run lasts as long as this many crash points."""
-OVERHEADS: Final = 2.0
-"""The main phase of a real run is at least this many times as long as the rest of it."""
+OVERHEADS: Final = 3.0
+"""The main phase of a real run is at least this many times as long as its fixed overhead."""
 ELECTIONS_PER_TIMEOUT: Final = 5
 """A patient client must outlast a partition, to receive the deposed leader's response."""
 SERVICE_S_MIN: Final = 5.0
@@ -36,7 +36,7 @@ def choose_length_s(profile: Profile, *, elect_s: float = 0.0, overhead_s: float
 
     Args:
         elect_s: The declared election time of a real system. It is used until one is measured.
-        overhead_s: The time of a real run outside its main phase.
+        overhead_s: The time that a real run needs however short it is.
         is_single: Whether the run crashes a single node.
     """
     length_s = SCENARIOS_PER_RUN * _estimate_scenario_s(profile)

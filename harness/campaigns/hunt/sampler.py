@@ -26,8 +26,8 @@ from splitbrain.randomness.streams import Random
 Candidate = TypeVar("Candidate", bound=Hashable)
 JITTER: Final = 0.5
 """The most credit that chance adds to a value of average weight. It varies the order, but not the shares."""
-NEW_PAIRS: Final = 1.0
-"""The extra credit of a value that would form only new pairs."""
+NEW_PAIRS: Final = 2.0
+"""A value that would form only new pairs ranks higher by this many times its share."""
 OVERDUE_PAIR: Final = 6.0
 """Multiplies the credit of a pair that was never sampled, so that it comes well before its turn."""
 
@@ -71,20 +71,23 @@ class Sampler:
         else:
             jitter = JITTER * len(shares)
             chosen = max(
-                weights, key=lambda value: self._rank(value, earlier) + shares[value] * (1 + jitter * random.random())
+                weights,
+                key=lambda value: (
+                    self._rank(value, shares[value], earlier) + shares[value] * (1 + jitter * random.random())
+                ),
             )
         draws.append(Draw(chosen, shares, earlier))
         self._partners[chosen].update(earlier)
         self.charge(draws[-1], 1.0)
         return chosen
 
-    def _rank(self, value: Hashable, earlier: tuple[Hashable, ...]) -> float:
+    def _rank(self, value: Hashable, share: float, earlier: tuple[Hashable, ...]) -> float:
         if not earlier:
             return self._credits[value]
         pair_credits = self._pair_credits[value]
         rank = self._credits[value] + sum(pair_credits[other] for other in earlier) / len(earlier)
         if new_partners := set(earlier) - self._partners[value]:
-            rank += NEW_PAIRS * len(new_partners) / len(earlier)
+            rank += NEW_PAIRS * share * len(new_partners) / len(earlier)
             rank += OVERDUE_PAIR * max(pair_credits[other] for other in new_partners)
         return rank
 

@@ -83,7 +83,8 @@ class Subject:
         self.plan = reopen(self.test.plan, self.typed_options)
         self.is_simulated = self.test.environment.is_simulated
         self.chooses_workload = self.fixed_fields.isdisjoint({"workload", "operations"})
-        self.can_trace = CRASH_POINTS in available_faults(self.test.build_environment(), self.plan.options)
+        self._environment = self.test.build_environment()
+        self.can_trace = CRASH_POINTS in available_faults(self._environment, self.plan.options)
         self.supported = self.test.system.find_operations()
         self.has_programs = self.supported is None
         self.served_sizes: set[int] = set()
@@ -163,7 +164,7 @@ class Subject:
         return tests
 
     def _list_sizes(self) -> list[int]:
-        environment = self.test.build_environment()
+        environment = self._environment
         has_given_machines = isinstance(environment, HasFixedNodeCount) and environment.count(self.plan.options) > 0
         if has_given_machines or not SIZING_FIELDS.isdisjoint(self.fixed_fields):
             return []
@@ -209,8 +210,17 @@ class Subject:
         names = list(dict.fromkeys(feasible))
         if not self.uses_scenarios or self.plan.scenarios:
             return names, []
-        scenarios = [name for name in names if name in SCENARIOS or not _is_background(self.find_fault(name))] or names
+        scenarios = [name for name in names if name in SCENARIOS or not self._is_background(name)] or names
         return scenarios, [name for name in names if name not in scenarios]
+
+    def _is_background(self, name: str) -> bool:
+        """Whether a fault type does little on its own and leaves its node open to crashes, or cannot be repeated."""
+        kind = self.find_fault(name)
+        return kind.is_condition and (not self.blocks_crashes(kind) or kind.damage == "permanent")
+
+    def blocks_crashes(self, kind: FaultKind) -> bool:
+        """Whether no kill or power loss can target a node during a fault of this type."""
+        return kind.holds and self._environment.outlasts_crashes.isdisjoint(kind.uses)
 
     def find_kinds(self, names: Iterable[str]) -> frozenset[str]:
         """Return the fault types of these scenarios or fault types. "" stands for none."""
@@ -232,11 +242,6 @@ class Subject:
         """Whether a setup resolves, and guarantees something under one of its scenarios."""
         scenarios, _ = self._split(self.list_feasible(setup))
         return any(self.is_guaranteed(setup, [name]) for name in scenarios)
-
-
-def _is_background(kind: FaultKind) -> bool:
-    """Whether it does little on its own and leaves its node open to other faults, or else cannot be repeated."""
-    return kind.is_condition and (not kind.holds or kind.damage == "permanent")
 
 
 def _list_scenarios(test: Test) -> Sequence[str]:

@@ -31,6 +31,8 @@ from splitbrain.plan.script import SAME_NODE, PlannedFault
 from splitbrain.randomness.streams import Random, Streams
 from splitbrain.workloads.data import VALUE_BYTES
 
+FIXED_PHASES: Final = ("provision", "set up", "recover", "tear down")
+"""The phases that take no longer in a longer run."""
 LARGE_VALUE_TRIES: Final = 3
 PCT_DEPTHS: Final = (2, 3, 4)
 NEW_BEHAVIOR_COST: Final = 0.5
@@ -77,7 +79,7 @@ class Swarm:
 
     @property
     def _overhead_s(self) -> float:
-        """The usual time of a real run outside its main phase; 0 until it is measured."""
+        """The usual time of a real run in its `FIXED_PHASES`; 0 until it is measured."""
         return statistics.median_low(self._overheads_s or [0.0])
 
     def choose_length_s(self, nodes: int | None = None) -> float:
@@ -199,7 +201,7 @@ class Swarm:
         if plan.watch_files and facts.operations and not facts.is_caused_by_tracer:
             self._crash_points.learn(facts.file_operations)
         if facts.time_use and is_decided and plan.seed != self.plan.seed:  # the first run may have built an image
-            self._overheads_s.append(max(0.0, sum(facts.time_use.values()) - plan.time_limit_s))
+            self._overheads_s.append(sum(facts.time_use.get(PHASES[phase], 0.0) for phase in FIXED_PHASES))
         if is_decided or facts.has_served:
             subject.served_sizes.add(plan.nodes)
             self._set_up_s = max(self._set_up_s, facts.time_use.get(PHASES["set up"], 0.0))

@@ -57,6 +57,7 @@ class LocalEnvironment(Environment):
 
     name = "local"
     options = (CLOCK_METHOD,)
+    outlasts_crashes = frozenset(f"disk {failure}" for failure in LocalDisks.lasting_failures)
 
     def __init__(self) -> None:
         self.no_net = why_no_namespaces()
