@@ -51,7 +51,7 @@ REST_S_MAX: Final = 5.0
 IN_A_ROW_MAX: Final = 2
 """After this many crashes without an acknowledged write, those that wait for a phase let the cluster serve too."""
 DISARM_RETRIES: Final = 5
-POLL_S: Final = 0.005
+POLL_S: Final = 0.015
 PHASE_POLL_S: Final = 0.05
 
 

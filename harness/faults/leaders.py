@@ -96,6 +96,8 @@ class Leaders:
         self._shards = Shards()
         self._announced_shards: dict[str, int] = {}  # leader → its shard
         self._targets_by_fault: dict[str, Set[str]] = {}  # fault → its nodes
+        self._threatened: dict[str, Set[str]] = {}  # the same for the faults that may depose a leader
+        self._is_confirmed = False  # whether a serving cluster has shown its leader since the last change of faults
 
         # For inferring the leader.
         self._samples: deque[tuple[float, Links]] = deque()  # (time, total traffic so far), oldest first
@@ -160,9 +162,13 @@ class Leaders:
             if op.f.startswith("start-"):
                 self._expects_leader = True
                 self._targets_by_fault[op.value.get("fault", "")] = set(op.value.get("nodes", ()))
+                if find_facts(op.f.removeprefix("start-")).effect not in ("degrades", "shifts clocks"):
+                    self._threatened[op.value.get("fault", "")] = set(op.value.get("nodes", ()))
             else:
                 self._targets_by_fault.pop(op.value.get("fault", ""), None)
+                self._threatened.pop(op.value.get("fault", ""), None)
             # What was measured before this fault began or ended says nothing about the leader after it.
+            self._is_confirmed = False
             self._samples.clear()
             self._acknowledgers.clear()
             self._owners = KeyOwners()
@@ -204,6 +210,8 @@ class Leaders:
     def _note(self, leader: str | None, known_by: str) -> None:
         """Announce a new leader, or that faults take turns from now on. `leader` is None if none was seen."""
         is_new_leader = leader is not None and leader != self.leader
+        if leader is not None or known_by == "status":
+            self._is_confirmed = leader is not None and len(self._acknowledgers) == WRITES_MIN
         begins_turns = known_by == "turns" and self.known_by != "turns"
         if is_new_leader or begins_turns:
             self._record({"node": leader, "known_by": known_by})
@@ -241,6 +249,15 @@ class Leaders:
             # Poll less often if polling is slow, so that it does not starve the servers.
             poll_took_s = loop.time() - polled_s
             await asyncio.sleep(min(POLL_S_MAX, max(pause_s, 2 * poll_took_s)))
+            while self._is_settled() and loop.time() < polled_s + POLL_S_MAX:  # noqa: ASYNC110 - it ends within 0.5 s
+                await asyncio.sleep(POLL_S)
+
+    def _is_settled(self) -> bool:
+        """Whether no new leader is likely. Each poll starts programs, which may cost more CPU time than the servers."""
+        is_unproven_guess = self.known_by in INFERRED and len(self._shares) < SHARES_MIN and not self._threatened
+        is_threatened = any(self.leader in nodes for nodes in self._threatened.values())
+        has_shards = bool(self._announced_shards)
+        return self._is_confirmed and not (is_unproven_guess or is_threatened or has_shards)
 
     async def _infer(self, *, may_use_responses: bool) -> None:
         """Guess the leader from traffic or from acknowledgements. Once either has shown a leader, use only that."""

@@ -250,21 +250,20 @@ class Swizzle(Clog):
 
 
 async def find_open_links(net: Net, links: Sequence[Link]) -> list[Link]:
-    """Return the links over which traffic passes both ways. `links` must contain both directions of each.
+    """Return some links over which traffic passes both ways. `links` must contain both directions of each.
 
     Raises:
         NotNow: There is none: another fault blocks them all, or an end of each has no power.
     """
-    responses = await asyncio.gather(*(any_probe_arrives(net, link) for link in links))
-    passes = dict(zip(links, responses, strict=True))
-    open_links = []
-    for source, destination in links:
-        if passes[source, destination] and passes[destination, source]:
-            open_links.append((source, destination))
-    if not open_links:
-        nodes = dict.fromkeys(source for source, _ in links)
-        raise NotNow(f"nothing passes between {' '.join(nodes)} now")
-    return open_links
+    passing: set[Link] = set()
+    for _ in range(PROBE_TRIES):  # a lossy link may drop some probes, but each try waits long for a blocked one
+        silent = [link for link in links if link not in passing]
+        responses = await asyncio.gather(*(net.reaches(*link) for link in silent))
+        passing.update(link for link, has_arrived in zip(silent, responses, strict=True) if has_arrived)
+        if open_links := [link for link in links if link in passing and link[::-1] in passing]:
+            return open_links
+    nodes = dict.fromkeys(source for source, _ in links)
+    raise NotNow(f"nothing passes between {' '.join(nodes)} now")
 
 
 async def any_probe_arrives(net: Net, link: Link) -> bool:
