@@ -12,11 +12,15 @@ from splitbrain.harness.faults.schedule.scenarios import ELECTION_S_MIN
 from splitbrain.history.profile import Profile
 from splitbrain.plan.script import SERVING, START
 
-SCENARIOS_PER_RUN: Final = 4
-ELECTIONS_PER_SCENARIO: Final = 5
+SCENARIOS_MAX: Final = 4
+SPARE_SCENARIOS: Final = 2
+"""A run has time for this many long scenarios, and half a one more for each that it repeats."""
+ELECTIONS_PER_SCENARIO: Final = 4.5
 """About how long one of the longer scenarios lasts, in election times."""
 ELECTIONS_AT_FIRST: Final = 3.0
 """In a shorter run, a slow system would be down for most of the time, and the run would reach no verdict."""
+ELECTIONS_MEASURED_MIN: Final = 3
+"""Fewer measurements may all be outliers, such as an election over slow links."""
 SERVING_S: Final = 0.4
 """About how long a cluster serves between two crash points."""
 SINGLE_NODE_CRASHES: Final = 10
@@ -31,19 +35,23 @@ LONGEST_TIMEOUT_S: Final = 10.0
 LONGEST_RUN_S: Final = 60.0
 
 
-def choose_length_s(profile: Profile, *, elect_s: float = 0.0, overhead_s: float = 0.0, is_single: bool) -> float:
+def choose_length_s(
+    profile: Profile, scenarios: int, *, elect_s: float = 0.0, overhead_s: float = 0.0, is_single: bool
+) -> float:
     """Return the length of a main phase.
 
     Args:
-        elect_s: The declared election time of a real system. It is used until one is measured.
+        scenarios: How many different scenarios the run repeats.
+        elect_s: The declared election time of a real system. It is used until some are measured.
         overhead_s: The time that a real run needs however short it is.
         is_single: Whether the run crashes a single node.
     """
-    length_s = SCENARIOS_PER_RUN * _estimate_scenario_s(profile)
+    length_s = (SPARE_SCENARIOS + scenarios / 2) * _estimate_scenario_s(profile)
     if is_single:
         length_s = min(length_s, SINGLE_NODE_CRASHES * (profile.recovery_s + SERVING_S))
-    elif not profile.elections_s:
-        length_s = max(length_s, ELECTIONS_AT_FIRST * elect_s)
+    elif elect_s and len(profile.elections_s) < ELECTIONS_MEASURED_MIN:
+        guessed_s = SCENARIOS_MAX * _estimate_scenario_s(Profile(recoveries_s=profile.recoveries_s))
+        length_s = max(guessed_s, ELECTIONS_AT_FIRST * max(elect_s, 2 * profile.election_s))
     return round(min(max(length_s, OVERHEADS * overhead_s), LONGEST_RUN_S), 1)
 
 

@@ -82,15 +82,17 @@ class Swarm:
         """The usual time of a real run in its `FIXED_PHASES`; 0 until it is measured."""
         return statistics.median_low(self._overheads_s or [0.0])
 
-    def choose_length_s(self, nodes: int | None = None) -> float:
-        """Return the length of the next run's main phase, with this number of nodes or the usual one."""
+    def choose_length_s(self, choice: Choice | None = None) -> float:
+        """Return the length of the main phase for a choice; without one, the longest that the next run can have."""
         if "time_limit_s" in self.subject.fields:
             return self.plan.time_limit_s
-        is_single = (nodes or self.plan.nodes) == 1 and self.subject.uses_scenarios
+        scenarios = len(choice.scenarios) if choice and self.subject.uses_scenarios else lengths.SCENARIOS_MAX
+        is_single = (choice or self.plan).nodes == 1 and self.subject.uses_scenarios
         if self.subject.is_simulated:
-            return lengths.choose_length_s(self.profile, is_single=is_single)
+            return lengths.choose_length_s(self.profile, scenarios, is_single=is_single)
         return lengths.choose_length_s(
             self.profile,
+            scenarios,
             elect_s=self.test.system.lifecycle.elect_s,
             overhead_s=self._overhead_s,
             is_single=is_single and not self.test.environment.attaches,  # one address may stand for a cluster
@@ -107,8 +109,8 @@ class Swarm:
         random = Streams(seed).stream("swarm")
         choice, draws = self.space.sample(self._sampler, random, is_plain=self._runs == 1)
         test, choice = self._resolve(choice)
-        if choice.nodes != self.plan.nodes:
-            length_s = min(length_s, self.choose_length_s(choice.nodes))
+        if "time_limit_s" not in subject.fields:
+            length_s = min(length_s, self.choose_length_s(choice))
 
         plan = _with_settings(reopen(test.plan, subject.typed_options), choice)
         plan = replace(plan, seed=seed, time_limit_s=length_s, rate=choice.rate, concurrency=choice.concurrency)
