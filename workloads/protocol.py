@@ -42,8 +42,7 @@ class Workload:
         omitted_operations: The optional operations that its generators must not send; set by `without`.
         options: Its command-line options.
         hunt_options: The values that `splitbrain hunt` tries for some of these options, by name; the most usual first.
-        contention_options: The option values that maximize contention. Hunts on real nodes try them
-            together.
+        contention_options: The option values that maximize contention. Hunts try them together.
         limits_own_rate: Whether its generator limits itself to the plan's rate.
         switches_nodes: Whether its sessions read from nodes that it chooses, in order to test replicas.
         compares_replicas: Whether the replicas are compared on the keys that it changes. Each change must name its key,

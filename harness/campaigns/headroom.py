@@ -18,9 +18,9 @@ from splitbrain.base import clock
 
 WINDOW_S: Final = 3.0
 """The load is averaged over at least this time, which spans a fault and the work after it."""
-BUSY_FRACTION_LOW: Final = 0.8
+BUSY_FRACTION_LOW: Final = 0.9
 """If the cores were busy for at most this fraction of the time, one more run starts."""
-BUSY_FRACTION_HIGH: Final = 0.95
+BUSY_FRACTION_HIGH: Final = 0.99
 """Above this fraction, the next run that finishes is not replaced."""
 MEMORY_BYTES_MIN: Final = 3 << 30
 """One more run starts only if this much memory is available."""

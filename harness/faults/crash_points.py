@@ -49,7 +49,7 @@ REST_S: Final = 0.25
 REST_S_MAX: Final = 5.0
 """If the cluster acknowledges no write for this long, the next crash comes anyway."""
 IN_A_ROW_MAX: Final = 2
-"""After this many crashes without an acknowledged write, those that wait for a phase let the cluster serve too."""
+"""After this many crashes without an acknowledged write, phase crash points are disarmed until a write succeeds."""
 DISARM_RETRIES: Final = 5
 POLL_S: Final = 0.015
 PHASE_POLL_S: Final = 0.05

@@ -6,14 +6,13 @@ collects several values, the candidate is the last. Most constraints exclude the
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from splitbrain.harness.campaigns.hunt.dimensions import CALM, FAST, Choice
 from splitbrain.harness.campaigns.hunt.subject import Subject
 from splitbrain.interfaces.protocols import TRACER
-from splitbrain.interfaces.system import RANGE_READ
+from splitbrain.interfaces.system import LARGE_VALUE, RANGE_READ
 from splitbrain.plan.script import CATCH_UP, SERVING
 
 Rule = Callable[[Subject, Choice], bool]
@@ -41,7 +40,7 @@ class Constraint(NamedTuple):
     is_reported: bool
 
 
-CONSTRAINTS: Final[defaultdict[str, list[Constraint]]] = defaultdict(list)
+CONSTRAINTS: Final[dict[str, list[Constraint]]] = {field: [] for field in Choice.__struct_fields__}
 """By the field of `Choice`."""
 
 
@@ -84,7 +83,7 @@ def _rejected_size(subject: Subject, choice: Choice) -> bool:
     return choice.nodes in subject.rejected_sizes
 
 
-@_constraint("nodes configuration", "a single node tests only durability, which is not guaranteed", is_reported=True)
+@_constraint("configuration", "a single node tests only durability, which is not guaranteed")
 def _single_node_without_data(subject: Subject, choice: Choice) -> bool:
     return choice.nodes == 1 < subject.plan.nodes and not subject.keeps_data(choice.setup)
 
@@ -103,6 +102,13 @@ def _unsupported_workload(subject: Subject, choice: Choice) -> bool:
 @_constraint(SETUP, "the system rejects the combination, or guarantees nothing with it")
 def _useless_setup(subject: Subject, choice: Choice) -> bool:
     return not subject.is_useful(choice.setup)
+
+
+@_constraint("options", "the servers may have other users; set the option to allow it", is_reported=True)
+def _large_values_on_shared_servers(subject: Subject, choice: Choice) -> bool:
+    option, _ = choice.options[-1]
+    operation = subject.tests[choice.workload].workload.operation_by_option.get(option)
+    return operation == LARGE_VALUE and subject.test.environment.may_have_users
 
 
 @_constraint("options", "the clients do not offer the operations", is_reported=True)
@@ -199,14 +205,16 @@ def _unsurvivable_crash(subject: Subject, choice: Choice) -> bool:
 # ── scenarios and background faults ──────────────────────────────────────────────────────────────────────────────────
 
 
-@_constraint(f"{SETUP} crash", "no scenario suits the run")
-def _no_scenario(subject: Subject, choice: Choice) -> bool:
-    # A setup is judged before its crash is sampled, so there only feasibility counts.
-    if not choice.crash:
-        return set(subject.list_feasible(choice.setup)).isdisjoint(subject.scenarios)
-    return not choice.scenarios and not any(
-        weigh(subject, choice.add("scenarios", name), "scenarios") for name in subject.scenarios
-    )
+@_constraint(SETUP, "none of the hunt's scenarios suits it")
+def _no_feasible_scenario(subject: Subject, choice: Choice) -> bool:
+    return set(subject.list_feasible(choice.setup)).isdisjoint(subject.scenarios)
+
+
+@_constraint("crash", "no scenario goes with it")
+def _no_scenario_for_crash(subject: Subject, choice: Choice) -> bool:
+    if not choice.crash or choice.scenarios:  # `_damage_without_restart` asks with its scenario already added
+        return False
+    return not any(weigh(subject, choice.add("scenarios", name), "scenarios") for name in subject.scenarios)
 
 
 @_constraint("scenarios", "the run has it already")
@@ -216,7 +224,8 @@ def _repeated_scenario(_subject: Subject, choice: Choice) -> bool:
 
 @_constraint("scenarios background", "it needs more nodes, or nodes that keep their data")
 def _infeasible_fault(subject: Subject, choice: Choice) -> bool:
-    return (choice.background or choice.scenarios[-1]) not in subject.list_feasible(choice.setup)
+    feasible = subject.list_feasible(choice.setup)
+    return any(name not in feasible for name in (choice.background, *choice.scenarios) if name)
 
 
 @_constraint("scenarios", "it does not cause the phase that the crash points wait for")
@@ -226,7 +235,9 @@ def _other_phase(subject: Subject, choice: Choice) -> bool:
     return subject.find_scenario(choice.scenarios[-1]).causes != choice.crash_phase
 
 
-@_constraint("scenarios background", "a process can have only one tracer, and a failing disk keeps crashes from a node")
+@_constraint(
+    "scenarios background", "a process can have only one tracer, and a node with a disk fault cannot be killed"
+)
 def _fault_against_crash_points(subject: Subject, choice: Choice) -> bool:
     kinds = subject.list_faults(choice.faults) if choice.crash_phase else []
     return any(TRACER in kind.uses or (kind.is_condition and subject.blocks_crashes(kind)) for kind in kinds)
@@ -244,11 +255,14 @@ def _damage_without_restart(subject: Subject, choice: Choice) -> bool:
     return _can_crash(subject, choice)
 
 
-@_constraint("scenarios", "it would void the guarantees that the run's other faults test")
+@_constraint("scenarios", "faults that void all guarantees would hide what the others find")
 def _spoiling_scenario(subject: Subject, choice: Choice) -> bool:
     if len(choice.scenarios) == 1 and not choice.crash_phase and not choice.contention:
         return False
-    return subject.is_guaranteed(choice.setup, choice.faults[:-1]) and _unguaranteed(subject, choice)
+    *earlier, candidate = choice.scenarios
+    if subject.is_guaranteed(choice.setup, [choice.crash, *earlier]):
+        return _unguaranteed(subject, choice)
+    return subject.is_guaranteed(choice.setup, [candidate])
 
 
 @_constraint("scenarios background", "nothing is guaranteed, so only a crash can be a finding", factor=RARE)
@@ -294,6 +308,11 @@ def _no_time_to_rebuild(subject: Subject, choice: Choice) -> bool:
     loses_data = not subject.keeps_data(choice.setup) and any(kind.facts.crashes for kind in kinds)
     loses_role = any(kind.changes_members or kind.effect == "fails over" for kind in kinds)
     return choice.pace == FAST and (loses_data or loses_role)
+
+
+@_constraint("pace", "with slow syncs, hardly a write would succeed between the faults")
+def _no_time_to_sync(subject: Subject, choice: Choice) -> bool:
+    return choice.pace == FAST and any(kind.family == "disk" for kind in subject.list_faults([choice.background]))
 
 
 @_constraint("pace", "the servers were running before the hunt, and may need time to reconnect", is_reported=True)

@@ -7,14 +7,14 @@ dimension. Weights follow from the facts of a fault or a workload; never add one
 
 from __future__ import annotations
 
-import math
-from collections import Counter, defaultdict
-from collections.abc import Hashable, Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from splitbrain.harness.campaigns.hunt.lengths import SCENARIOS_MAX
 from splitbrain.harness.campaigns.hunt.subject import NO_FAULTS, Options, Setup, Subject
 from splitbrain.harness.clients.choices import ChoicePlaceholder, find_choices
 from splitbrain.harness.faults.schedule.scenarios import MINOR, SCENARIOS
@@ -28,7 +28,7 @@ from splitbrain.plan.script import CATCH_UP, PHASES, SERVING, START
 from splitbrain.verdicts.hunt import Column
 
 USUAL_SIZE: Final = 6.0
-SIZES: Final = {1: 1.5, 3: 2.0, 5: 0.7}
+SIZES: Final = {1: 1.8, 3: 2.0, 5: 0.5}
 """A single node has no replica that could hide what its disk has lost."""
 WORKLOADS: Final = {
     "append": 4.5,
@@ -59,14 +59,20 @@ RICH_DATA_SHARE: Final = 0.5
 """The fraction of runs with an option that only adds to what servers store, such as deletes or large values."""
 PREFERRED_SETTING: Final = 2.0
 """The weight of the first value in a system's `hunt_options`. Each other value has 1."""
-CRASH_PHASES: Final = {"": 8.0, SERVING: 2.0, START: 1.0, CATCH_UP: 0.6}
+CRASH_PHASES: Final = {"": 11.0, SERVING: 2.0, START: 1.0, CATCH_UP: 0.6}
 MAINTENANCE: Final = 0.8
 """The weight of crash points in an operation of the product, such as a compaction."""
-SCENARIO_COUNTS: Final = {4: 1.0, 2: 1.0, 1: 0.8}
+SCENARIO_COUNTS: Final = {SCENARIOS_MAX: 1.4, 2: 1.0, 1: 0.6}
 """Many faults suppress each other: a cluster that is always down writes no snapshot (Groce et al., Swarm Testing,
 ISSTA 2012). So most runs repeat only one or two."""
 PRODUCTIVE: Final = 1.5
 """Multiplies the weight of the scenarios of a default run, and of system-specific faults, which no other test has."""
+WITHOUT_CRASH: Final = 2.0
+"""Multiplies it again if the scenario crashes no node. Follow-ups and crash points provide many crashes."""
+BASIC_FAULT: Final = 2.5
+"""The weight of a single partition, kill, pause or power loss. Its trials are short, and vary most."""
+DISK_ERRORS: Final = 8.0
+"""The weight of all disk errors together. They need a follow-up and rule out crash points, so few runs can have one."""
 BACKGROUND_SHARE: Final = 0.35
 FAST: Final = "fast"
 STEADY: Final = "steady"
@@ -173,7 +179,7 @@ def list_dimensions(subject: Subject, length_s: float) -> list[Dimension]:
         _dimension("crash_phase", _weigh_crash_phases(subject) if crashes else {}),
         _dimension("crash", dict.fromkeys(["", *crashes], 1.0)),
         _dimension("scenario_count", SCENARIO_COUNTS),
-        _dimension("scenarios", _weigh_faults(subject)),
+        _dimension("scenarios", {name: _weigh_fault(subject, name) for name in subject.scenarios}),
         _dimension("background", _weigh_backgrounds(subject)),
         _dimension("pace", PACES if has_scenarios else {}),
         *_list_settings(subject),
@@ -195,7 +201,7 @@ def _dimension(field: str, weights: Mapping[Any, float]) -> Dimension:
 
 
 def _weigh_sizes(subject: Subject) -> dict[int, float]:
-    weights = {nodes: USUAL_SIZE if nodes == subject.plan.nodes else SIZES[nodes] for nodes in subject.sizes}
+    weights = {nodes: USUAL_SIZE if nodes == subject.plan.nodes else SIZES.get(nodes, 1.0) for nodes in subject.sizes}
     if 1 in weights and not subject.keeps_data(subject.plainest):
         weights[1] = USUAL_SIZE  # only there can durability be tested, if at all
     return weights
@@ -229,26 +235,20 @@ def _weigh_crash_phases(subject: Subject) -> dict[str, float]:
     return weights
 
 
-def _weigh_faults(subject: Subject) -> dict[str, float]:
-    """Weigh scenarios or fault types. Those with the same effects overlap, so four of them get the time of two."""
-    groups: defaultdict[Hashable, dict[str, float]] = defaultdict(dict)
-    for name in subject.scenarios:
-        kinds = subject.list_faults([name])
-        effects = frozenset((kind.effect, kind.damage, kind.loses_unsynced) for kind in kinds)
-        groups[effects][name] = _weigh_fault(subject, name)
-    weights: dict[str, float] = {}
-    for group in groups.values():
-        weights |= {name: weight / math.sqrt(max(1.0, sum(group.values()))) for name, weight in group.items()}
-    return {name: weights[name] for name in subject.scenarios}
-
-
 def _weigh_fault(subject: Subject, name: str) -> float:
     if name == NO_FAULTS or name in subject.plan.scenarios:
         return 1.0
     if name in SCENARIOS:
-        return SCENARIOS[name].weight * (PRODUCTIVE if name in FIRST_SCENARIOS else 1.0)
+        scenario = SCENARIOS[name]
+        if name not in FIRST_SCENARIOS:
+            return scenario.weight
+        return scenario.weight * PRODUCTIVE * (1.0 if scenario.needs_disk else WITHOUT_CRASH)
     kind = subject.find_fault(name)
-    if kind.system_needs or kind.is_own or kind.is_instant or kind.damage == "until restarted":
+    if kind.is_instant or name == "pause":
+        return BASIC_FAULT
+    if kind.damage == "until restarted" and subject.uses_scenarios:
+        return DISK_ERRORS / sum(other.damage == kind.damage for other in subject.list_faults(subject.scenarios))
+    if kind.system_needs or kind.is_own:
         return PRODUCTIVE
     if subject.test.environment.attaches and CLIENTS in kind.needs:  # often an application, whose callers retry
         return 1.0
@@ -313,7 +313,7 @@ def _list_loads(subject: Subject, length_s: float) -> Iterator[Dimension]:
     plan = subject.plan
     if plan.operations is not None:
         return
-    if "rate" not in subject.fields:
+    if "rate" not in subject.fields:  # a system's default is only its usual rate
         lowest = min(plan.rate, round(OPERATIONS_MIN / length_s) or 1)
         rates: dict[float, float] = {}
         for factor, weight in (SIMULATED_RATES if subject.is_simulated else REAL_RATES).items():

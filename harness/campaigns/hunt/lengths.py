@@ -14,7 +14,7 @@ from splitbrain.plan.script import SERVING, START
 
 SCENARIOS_MAX: Final = 4
 SPARE_SCENARIOS: Final = 2
-"""A run has time for this many long scenarios, and half a one more for each that it repeats."""
+"""A run has time for this many long scenarios, plus half a scenario per distinct scenario."""
 ELECTIONS_PER_SCENARIO: Final = 4.5
 """About how long one of the longer scenarios lasts, in election times."""
 ELECTIONS_AT_FIRST: Final = 3.0
@@ -23,7 +23,7 @@ ELECTIONS_MEASURED_MIN: Final = 3
 """Fewer measurements may all be outliers, such as an election over slow links."""
 SERVING_S: Final = 0.4
 """About how long a cluster serves between two crash points."""
-SINGLE_NODE_CRASHES: Final = 10
+SINGLE_NODE_CRASHES: Final = 12
 """A single node has no elections, so its run lasts as long as this many crash points."""
 OVERHEADS: Final = 3.0
 """The main phase of a real run is at least this many times as long as its fixed overhead."""
@@ -63,9 +63,15 @@ def count_crashes(profile: Profile, phase: str, length_s: float, nodes: int) -> 
     return math.ceil(length_s / (max(election_s, profile.recovery_s) + SERVING_S))
 
 
-def limit_service_s(profile: Profile, set_up_s: float) -> float:
-    """Return how long a cluster of an untried size may take to serve, if other sizes took `set_up_s` to be ready."""
-    return round(max(SERVICE_S_MIN, SERVICE_MARGIN * (set_up_s + profile.election_s)), 1)
+def limit_service_s(profile: Profile, set_up_s: float, size_ratio: float) -> float:
+    """Return how long a cluster of an untried size may take to serve.
+
+    Args:
+        set_up_s: How long other sizes took to be ready.
+        size_ratio: Its number of nodes, divided by the usual one. More nodes start more slowly on the same CPUs.
+    """
+    limit_s = max(SERVICE_S_MIN, SERVICE_MARGIN * (set_up_s + profile.election_s))
+    return round(limit_s * max(1.0, size_ratio) ** 2, 1)
 
 
 def choose_op_timeout_s(profile: Profile, usual_s: float) -> float:

@@ -1,22 +1,16 @@
 """Samples values so that each gets its share of the cost, alone and paired with each other value of a run.
 
-Independent sampling leaves gaps: in twenty runs, it misses one of ten equal values four times out of five. This sampler
-is a weighted round-robin with credits. In each draw, every candidate earns its share of one credit, and the chosen one
-pays for it. Credits are also kept per pair, as in greedy pairwise testing (Cohen et al., The AETG System, 1997).
-A value earns nothing while a constraint excludes it, so constraints do not distort the shares elsewhere.
+Independent sampling leaves gaps: in twenty runs, it misses one of ten equal values four times out of five. So values
+have credits, as in a weighted round-robin. In each draw, every candidate earns its share of one credit, and the chosen
+one pays for it. Credits are also kept per pair, as in greedy pairwise testing (Cohen et al., The AETG System, 1997).
+A value is chosen with a probability that is proportional to its weight, and exponential in its credit.
 
->>> from splitbrain.randomness.streams import Streams
->>> sampler, random = Sampler(), Streams(1).stream("example")
->>> runs = set()
->>> for _ in range(4):
-...     draws = []
-...     runs.add(sampler.draw({"a": 1, "b": 1}, draws, random) + sampler.draw({"x": 1, "y": 1}, draws, random))
->>> sorted(runs)
-['ax', 'ay', 'bx', 'by']
+A value earns nothing while a constraint excludes it, so constraints do not distort the shares elsewhere.
 """
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
 from collections.abc import Hashable, Mapping
 from typing import Final, NamedTuple, TypeVar
@@ -24,12 +18,10 @@ from typing import Final, NamedTuple, TypeVar
 from splitbrain.randomness.streams import Random
 
 Candidate = TypeVar("Candidate", bound=Hashable)
-JITTER: Final = 0.5
-"""The most credit that chance adds to a value of average weight. It varies the order, but not the shares."""
-NEW_PAIRS: Final = 2.0
-"""A value that would form only new pairs ranks higher by this many times its share."""
-OVERDUE_PAIR: Final = 6.0
-"""Multiplies the credit of a pair that was never sampled, so that it comes well before its turn."""
+GAIN: Final = 6.0
+"""One credit multiplies a value's probability by e to this power. So hardly any is repeated before its equals."""
+NEW_PAIR: Final = 1.0
+"""Multiplies the credit of a pair that was never sampled, once its value has been."""
 
 
 class Draw(NamedTuple):
@@ -56,7 +48,7 @@ class Sampler:
         self._partners: defaultdict[Hashable, set[Hashable]] = defaultdict(set)
 
     def draw(self, weights: Mapping[Candidate, float], draws: list[Draw], random: Random | None) -> Candidate:
-        """Choose the candidate with the most credit, charge it one unit, and append the draw to `draws`.
+        """Choose a candidate, charge it one unit, and append the draw to `draws`.
 
         Args:
             weights: At least one candidate, each with a weight above zero.
@@ -69,26 +61,23 @@ class Sampler:
         if random is None:
             chosen = next(iter(weights))
         else:
-            jitter = JITTER * len(shares)
-            chosen = max(
-                weights,
-                key=lambda value: (
-                    self._rank(value, shares[value], earlier) + shares[value] * (1 + jitter * random.random())
-                ),
-            )
+            ranks = {value: self._rank(value, earlier) for value in weights}
+            highest = max(ranks.values())
+            odds = [shares[value] * math.exp(GAIN * (rank - highest)) for value, rank in ranks.items()]
+            [chosen] = random.choices(list(ranks), odds)
         draws.append(Draw(chosen, shares, earlier))
         self._partners[chosen].update(earlier)
         self.charge(draws[-1], 1.0)
         return chosen
 
-    def _rank(self, value: Hashable, share: float, earlier: tuple[Hashable, ...]) -> float:
+    def _rank(self, value: Hashable, earlier: tuple[Hashable, ...]) -> float:
+        """Return the mean of a value's own credit and that of its pairs, plus a bonus for an overdue new pair."""
         if not earlier:
             return self._credits[value]
         pair_credits = self._pair_credits[value]
-        rank = self._credits[value] + sum(pair_credits[other] for other in earlier) / len(earlier)
-        if new_partners := set(earlier) - self._partners[value]:
-            rank += NEW_PAIRS * share * len(new_partners) / len(earlier)
-            rank += OVERDUE_PAIR * max(pair_credits[other] for other in new_partners)
+        rank = (self._credits[value] + sum(pair_credits[other] for other in earlier) / len(earlier)) / 2
+        if partners := self._partners[value]:
+            rank += NEW_PAIR * max((pair_credits[other] for other in earlier if other not in partners), default=0.0)
         return rank
 
     def charge(self, draw: Draw, cost: float) -> None:

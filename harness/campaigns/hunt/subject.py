@@ -19,7 +19,7 @@ from splitbrain.harness.clients.choices import reopen
 from splitbrain.harness.faults.catalogue import available_faults, find_fault
 from splitbrain.harness.faults.fault import FaultKind
 from splitbrain.harness.faults.schedule.scenarios import SCENARIOS, find_scenario, list_feasible
-from splitbrain.harness.runs.guarantees import find_guaranteed, keeps_data
+from splitbrain.harness.runs.guarantees import find_guaranteed, keeps_data, may_kill_all
 from splitbrain.harness.runs.resolve import Test, resolve, select
 from splitbrain.interfaces.options import find_option_name, unprefix_options
 from splitbrain.interfaces.protocols import CRASH_POINTS, HasFixedNodeCount
@@ -107,7 +107,9 @@ class Subject:
         self.sizes = self._list_sizes()
         setups = [self.plainest._replace(nodes=nodes) for nodes in self.sizes] or [self.plainest]
         self.has_durable_setup = any(map(self.keeps_data, setups))
-        self.scenarios, self.backgrounds = self._split(name for setup in setups for name in self.list_feasible(setup))
+        splits = [self._split(self.list_feasible(setup)) for setup in setups]
+        self.scenarios = list(dict.fromkeys(name for scenarios, _ in splits for name in scenarios))
+        self.backgrounds = sorted({name for _, backgrounds in splits for name in backgrounds} - set(self.scenarios))
 
     def _resolve_with_all_faults(self, base_image: str | None) -> None:
         """Resolve twice: the first test shows which faults are available, and the second one has them."""
@@ -153,7 +155,10 @@ class Subject:
 
     def _keeps_data(self, setup: Setup) -> bool:
         test = self.find_test(setup)
-        return test is not None and keeps_data(test)
+        if test is None:
+            return False
+        # What --check implies for a single node was not claimed by a user who has a cluster.
+        return keeps_data(test) if setup.nodes == self.plan.nodes else may_kill_all(test)
 
     def _find_useful_tests(self) -> dict[str, Test]:
         tests = {}
@@ -168,7 +173,8 @@ class Subject:
         has_given_machines = isinstance(environment, HasFixedNodeCount) and environment.count(self.plan.options) > 0
         if has_given_machines or not SIZING_FIELDS.isdisjoint(self.fixed_fields):
             return []
-        others = [nodes for nodes in OTHER_SIZES if self.is_useful(self.plainest._replace(nodes=nodes))]
+        setups = [self.plainest._replace(nodes=nodes) for nodes in OTHER_SIZES]
+        others = [each.nodes for each in setups if self.is_useful(each) and (each.nodes > 1 or self.keeps_data(each))]
         return list(dict.fromkeys([self.plan.nodes, *others]))
 
     def _list_configurations(self) -> tuple[Options, list[Options]]:

@@ -33,11 +33,11 @@ from splitbrain.workloads.data import VALUE_BYTES
 
 FIXED_PHASES: Final = ("provision", "set up", "recover", "tear down")
 """The phases that take no longer in a longer run."""
-LARGE_VALUE_TRIES: Final = 3
+LARGE_VALUE_TRIES: Final = 5
 PCT_DEPTHS: Final = (2, 3, 4)
 NEW_BEHAVIOR_COST: Final = 0.5
-NO_EFFECT_COST: Final = 0.5
-NO_VERDICT_COST: Final = 2.0
+SKIPPED_COST: Final = 0.2
+NO_VERDICT_COST: Final = 3.0
 FINDING_COST: Final = 4.0
 """What the sampler is charged for a run, in usual runs. So it returns to new behavior and to faults that did not get
 their turn, and moves away from what gives no verdict, or a finding that the hunt then has."""
@@ -66,7 +66,7 @@ class Swarm:
         self._states = ReachedStates()
         self._novelty = Novelty()
         self._runs = 0
-        self._valid_runs = 0
+        self._served_runs = 0
         self._set_up_s = 0.0  # the longest of a run that served
         self._may_stop_early = True
         self._has_opened_clients = False
@@ -130,6 +130,7 @@ class Swarm:
                 plan = replace(plan, stop_on_violation=True)
 
         is_new_size = not subject.is_simulated and plan.nodes not in {self.plan.nodes, *subject.served_sizes}
+        limit_s = lengths.limit_service_s(self.profile, self._set_up_s, plan.nodes / self.plan.nodes)
         columns, usual = self.space.label(choice)
         return plan, Sample(
             faults=choice.scenarios,
@@ -139,13 +140,14 @@ class Swarm:
             usual=frozenset(usual),
             has_other_size=bool(subject.served_sizes) and plan.nodes != self.plan.nodes,
             cluster_has_served=bool(subject.served_sizes),
-            service_limit_s=lengths.limit_service_s(self.profile, self._set_up_s) if is_new_size else None,
+            service_limit_s=limit_s if is_new_size else None,
             draws=tuple(draws),
         )
 
     def should_try_large_values(self) -> bool:
         """Whether the next run is to find out if the clients take large values."""
-        is_known = LARGE_VALUE in (self.subject.supported or ()) or self._valid_runs >= LARGE_VALUE_TRIES
+        tries = 1 if self.test.environment.attaches else LARGE_VALUE_TRIES  # a try may crash the user's server
+        is_known = LARGE_VALUE in (self.subject.supported or ()) or self._served_runs >= tries
         return not is_known and VALUE_BYTES.name not in self.subject.typed_options
 
     def _resolve(self, choice: Choice) -> tuple[Test, Choice]:
@@ -193,7 +195,7 @@ class Swarm:
         subject = self.subject
         self.profile = self.profile.merge(facts.profile)
         self._states.learn(facts.states)
-        self._valid_runs += is_decided and not facts.violations
+        self._served_runs += facts.has_served
         self._has_opened_clients |= facts.operations > 0
         self._may_stop_early &= not facts.was_false_positive
         subject.is_tracer_harmful |= facts.is_caused_by_tracer
@@ -212,9 +214,12 @@ class Swarm:
 
         cost = self._measure_cost(plan, facts, is_decided=is_decided)
         finished = facts.took_effect - {facts.unfinished}
-        skipped = {label("scenarios", name) for name in sample.faults if name not in finished and is_decided}
+        may_have_lacked_time = is_decided and not facts.violations
+        skipped = {
+            label("scenarios", name) for name in sample.faults[1:] if name not in finished and may_have_lacked_time
+        }
         for draw in sample.draws:
-            self._sampler.charge(draw, (NO_EFFECT_COST if draw.value in skipped else cost) - 1)  # 1 is already paid
+            self._sampler.charge(draw, (SKIPPED_COST if draw.value in skipped else cost) - 1)  # 1 is already paid
 
     def _measure_cost(self, plan: Plan, facts: HuntRunFacts, *, is_decided: bool) -> float:
         is_novel = self._novelty.add(facts.features | facts.states)

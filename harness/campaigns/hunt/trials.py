@@ -32,7 +32,8 @@ from splitbrain.plan import Plan
 from splitbrain.plan.script import SAME_NODE, PlannedFault
 from splitbrain.randomness.streams import Random
 
-TARGETS: Final = {"leader": 3.0, "one": 1.5, "all": 2.0}
+NODE_TARGETS: Final = {"leader": 3.0, "one": 2.0}
+TARGETS: Final = {**NODE_TARGETS, "all": 2.0}
 QUORUM_TARGETS: Final = {"followers": 1.0, "majority": 0.5}
 """The weight of each target, and of those that only a cluster with a majority has."""
 DURATIONS: Final = {(0.02, 0.4): 3.0, (0.4, 2.0): 2.0, (2.0, 6.0): 1.0}
@@ -115,16 +116,22 @@ class Trials:
         faults = scenario.build(maker)
         kind = self._subject.find_fault(faults[0].kind)
         if name not in SCENARIOS and _takes_any_target(kind):
-            target = self._sampler.draw(TARGETS | QUORUM_TARGETS if self._has_quorum else TARGETS, draws, self._random)
+            target = self._sampler.draw(self._weigh_targets(kind), draws, self._random)
             duration_s = maker.elections(*self._sampler.draw(DURATIONS, draws, self._random))
             faults = [maker.fault(name, target, duration_s if kind.facts.crashes else max(MET_S_MIN, duration_s))]
         if not self._choice.crash or self._subject.plan.scenarios:
             return faults
 
         if kind.damage == "until restarted":
-            is_on_one_node = faults[0].target in ("leader", "one")
+            is_on_one_node = faults[0].target in NODE_TARGETS
             faults += self._follow_up(RESTARTS if is_on_one_node else {RESTART_ALL: 1.0}, draws)
         return faults + self._follow_up(FOLLOW_UPS | QUORUM_FOLLOW_UPS if self._has_quorum else FOLLOW_UPS, draws)
+
+    def _weigh_targets(self, kind: FaultKind) -> dict[str, float]:
+        may_damage_all = self._choice.crash and not self._subject.test.environment.attaches
+        if kind.damage != "none" and not may_damage_all:
+            return NODE_TARGETS
+        return TARGETS | QUORUM_TARGETS if self._has_quorum else TARGETS
 
     def _follow_up(self, weights: dict[str, float], draws: list[Draw]) -> list[PlannedFault]:
         maker = self._crash_maker
@@ -133,7 +140,7 @@ class Trials:
         if name == NOTHING:
             return []
         if name == FAILOVER:
-            # The other follower misses the last writes, so it cannot win the election.
+            # Another follower misses the last writes. Of three nodes, only the affected one can then win the election.
             rival = maker.fault(crash, SPARED, 0.0, until="last")
             faults = [rival, maker.replace_leader(crash, at_s=maker.elections(0.1, 0.4))]
         elif name == RESTART_IN_TURN:

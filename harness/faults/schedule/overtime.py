@@ -81,7 +81,8 @@ class WithOvertime(msgspec.Struct, frozen=True):
         limited = self.limited.update(ctx, event)
         if self.restarts and event.process == NEMESIS and event.f.startswith("start-") and event.type == "ok":
             index = event.value["planned"]
-            awaited = None if index == self.awaited_restart else self.restarts.get(index, self.awaited_restart)
+            # The next fault of a scenario is the restart, or shows that the script has given the restart up.
+            awaited = self.restarts.get(index) if "scenario" in event.value else self.awaited_restart
             return msgspec.structs.replace(self, limited=limited, is_injecting=is_injecting, awaited_restart=awaited)
         if limited is self.limited and missing is self.missing and is_injecting == self.is_injecting:
             return self  # most events change nothing, so don't allocate

@@ -206,7 +206,7 @@ def _partition_then_kill(maker: FaultMaker) -> list[PlannedFault]:
     return [cut, maker.replace_leader("kill", cue="replaced", at_s=kill_at_s)]
 
 
-@_scenario("kill-leader", "kill", needs_disk=True, nodes_min=1, suits="both")
+@_scenario("kill-leader", "kill", weight=0.6, needs_disk=True, nodes_min=1, suits="both")
 def _kill_leader(maker: FaultMaker) -> list[PlannedFault]:
     """Kill the leader, and start it again when another is elected."""
     return [maker.fault("kill", "leader", maker.elections(0.1, 1.0), until="elected")]
@@ -256,13 +256,13 @@ def _crash_all_after_partition(maker: FaultMaker, kind: str) -> list[PlannedFaul
     return [cut, crash]
 
 
-@_scenario("kill-all-after-partition", "partition kill", weight=1.5, needs_disk=True)
+@_scenario("kill-all-after-partition", "partition kill", weight=MINOR, needs_disk=True)
 def _kill_all_after_partition(maker: FaultMaker) -> list[PlannedFault]:
     """Kill all nodes right after a partition, while the old leader repairs its log. Each must recover from disk."""
     return _crash_all_after_partition(maker, "kill")
 
 
-@_scenario("power-all", "power", weight=1.5, needs_disk=True, nodes_min=1, causes=START)
+@_scenario("power-all", "power", needs_disk=True, nodes_min=1, causes=START)
 def _power_all(maker: FaultMaker) -> list[PlannedFault]:
     """Power off all nodes under load. What was acknowledged before it was synced is gone."""
     return [maker.fault("power", "all", maker.elections(0.05, 0.3))]
@@ -281,7 +281,7 @@ def _restart_voter(maker: FaultMaker) -> list[PlannedFault]:
     return [cut, restart, moved]
 
 
-@_scenario("lagging-successor", "partition kill", weight=1.5, needs_disk=True, nodes_min=QUORUM_NODES)
+@_scenario("lagging-successor", "partition kill", weight=0.6, needs_disk=True, nodes_min=QUORUM_NODES)
 def _lagging_successor(maker: FaultMaker) -> list[PlannedFault]:
     """Let a follower fall far behind and catch up, perhaps from a snapshot. Then make it the leader."""
     behind = maker.fault("kill", "follower-1", maker.elections(4.0, 8.0))
@@ -304,7 +304,7 @@ def _restart_in_election(maker: FaultMaker) -> list[PlannedFault]:
     return [cut, restart]
 
 
-@_scenario("kill-all", "kill", weight=1.5, needs_disk=True, nodes_min=1, causes=START, suits="both")
+@_scenario("kill-all", "kill", needs_disk=True, nodes_min=1, causes=START, suits="both")
 def _kill_all(maker: FaultMaker) -> list[PlannedFault]:
     """Kill all nodes under load."""
     return [maker.fault("kill", "all", maker.elections(0.05, 0.5))]
@@ -318,7 +318,7 @@ def _kill_successors(maker: FaultMaker) -> list[PlannedFault]:
     return [first, second, maker.replace_leader("kill", cue="healed")]
 
 
-@_scenario("power-all-after-partition", "partition power", weight=0.6, needs_disk=True)
+@_scenario("power-all-after-partition", "partition power", weight=MINOR, needs_disk=True)
 def _power_all_after_partition(maker: FaultMaker) -> list[PlannedFault]:
     """Power off all nodes right after a partition. A vote or a repair of the log that was not synced is undone."""
     return _crash_all_after_partition(maker, "power")

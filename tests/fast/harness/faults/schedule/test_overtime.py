@@ -70,6 +70,6 @@ def test_the_main_phase_lasts_until_a_server_with_a_failed_disk_is_restarted(kin
     script = FaultScript.of([damage, restart], Lifecycle(), 10)
     work = any_(clients(stagger(0.1, repeat(Op(f="write")))), script)
     limited = WithOvertime(time_limit(10, work), frozenset(), restarts=script.find_restarts())
-    events = list(simulate(limited, lambda op: (op.ok(), 0)))
+    events = list(simulate(limited, lambda op: (op.ok(op.value and {**op.value, "scenario": "trial"}), 0)))
     assert any(op.f == "start-kill" for op in events) == is_restarted
     assert events[-1].time < 14 * SECOND_NS
