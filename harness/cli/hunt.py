@@ -66,7 +66,7 @@ def build_parser() -> Parser:
     add("--run-time", type=arguments.seconds, metavar="TIME", help="length of a run (default: suits the system)")
     add("--keep-going", action="store_true", help="continue after the first finding")
     add("--no-shrink", action="store_true", help="do not shrink findings")
-    add_campaign_options(parser, usual_jobs="one per core on sim, else up to 4 while cores are idle")
+    add_campaign_options(parser, usual_jobs="one per core on sim, else up to 8 while cores are idle")
     arguments.add_store(parser)
     arguments.add_json(parser)
     return parser

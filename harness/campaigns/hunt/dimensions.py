@@ -33,7 +33,7 @@ SIZES: Final = {1: 1.8, 3: 2.0, 5: 0.5}
 WORKLOADS: Final = {
     "append": 4.5,
     "register": 3.5,
-    "txn": 3.0,
+    "txn": 4.0,
     "counter": 0.8,
     "set": 0.7,
     "session": 0.5,
@@ -60,7 +60,7 @@ RICH_DATA_SHARE: Final = 0.5
 PREFERRED_SETTING: Final = 2.0
 """The weight of the first value in a system's `hunt_options`. Each other value has 1."""
 CRASH_PHASES: Final = {"": 11.0, SERVING: 2.0, START: 1.0, CATCH_UP: 0.6}
-MAINTENANCE: Final = 0.8
+MAINTENANCE: Final = 1.5
 """The weight of crash points in an operation of the product, such as a compaction."""
 SCENARIO_COUNTS: Final = {SCENARIOS_MAX: 1.4, 2: 1.0, 1: 0.6}
 """Many faults suppress each other: a cluster that is always down writes no snapshot (Groce et al., Swarm Testing,
@@ -177,7 +177,7 @@ def list_dimensions(subject: Subject, length_s: float) -> list[Dimension]:
         _dimension("contention", CONTENTION),
         _weigh_configurations(subject),
         _dimension("crash_phase", _weigh_crash_phases(subject) if crashes else {}),
-        _dimension("crash", dict.fromkeys(["", *crashes], 1.0)),
+        _dimension("crash", dict.fromkeys(["", *crashes], 1.0) if crashes else {}),
         _dimension("scenario_count", SCENARIO_COUNTS),
         _dimension("scenarios", {name: _weigh_fault(subject, name) for name in subject.scenarios}),
         _dimension("background", _weigh_backgrounds(subject)),

@@ -6,8 +6,10 @@ All of these follow the pace that earlier runs have measured.
 from __future__ import annotations
 
 import math
-from typing import Final
+from collections.abc import Mapping
+from typing import Final, NamedTuple
 
+from splitbrain.harness.campaigns.hunt.time_use import AWAITING_SERVICE, CHANGING, PHASES
 from splitbrain.harness.faults.schedule.scenarios import ELECTION_S_MIN
 from splitbrain.history.profile import Profile
 from splitbrain.plan.script import SERVING, START
@@ -15,8 +17,9 @@ from splitbrain.plan.script import SERVING, START
 SCENARIOS_MAX: Final = 4
 SPARE_SCENARIOS: Final = 2
 """A run has time for this many long scenarios, plus half a scenario per distinct scenario."""
-ELECTIONS_PER_SCENARIO: Final = 4.5
+ELECTIONS_PER_SCENARIO: Final = 4
 """About how long one of the longer scenarios lasts, in election times."""
+FAULTS_PER_SCENARIO: Final = 2
 ELECTIONS_AT_FIRST: Final = 3.0
 """In a shorter run, a slow system would be down for most of the time, and the run would reach no verdict."""
 ELECTIONS_MEASURED_MIN: Final = 3
@@ -35,24 +38,45 @@ LONGEST_TIMEOUT_S: Final = 10.0
 LONGEST_RUN_S: Final = 60.0
 
 
-def choose_length_s(
-    profile: Profile, scenarios: int, *, elect_s: float = 0.0, overhead_s: float = 0.0, is_single: bool
-) -> float:
+class Costs(NamedTuple):
+    """The seconds that real nodes need, and simulated ones do not.
+
+    Attributes:
+        run_s: For a run, however short it is.
+        fault_s: To inject and heal a fault, and to serve again.
+    """
+
+    run_s: float = 0.0
+    fault_s: float = 0.0
+
+
+PRODUCT_COSTS: Final = Costs(fault_s=1.5)
+"""The guess for a built-in product, until a run is measured."""
+
+
+def measure_costs(seconds: Mapping[str, float], faults: int) -> Costs:
+    """Derive the costs of a run from its `time_use` and its number of faults."""
+    run_s = sum(seconds.get(PHASES[phase], 0.0) for phase in ("provision", "set up", "recover", "tear down"))
+    return Costs(run_s, (seconds.get(CHANGING, 0.0) + seconds.get(AWAITING_SERVICE, 0.0)) / max(1, faults))
+
+
+def choose_length_s(profile: Profile, costs: Costs, scenarios: int, *, elect_s: float, is_single: bool) -> float:
     """Return the length of a main phase.
 
     Args:
         scenarios: How many different scenarios the run repeats.
-        elect_s: The declared election time of a real system. It is used until some are measured.
-        overhead_s: The time that a real run needs however short it is.
+        elect_s: The declared election time of a real system, which is used until some are measured; else 0.
         is_single: Whether the run crashes a single node.
     """
-    length_s = (SPARE_SCENARIOS + scenarios / 2) * _estimate_scenario_s(profile)
+    shortest_s = OVERHEADS * costs.run_s
+    if elect_s and not is_single and len(profile.elections_s) < ELECTIONS_MEASURED_MIN:
+        shortest_s = max(shortest_s, ELECTIONS_AT_FIRST * max(elect_s, 2 * profile.election_s))
+        profile = Profile(recoveries_s=profile.recoveries_s)
+    scenario_s = _estimate_scenario_s(profile) + FAULTS_PER_SCENARIO * costs.fault_s
+    length_s = (SPARE_SCENARIOS + scenarios / 2) * scenario_s
     if is_single:
-        length_s = min(length_s, SINGLE_NODE_CRASHES * (profile.recovery_s + SERVING_S))
-    elif elect_s and len(profile.elections_s) < ELECTIONS_MEASURED_MIN:
-        guessed_s = SCENARIOS_MAX * _estimate_scenario_s(Profile(recoveries_s=profile.recoveries_s))
-        length_s = max(guessed_s, ELECTIONS_AT_FIRST * max(elect_s, 2 * profile.election_s))
-    return round(min(max(length_s, OVERHEADS * overhead_s), LONGEST_RUN_S), 1)
+        length_s = min(length_s, SINGLE_NODE_CRASHES * (max(profile.recovery_s, costs.fault_s / 2) + SERVING_S))
+    return round(min(max(length_s, shortest_s), LONGEST_RUN_S), 1)
 
 
 def count_crashes(profile: Profile, phase: str, length_s: float, nodes: int) -> int:

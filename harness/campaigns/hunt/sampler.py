@@ -11,7 +11,7 @@ A value earns nothing while a constraint excludes it, so constraints do not dist
 from __future__ import annotations
 
 import math
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Hashable, Mapping
 from typing import Final, NamedTuple, TypeVar
 
@@ -20,6 +20,8 @@ from splitbrain.randomness.streams import Random
 Candidate = TypeVar("Candidate", bound=Hashable)
 GAIN: Final = 6.0
 """One credit multiplies a value's probability by e to this power. So hardly any is repeated before its equals."""
+NEW_VALUE: Final = 0.012
+"""The bonus of a value that was never sampled, for each draw that has passed it over. So light values get a turn."""
 NEW_PAIR: Final = 1.0
 """Multiplies the credit of a pair that was never sampled, once its value has been."""
 
@@ -45,7 +47,8 @@ class Sampler:
         self._pair_credits: defaultdict[Hashable, defaultdict[Hashable, float]] = defaultdict(
             lambda: defaultdict(float)
         )
-        self._partners: defaultdict[Hashable, set[Hashable]] = defaultdict(set)
+        self._partners: defaultdict[Hashable, set[Hashable]] = defaultdict(set)  # of each sampled value
+        self._waits: Counter[Hashable] = Counter()
 
     def draw(self, weights: Mapping[Candidate, float], draws: list[Draw], random: Random | None) -> Candidate:
         """Choose a candidate, charge it one unit, and append the draw to `draws`.
@@ -61,12 +64,14 @@ class Sampler:
         if random is None:
             chosen = next(iter(weights))
         else:
-            ranks = {value: self._rank(value, earlier) for value in weights}
+            ranks = {value: self._rank(value, earlier) + NEW_VALUE * self._waits[value] for value in weights}
             highest = max(ranks.values())
             odds = [shares[value] * math.exp(GAIN * (rank - highest)) for value, rank in ranks.items()]
             [chosen] = random.choices(list(ranks), odds)
         draws.append(Draw(chosen, shares, earlier))
         self._partners[chosen].update(earlier)
+        self._waits.update(value for value in weights if value not in self._partners)
+        del self._waits[chosen]
         self.charge(draws[-1], 1.0)
         return chosen
 
@@ -76,7 +81,7 @@ class Sampler:
             return self._credits[value]
         pair_credits = self._pair_credits[value]
         rank = (self._credits[value] + sum(pair_credits[other] for other in earlier) / len(earlier)) / 2
-        if partners := self._partners[value]:
+        if partners := self._partners.get(value):
             rank += NEW_PAIR * max((pair_credits[other] for other in earlier if other not in partners), default=0.0)
         return rank
 

@@ -31,8 +31,6 @@ from splitbrain.plan.script import SAME_NODE, PlannedFault
 from splitbrain.randomness.streams import Random, Streams
 from splitbrain.workloads.data import VALUE_BYTES
 
-FIXED_PHASES: Final = ("provision", "set up", "recover", "tear down")
-"""The phases that take no longer in a longer run."""
 LARGE_VALUE_TRIES: Final = 5
 PCT_DEPTHS: Final = (2, 3, 4)
 NEW_BEHAVIOR_COST: Final = 0.5
@@ -59,7 +57,7 @@ class Swarm:
         self.test = self.subject.test
         self.plan = self.subject.plan
         self.profile = Profile()
-        self._overheads_s: deque[float] = deque(maxlen=RECENT_RUNS)
+        self._recent_costs: deque[lengths.Costs] = deque(maxlen=RECENT_RUNS)
         self.space = Space(self.subject, self.choose_length_s())
         self._sampler = Sampler()
         self._crash_points = CrashPointCatalog(is_simulated=self.subject.is_simulated)
@@ -78,24 +76,26 @@ class Swarm:
     # ── sampling ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
     @property
-    def _overhead_s(self) -> float:
-        """The usual time of a real run in its `FIXED_PHASES`; 0 until it is measured."""
-        return statistics.median_low(self._overheads_s or [0.0])
+    def _costs(self) -> lengths.Costs:
+        """The medians of the recent runs, or a guess."""
+        if self._recent_costs:
+            return lengths.Costs(*map(statistics.median_low, zip(*self._recent_costs, strict=True)))
+        is_product = self.test.system.lifecycle.are_estimates and not self.subject.is_simulated
+        return lengths.PRODUCT_COSTS if is_product else lengths.Costs()
 
     def choose_length_s(self, choice: Choice | None = None) -> float:
         """Return the length of the main phase for a choice; without one, the longest that the next run can have."""
         if "time_limit_s" in self.subject.fields:
             return self.plan.time_limit_s
         scenarios = len(choice.scenarios) if choice and self.subject.uses_scenarios else lengths.SCENARIOS_MAX
-        is_single = (choice or self.plan).nodes == 1 and self.subject.uses_scenarios
-        if self.subject.is_simulated:
-            return lengths.choose_length_s(self.profile, scenarios, is_single=is_single)
+        # One address of servers that were running already may stand for a cluster.
+        is_single = (choice or self.plan).nodes == 1 and not self.test.environment.attaches
         return lengths.choose_length_s(
             self.profile,
+            self._costs,
             scenarios,
-            elect_s=self.test.system.lifecycle.elect_s,
-            overhead_s=self._overhead_s,
-            is_single=is_single and not self.test.environment.attaches,  # one address may stand for a cluster
+            elect_s=0.0 if self.subject.is_simulated else self.test.system.lifecycle.elect_s,
+            is_single=is_single and self.subject.uses_scenarios,
         )
 
     def sample(self, seed: int, length_s: float) -> tuple[Plan, Sample]:
@@ -204,8 +204,10 @@ class Swarm:
             subject.supported = facts.supported | ((subject.supported or frozenset()) & {LARGE_VALUE})
         if plan.watch_files and facts.operations and not facts.is_caused_by_tracer:
             self._crash_points.learn(facts.file_operations)
-        if facts.time_use and is_decided and plan.seed != self.plan.seed:  # the first run may have built an image
-            self._overheads_s.append(sum(facts.time_use.get(PHASES[phase], 0.0) for phase in FIXED_PHASES))
+        if facts.time_use and facts.has_served:
+            costs = lengths.measure_costs(facts.time_use, facts.faults)
+            may_have_built_image = plan.seed == self.plan.seed
+            self._recent_costs.append(costs._replace(run_s=0.0) if may_have_built_image else costs)
         if is_decided or facts.has_served:
             subject.served_sizes.add(plan.nodes)
             self._set_up_s = max(self._set_up_s, facts.time_use.get(PHASES["set up"], 0.0))
@@ -227,7 +229,7 @@ class Swarm:
             return 0.0
         if facts.violations:
             return FINDING_COST
-        overrun = sum(facts.time_use.values()) / (plan.time_limit_s + self._overhead_s)
+        overrun = sum(facts.time_use.values()) / (plan.time_limit_s + self._costs.run_s)
         cost = min(max(1.0, overrun), OVERRUN_MAX)
         if not is_decided:
             return cost * NO_VERDICT_COST

@@ -30,7 +30,7 @@ def count_jobs(monkeypatch, busy_shares, *, available_bytes=PLENTY, may_grow=Tru
     [
         pytest.param([0.1, 0.2, 0.3, 0.3], [2, 3, 3, 3], id="an idle machine"),
         pytest.param([1.0, 1.0], [1, 1], id="a busy machine"),
-        pytest.param([0.4, 0.8, 0.8], [2, 2, 2], id="two fit"),
+        pytest.param([0.4, 0.95, 0.95], [2, 2, 2], id="two fit"),
         pytest.param([0.1, 0.1, 1.0, 1.0, 1.0], [2, 3, 2, 1, 1], id="other work begins"),
     ],
 )

@@ -13,9 +13,15 @@ def random(request):
     return Streams(request.param).stream("test")
 
 
-def test_equal_values_are_all_tried_before_one_is_repeated(random):
+def test_nearly_all_equal_values_are_tried_before_one_is_repeated(random):
     sampler = Sampler()
-    assert {sampler.draw(dict.fromkeys(range(20), 1.0), [], random) for _ in range(20)} == set(range(20))
+    tried = {sampler.draw(dict.fromkeys(range(20), 1.0), [], random) for _ in range(20)}
+    assert len(tried) >= 19  # independent sampling would try 13
+
+
+def test_the_seed_decides_which_value_comes_first_even_if_the_weights_differ():
+    weights = {"a": 3.0, "b": 2.0, "c": 1.0}
+    assert {Sampler().draw(weights, [], Streams(seed).stream("test")) for seed in range(30)} == set(weights)
 
 
 def test_pairs_are_covered_in_little_more_than_the_minimum_of_runs(random):

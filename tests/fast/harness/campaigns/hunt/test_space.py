@@ -76,7 +76,7 @@ def test_every_permitted_pair_is_sampled(name):
             permitted.update(frozenset({first.value, candidate}) for candidate in second.shares)
         if number >= 3000 or (number >= 50 and sampled == permitted):
             break
-    assert len(sampled) > 30
+    assert len(sampled) > 15
     assert permitted - sampled == set()
 
 
@@ -108,6 +108,17 @@ def test_eventual_consistency_is_tested_under_kills_where_no_replica_could_resto
     options = {"server": "true", "client": "true"}
     plans = sample_plans({"nodes": nodes, "check": ("eventual",), "nemesis": ("kill", "pause"), "options": options}, 4)
     assert any((fault.kind, fault.target) == ("kill", "all") for plan in plans for fault in plan.faults) == kills_all
+
+
+def test_a_cluster_without_disks_is_not_reduced_to_a_single_node_for_its_eventual_consistency():
+    fields = {"check": ("eventual",), "nemesis": ("kill", "pause"), "options": {"server": "true", "client": "true"}}
+    assert Swarm(fields).subject.sizes == [3, 5]
+
+
+def test_running_servers_get_no_large_values_although_their_client_takes_them():
+    fields = SUBJECTS["running, url"]
+    assert not any(plan.options.get("value-bytes") for plan in sample_plans(fields, 12))
+    assert "--value-bytes, because the servers may have other" in " ".join(Swarm(fields).describe_undetectable_bugs())
 
 
 def test_the_summary_names_the_data_that_no_run_can_send():

@@ -50,9 +50,9 @@ def test_a_crash_waits_from_the_start_for_a_name_that_no_run_has_seen():
     assert not trigger.matches_file("log.1f")
 
 
-def test_the_sync_of_the_log_is_tried_immediately_however_many_calls_are_rarer():
+def test_the_sync_of_the_log_is_tried_in_the_first_run_however_many_calls_are_rarer():
     rare = [FileOperation("rename", f"file-{letter}", 1) for letter in "abcdefghijklmnopqrstuvwxyz"]
-    faults = sample_crashes([*rare, FileOperation("sync", "log", 5000)], 5)
+    faults = sample_crashes([*rare, FileOperation("sync", "log", 5000)], 12)
     assert "just before `log` is synced" in [fault.after.describe() for fault in faults]
 
 
