@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from splitbrain.harness.campaigns.hunt.dimensions import CALM, FAST, Choice
 from splitbrain.harness.campaigns.hunt.subject import Subject
+from splitbrain.harness.faults.schedule.scenarios import SCENARIOS
 from splitbrain.interfaces.protocols import TRACER
 from splitbrain.interfaces.system import LARGE_VALUE, RANGE_READ
 from splitbrain.plan.script import CATCH_UP, SERVING
@@ -226,6 +227,11 @@ def _repeated_scenario(_subject: Subject, choice: Choice) -> bool:
 def _infeasible_fault(subject: Subject, choice: Choice) -> bool:
     feasible = subject.list_feasible(choice.setup)
     return any(name not in feasible for name in (choice.background, *choice.scenarios) if name)
+
+
+@_constraint("scenarios", "on a single node, it adds little to a single fault with a follow-up", factor=RARE)
+def _redundant_on_single_node(_subject: Subject, choice: Choice) -> bool:
+    return choice.nodes == 1 and choice.scenarios[-1] in SCENARIOS
 
 
 @_constraint("scenarios", "it does not cause the phase that the crash points wait for")
