@@ -159,8 +159,9 @@ def test_redis_guarantees_durability_only_on_one_node_and_is_killed_as_a_whole_o
     assert not guaranteed(1, "everysec", "kill")
     assert not guaranteed(3, "always", "power")
     plans = sample_plans({"system": "redis"}, 16)
-    killed = [plan for plan in plans if any(fault.scenario.startswith("kill-all") for fault in plan.faults)]
-    assert {(plan.nodes, plan.options["fsync"]) for plan in killed} == {(1, "always")}
+    killed = [plan for plan in plans if any((fault.kind, fault.target) == ("kill", "all") for fault in plan.faults)]
+    assert killed
+    assert all("durability" in guaranteed(plan.nodes, plan.options["fsync"], "kill") for plan in killed)
 
 
 @pytest.mark.parametrize("offered", [{"txn"}, {"txn", "range-read"}])
