@@ -11,7 +11,7 @@ from splitbrain.harness.cli import main
 
 SHORT = "--nodes 3 --run-time 0.8 --quiet-period 0.4 -c 3 --rate 80 --heartbeat-ms 20 --election-timeout-ms 100"
 BUGGY = f"hunt {SHORT} --wait-ms 300 --bug read-without-confirmation --nemesis partition"
-BUGGY += " --run-time 2 --seed 1 --runs 8 --json"
+BUGGY += " -w register --run-time 2 --seed 1 --runs 8 --json"
 
 
 def hunt(words, store, capsys):
