@@ -154,7 +154,7 @@ def test_runs_on_dask_are_copied_into_the_store_and_equal_local_ones(dask, tmp_p
 
 def test_a_hunt_on_dask_finds_and_saves_the_same_runs_as_one_process(dask, tmp_path, capsys):
     def hunt(*words):
-        words = [*BUGGY.replace("--time-limit 0.8", "--run-time 2").split(), *words]
+        words = [*BUGGY.replace("--time-limit 0.8", "--run-time 2 -w register").split(), *words]
         words += ["--seed", "1", "--runs", "8", "--keep-going", "--no-shrink", "--json", "--store", str(tmp_path)]
         assert main(["hunt", *words]) == 1
         report = json.loads(capsys.readouterr().out)
