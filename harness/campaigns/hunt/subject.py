@@ -239,7 +239,9 @@ class Subject:
     def is_guaranteed(self, setup: Setup, names: Iterable[str]) -> bool:
         """Whether a setup guarantees anything under these scenarios and fault types together."""
         is_durable_variant = setup.nodes != self.plan.nodes and self.keeps_data(setup)
-        return (self.ignores_guarantees and not is_durable_variant) or self._has_guarantee(setup, self.find_kinds(names))
+        if self.ignores_guarantees and not is_durable_variant:
+            return True
+        return self._has_guarantee(setup, self.find_kinds(names))
 
     def _find_guarantee(self, setup: Setup, kinds: Collection[str]) -> bool:
         test = self.find_test(setup)
