@@ -150,6 +150,7 @@ def _generate_blocking_rules(faults: LinkFaults, node: str, addresses: Mapping[s
     for link, port, resets in sorted(faults.ports):
         target = "REJECT --reject-with tcp-reset" if resets else "DROP"
         for address in _list_sources([link], node, addresses):
+            yield f"-s {address} -p tcp --dport {port} ! --syn -j {target}"  # only for its counter, as above
             yield f"-s {address} -p tcp --dport {port} -j {target}"
 
 

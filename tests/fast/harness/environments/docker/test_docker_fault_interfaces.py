@@ -50,7 +50,9 @@ def test_rules_replace_the_chain_as_a_whole() -> None:
         "-A SPLITBRAIN -s 10.0.0.3 -j DROP",
         "-A SPLITBRAIN -s 10.0.0.2 -p tcp -j REJECT --reject-with tcp-reset",
         "-A SPLITBRAIN -s 10.0.0.2 -j DROP",
+        "-A SPLITBRAIN -s 10.0.0.2 -p tcp --dport 7000 ! --syn -j REJECT --reject-with tcp-reset",
         "-A SPLITBRAIN -s 10.0.0.2 -p tcp --dport 7000 -j REJECT --reject-with tcp-reset",
+        "-A SPLITBRAIN -s 10.0.0.3 -p tcp --dport 7000 ! --syn -j DROP",
         "-A SPLITBRAIN -s 10.0.0.3 -p tcp --dport 7000 -j DROP",
         "COMMIT",
         "*raw",
@@ -68,14 +70,14 @@ def test_a_fault_of_one_type_leaves_those_of_others_active(nodes: MemoryNodes) -
     run(net.shape({("n1", "n2"): LinkShape(delay_ms=5)}))
     run(net.clog([("n3", "n2")]))
     assert nodes.queues["n2"] == {"10.0.0.1": {"delay_ms": 5.0}, "10.0.0.3": {"hold": True}}
-    assert [len(nodes.rules[node]) for node in NODES] == [0, 8, 1]
+    assert [len(nodes.rules[node]) for node in NODES] == [0, 8, 2]
     run(net.shape({}))
     assert nodes.queues["n2"] == {"10.0.0.3": {"hold": True}}
     run(net.heal())
     run(net.clog([]))
     assert nodes.queues["n2"] == {}
     assert len(nodes.rules["n2"]) == 2
-    assert len(nodes.rules["n3"]) == 1
+    assert len(nodes.rules["n3"]) == 2
     for heal in (net.resets([]), net.cut_port([], 7000)):
         run(heal)
     assert nodes.rules == {node: [] for node in NODES}
