@@ -42,6 +42,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from splitbrain.base.clock import monotonic_ns, sleep_s
 from splitbrain.base.errors import InfrastructureError, RemoteError
+from splitbrain.harness.environments.completed_command import OUTPUT_BYTES_MAX, CompletedCommand, shorten
 
 BACKOFF_S: Final = (0.0, 0.02, 0.05, 0.1, 0.2, 0.4, 0.8, 1.6)
 """Pauses before each attempt to connect."""
@@ -50,19 +51,9 @@ TIMEOUT_MIN_S: Final = 0.01
 GRACE_S: Final = 0.5
 """How long after a command's deadline its connection is dropped, if paramiko has not timed out on its own."""
 KEEP_ALIVE_S: Final = 5
-OUTPUT_BYTES_MAX: Final = 4 << 20
 CHUNK_BYTES: Final = 65536
 # Without a handler, paramiko prints connection errors to the terminal. Our exceptions report them instead.
 logging.getLogger("paramiko").addHandler(logging.NullHandler())
-
-
-@dataclass(frozen=True)
-class CompletedCommand:
-    """A finished command: its exit status, stdout and stderr."""
-
-    status: int
-    output: str
-    errors: str
 
 
 def generate_key() -> paramiko.PKey:
@@ -269,13 +260,6 @@ class SshConnection:
         if reason := self.login.why_distrusted(host_key):
             host, port = self.login.address
             raise InfrastructureError(f"{self.node}: {host}:{port} presented {reason}, so nothing was sent.")
-
-
-def shorten(command: str, max_length: int = 120) -> str:
-    """Truncate a command for an error message; a server's command line can fill a screen."""
-    if len(command) <= max_length:
-        return command
-    return command[: max_length - 1] + "…"
 
 
 def _seconds_until(deadline_ns: int) -> float:

@@ -13,12 +13,12 @@ from collections.abc import Sequence
 from typing import Any
 
 from splitbrain.base.errors import RemoteError
+from splitbrain.harness.environments.completed_command import CompletedCommand
 from splitbrain.harness.environments.linux.control import Control
 from splitbrain.harness.environments.linux.network import SHOW_ADDRESSES
 from splitbrain.harness.environments.linux.node_image import CHAIN, CONFIGURE_LINKS, CONNECT, RECEIVED_PROBES_DIRECTORY
 from splitbrain.harness.environments.linux.rules import SAVE
 from splitbrain.harness.environments.ssh.node import SERVER
-from splitbrain.harness.environments.ssh_connection import CompletedCommand
 
 
 class MemoryNodes:

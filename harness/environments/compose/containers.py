@@ -21,6 +21,7 @@ from docker import DockerClient
 from splitbrain.archive.store import MISSING_LOG
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.base.undo_log import Change, UndoLog
+from splitbrain.harness.environments.completed_command import CompletedCommand
 from splitbrain.harness.environments.compose import undo
 from splitbrain.harness.environments.compose.exits import LAG_S, ExitWatch
 from splitbrain.harness.environments.docker.access import has_route
@@ -40,7 +41,6 @@ from splitbrain.harness.environments.linux.host import ContainerOnHost
 from splitbrain.harness.environments.linux.network import IptablesNet
 from splitbrain.harness.environments.linux.node_image import PROBE_PORT, RECEIVED_PROBES_DIRECTORY
 from splitbrain.harness.environments.linux.rules import LinkFaults
-from splitbrain.harness.environments.ssh_connection import CompletedCommand
 from splitbrain.history.servers import KILLED, Limit, Overrun, ServerExit
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.interfaces.product_protocol import Members, members_at

@@ -22,9 +22,9 @@ from docker import DockerClient
 from docker.utils.socket import frames_iter
 
 from splitbrain.base.errors import RemoteError
+from splitbrain.harness.environments.completed_command import OUTPUT_BYTES_MAX, CompletedCommand, shorten
 from splitbrain.harness.environments.docker.engine import ENGINE_ERRORS, format_error
 from splitbrain.harness.environments.linux.host import MINIMAL_ENVIRONMENT, ContainerOnHost
-from splitbrain.harness.environments.ssh_connection import OUTPUT_BYTES_MAX, CompletedCommand, shorten
 
 JOIN_CGROUPS: Final = 'for group; do shift; [ "$group" = -- ] && break; echo $$ >"$group/cgroup.procs"; done; exec "$@"'
 """A shell script that joins the given control groups, then executes the command after --."""

@@ -15,7 +15,7 @@ from typing import Final, Protocol, TypeVar
 
 from splitbrain.base.clock import monotonic_ns
 from splitbrain.base.errors import InfrastructureError, RemoteError
-from splitbrain.harness.environments.ssh_connection import CompletedCommand, shorten
+from splitbrain.harness.environments.completed_command import CompletedCommand, shorten
 
 T = TypeVar("T")
 GRACE_S: Final = 1.0

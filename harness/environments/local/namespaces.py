@@ -30,10 +30,10 @@ from splitbrain.base import commands
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.base.undo_log import UndoEntry, UndoLog
 from splitbrain.base.workers import end_with_parent
+from splitbrain.harness.environments.completed_command import CompletedCommand
 from splitbrain.harness.environments.linux.control import Control, ThreadedRemote
 from splitbrain.harness.environments.linux.node_image import CHAIN, PROBE_PORT, PYTHON
 from splitbrain.harness.environments.linux.node_image import DIRECTORY as NODE_DIRECTORY
-from splitbrain.harness.environments.ssh_connection import CompletedCommand
 
 CHAINS: Final = {"filter": "INPUT", "raw": "PREROUTING"}
 """Tables of the packet filter that have our chain, and where it is called from."""

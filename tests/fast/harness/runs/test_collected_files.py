@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from splitbrain.base.errors import InfrastructureError, RemoteError
-from splitbrain.harness.environments.ssh_connection import OUTPUT_BYTES_MAX
+from splitbrain.harness.environments.completed_command import OUTPUT_BYTES_MAX
 from splitbrain.harness.runs.node_files import SEND_PIECE, copy_directories
 
 
