@@ -98,7 +98,7 @@ class Request:
         encode = partial(quote, safe="", errors="surrogateescape")
         path, separator, query = self.path.partition("?")
         # Before the query, a variable may stand for several segments of the path.
-        path = _fill_in(path, {name: encode(text) for name, text in values.items()})
+        path = _fill_in(path, {name: encode(text) for name, text in values.items() if f"{{{name}}}" in path})
         path += separator + _fill_in(query, values, encode)
         headers = {name: _fill_in(text, values) for name, text in self.headers.items()}
         if not self.body:
