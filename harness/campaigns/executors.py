@@ -124,8 +124,7 @@ def _open_local(jobs: int | JobRange) -> Iterator[Workers]:
     headroom = Headroom(job_range)
 
     def count_jobs() -> int:
-        headroom.may_grow = supervisor.has_begun(pool_id)
-        return headroom.count_jobs()
+        return headroom.count_jobs(*supervisor.count_runs(pool_id))
 
     with ThreadPoolExecutor(job_range.maximum, thread_name_prefix="supervisor") as executor:
         yield Workers(

@@ -18,10 +18,11 @@ from splitbrain.base import clock
 
 WINDOW_S: Final = 3.0
 """The load is averaged over at least this time, which spans a fault and the work after it."""
-BUSY_FRACTION_LOW: Final = 0.9
+BUSY_FRACTION_LOW: Final = 0.88
 """If the cores were busy for at most this fraction of the time, one more run starts."""
-BUSY_FRACTION_HIGH: Final = 0.99
-"""Above this fraction, the next run that finishes is not replaced."""
+BUSY_FRACTION_HIGH: Final = 0.98
+"""Above this fraction, the next run that finishes is not replaced. On saturated cores, faults come late and
+clients cannot reach their rate."""
 MEMORY_BYTES_MIN: Final = 3 << 30
 """One more run starts only if this much memory is available."""
 
@@ -42,23 +43,24 @@ class Load(NamedTuple):
 
 
 class Headroom:
-    """Follows the load of the machine.
-
-    Attributes:
-        may_grow: Set it once a run's servers have started. Until then, further runs would each build the same image.
-    """
+    """Follows the load of the machine."""
 
     def __init__(self, jobs: JobRange) -> None:
-        self.may_grow = False
         self._range = jobs
         self._jobs = jobs.minimum
         self._load = read_load()
         self._read_s = clock.monotonic_ns() / 1e9
 
-    def count_jobs(self) -> int:
-        """Return how many runs should be in progress now. The number changes by at most one in each `WINDOW_S`."""
+    def count_jobs(self, running: int, starting: int) -> int:
+        """Return how many runs should be in progress. It is decided once in each `WINDOW_S`.
+
+        Args:
+            running: How many are in progress, and so have caused the load.
+            starting: How many of them have not reached their main phase. Their load is unknown, and another run might
+                build the same image.
+        """
         now_s = clock.monotonic_ns() / 1e9
-        if not self.may_grow or now_s - self._read_s < WINDOW_S:
+        if now_s - self._read_s < WINDOW_S:
             return self._jobs
         before = self._load
         after = read_load()
@@ -69,9 +71,9 @@ class Headroom:
 
         busy_share = 1 - (after.idle_ticks - before.idle_ticks) / (after.all_ticks - before.all_ticks)
         if busy_share >= BUSY_FRACTION_HIGH or after.available_bytes < MEMORY_BYTES_MIN / 2:
-            self._jobs = max(self._range.minimum, self._jobs - 1)
+            self._jobs = max(self._range.minimum, running - 1)
         elif busy_share <= BUSY_FRACTION_LOW and after.available_bytes >= MEMORY_BYTES_MIN:
-            self._jobs = min(self._range.maximum, self._jobs + 1)
+            self._jobs = min(self._range.maximum, max(self._jobs, running if starting else running + 1))
         return self._jobs
 
 
@@ -101,9 +103,10 @@ def parse_load(stat: str, meminfo: str, cores: set[int]) -> Load:
         name, *fields = line.split()
         if name in names:
             # A core that waits for the disk counts as busy: another cluster would wait for the same disk.
-            user, nice, system, idle, disk, irq, softirq, stolen = map(int, fields[:8])
+            # Steal time is left out, because a hypervisor also reports it for a core that wakes from idling.
+            user, nice, system, idle, disk, irq, softirq = map(int, fields[:7])
             idle_ticks += idle
-            all_ticks += user + nice + system + idle + disk + irq + softirq + stolen
+            all_ticks += user + nice + system + idle + disk + irq + softirq
     _, _, available = meminfo.partition("MemAvailable:")
     kibibytes, *_ = available.split()
     return Load(idle_ticks=idle_ticks, all_ticks=all_ticks, available_bytes=int(kibibytes) * 1024)

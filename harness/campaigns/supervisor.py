@@ -69,9 +69,10 @@ def execute_in_worker(
             return replace(result, run_id=run.run_id, files=files)
 
 
-def has_begun(pool_id: str) -> bool:
-    """Whether a run of one command has reached its main phase. Its images exist then, and its servers have started."""
-    return _find_pool(pool_id).has_begun
+def count_runs(pool_id: str) -> tuple[int, int]:
+    """Return how many runs of one command are in progress, and how many of these have not reached their main phase."""
+    pool = _find_pool(pool_id)
+    return pool.busy, pool.busy - len(pool.started)
 
 
 def shut_down(pool_id: str) -> None:
@@ -95,25 +96,26 @@ class _WorkerPool:
     """The workers that one command has in this process.
 
     Attributes:
-        has_begun: Whether one of them has reached the main phase of a run.
+        busy: How many runs are in progress.
+        started: The workers of those that have reached their main phase.
     """
 
     is_shut_down: bool = False
-    has_begun: bool = False
+    busy: int = 0
+    started: set[_WorkerProcess] = field(default_factory=set)
     _idle: list[_WorkerProcess] = field(default_factory=list)
-    _busy: int = 0
     _changed: threading.Condition = field(default_factory=threading.Condition)
 
     @contextmanager
     def working(self) -> Iterator[_WorkerPool]:
         """`shut_down` waits until every thread has left this block."""
         with self._changed:
-            self._busy += 1
+            self.busy += 1
         try:
             yield self
         finally:
             with self._changed:
-                self._busy -= 1
+                self.busy -= 1
                 self._changed.notify_all()
 
     def make(self, planned_run: PlannedRun[Any], run: Run) -> WorkerResult[Any]:
@@ -157,7 +159,7 @@ class _WorkerPool:
         """Stop the runs in progress, wait for them, and terminate all workers."""
         with self._changed:
             self.is_shut_down = True
-            self._changed.wait_for(lambda: self._busy == 0)
+            self._changed.wait_for(lambda: self.busy == 0)
             while self._idle:
                 self._idle.pop().kill()
 
@@ -208,6 +210,8 @@ class _WorkerProcess(ChildProcess):
             if pool.is_shut_down:
                 return STOPPED
             return self._explain_death()
+        finally:
+            pool.started.discard(self)
         return replace(result, printed=self._read_log())
 
     def kill(self) -> None:
@@ -228,7 +232,8 @@ class _WorkerProcess(ChildProcess):
                 if isinstance(message, InvalidPlanError):
                     raise message
                 limit = message
-                pool.has_begun |= limit.phase == "main"
+                if limit.phase == "main":
+                    pool.started.add(self)
                 used_s = 0.0
             # A long gap means that we ourselves were suspended, and probably the worker with us. It does not count.
             now_s = self._read_clock_s()

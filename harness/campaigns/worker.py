@@ -9,6 +9,7 @@ from __future__ import annotations
 import errno
 import os
 import signal
+import sys
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from multiprocessing.connection import Connection
@@ -106,6 +107,7 @@ def serve(connection: Connection, on: str) -> None:
     """
     with suppress(SplitbrainError):  # the run fails for the same reason, and reports it
         enter_namespace(on)  # this may re-execute the program, so it comes before the first run is read
+    _schedule_as_batch()
     os.set_inheritable(connection.fileno(), False)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     shutdown.start_watchdog()
@@ -123,6 +125,14 @@ def serve(connection: Connection, on: str) -> None:
                     manual_undos=shutdown.manual_undos,
                 )
             connection.send(result)
+
+
+def _schedule_as_batch() -> None:
+    """Keep the threads of concurrent runs from preempting each other at every message. Children inherit this."""
+    if sys.platform == "linux":
+        with suppress(OSError):
+            if os.sched_getscheduler(0) == os.SCHED_OTHER:
+                os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
 
 
 def _execute(planned_run: PlannedRun[Any], context: WorkerContext) -> WorkerResult[Any] | InvalidPlanError:
