@@ -47,6 +47,8 @@ POLL_S: Final = 0.05
 STEADY_POLL_S: Final = 0.15
 """The pause between two traffic samples while no new leader is expected. Each one starts a program on every node."""
 POLL_S_MAX: Final = 0.5
+OUTAGE_POLL_SHARE: Final = 0.1
+"""While no write is acknowledged, polls take at most this fraction of the time. The first write ends the pause."""
 LEARN_S: Final = 2.0
 """How long to look for a first leader before faults take the nodes in turn."""
 WINDOW_S: Final = 1.0
@@ -98,6 +100,7 @@ class Leaders:
         self._targets_by_fault: dict[str, Set[str]] = {}  # fault → its nodes
         self._threatened: dict[str, Set[str]] = {}  # the same for the faults that may depose a leader
         self._is_confirmed = False  # whether a serving cluster has shown its leader since the last change of faults
+        self._has_served = False  # whether a write was acknowledged since the last poll began
 
         # For inferring the leader.
         self._samples: deque[tuple[float, Links]] = deque()  # (time, total traffic so far), oldest first
@@ -154,6 +157,7 @@ class Leaders:
         if op.type != "ok":
             return
         if may_write(op):
+            self._has_served = True
             self._acknowledgers.append(op.node)
             if not self._targets_by_fault and self.known_by in ("", *INFERRED):
                 self._owners.note_write(op)
@@ -234,6 +238,7 @@ class Leaders:
         began_s = loop.time()
         while True:
             polled_s = loop.time()
+            self._has_served = False
             with suppress(InfrastructureError):  # a node that cannot be reached is reported by the fault that needs it
                 if can_query:
                     self._latest = await self._query_nodes()
@@ -249,8 +254,16 @@ class Leaders:
             # Poll less often if polling is slow, so that it does not starve the servers.
             poll_took_s = loop.time() - polled_s
             await asyncio.sleep(min(POLL_S_MAX, max(pause_s, 2 * poll_took_s)))
-            while self._is_settled() and loop.time() < polled_s + POLL_S_MAX:  # noqa: ASYNC110 - it ends within 0.5 s
+            while loop.time() < polled_s + self._choose_period_s(poll_took_s):  # noqa: ASYNC110 - it ends within 0.5 s
                 await asyncio.sleep(POLL_S)
+
+    def _choose_period_s(self, poll_took_s: float) -> float:
+        """Return the least time from the start of the last poll to the next."""
+        if self._is_settled():
+            return POLL_S_MAX
+        if self._has_served or self.leader is None:
+            return 0.0
+        return min(POLL_S_MAX, poll_took_s / OUTAGE_POLL_SHARE)
 
     def _is_settled(self) -> bool:
         """Whether no new leader is likely. Each poll starts programs, which may cost more CPU time than the servers."""

@@ -77,6 +77,30 @@ def test_much_traffic_of_a_pair_corrects_a_guess_if_it_is_clear(sent, expected):
     assert choose_hub(links, "n2", None) == expected
 
 
+def test_a_costly_status_is_seldom_polled_in_an_outage_and_at_once_after_the_first_write():
+    polls_ns = []
+
+    async def query_status():
+        polls_ns.append(idle_time.now_ns())
+        await asyncio.sleep(0.05)
+        return ClusterStatus("n1")
+
+    leaders = Leaders(build_cluster(MemoryNodes(NODES)), query_status)
+
+    async def wait_and_write():
+        async with leaders.follow(lambda _: None):
+            while len(polls_ns) < 3:  # noqa: ASYNC110 - the time is virtual
+                await asyncio.sleep(0.01)
+            await asyncio.sleep(0.2)
+            leaders.on_event(Op(process=0, f="write", node="n2").ok())
+            await asyncio.sleep(0.1)
+
+    idle_time.run(wait_and_write())
+    _, first, second, after_write = polls_ns
+    assert second - first >= 0.49e9
+    assert after_write - second < 0.3e9
+
+
 def cut_in_turn(nodes, count, length_s):
     """Isolate "the leader" several times. Returns the windows, and the longest time that an injection took."""
     faults = [PlannedFault(kind="partition", target="leader")] * count
