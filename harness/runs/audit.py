@@ -1,4 +1,4 @@
-"""Audits the replicas after each scenario and at the end of a run: do they hold the same data?
+"""Audits the replicas between scenarios and at the end of a run: do they hold the same data?
 
     scenario ├──────┤ audit ├─┤ ├──────┤ audit ├── n2 lags ──┤ ├──────┤ heal, recover, quiet, final audit ├───┤
 
@@ -65,7 +65,9 @@ ORDINARY_READS_SHARE: Final = 0.3
 HOLD_S: Final = 2.0
 """How long an audit waits for a replica that is silent, and the next scenario for one that lags."""
 GAP_S: Final = 1.5
-"""The least time after a complete audit until the next. Scenarios may follow each other much faster."""
+ORDINARY_READS_GAP_S: Final = 5.0
+"""The least time after a complete audit until the next. Scenarios may follow each other much faster. Ordinary reads
+show little that the workload's own reads do not, unless the audit moves the leader."""
 CONFIRM_S: Final = 3.0
 UNSETTLED_S: Final = 10.0
 """How long the final audit continues if it cannot write a mark."""
@@ -167,6 +169,7 @@ class Auditor:
         self._marks = Marks(self._changes, self._clients)
         self._read_share = 1.0 if is_declared or read_f == READ_REPLICA else ORDINARY_READS_SHARE
         self._moves_leader = read_f != READ_REPLICA and LEAD in (system.find_operations() or ())
+        self._gap_s = GAP_S if is_declared or read_f == READ_REPLICA or self._moves_leader else ORDINARY_READS_GAP_S
         self._reader: Reader = ClientReader(self._clients, read_f, workload.header(plan).model)
         if system.can_read_replicas():
             self._reader = ProductReader(system, system.members_of(cluster), options, key_prefix)
@@ -278,7 +281,7 @@ class Auditor:
             hold(False)
             if not self._auditing.cancelled():
                 self._auditing.result()
-                await asyncio.sleep(GAP_S)
+                await asyncio.sleep(self._gap_s)
 
     async def _find_replicas(self) -> None:
         """Find the nodes that hold a copy of the data, before a fault can destroy it."""

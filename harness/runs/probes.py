@@ -84,6 +84,8 @@ class CaughtUp(Probe):
         run = self.run
         overtime_s = run.now_s() - self._began_s - run.test.plan.quiet_s
         is_declared = run.test.system.lifecycle.recovery.kind == "set"
+        if run.stop_reason and run.servers.lacks_majority:  # the run has its finding, and nothing can catch up
+            return False
         if self._is_silent:
             return overtime_s < SILENCE_S or (is_declared and is_within_limit)
         if self._awaits_only_copy and overtime_s >= 0:
