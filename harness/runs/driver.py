@@ -106,7 +106,7 @@ def _build_main_generator(run: Controls) -> Generator:
         missing=sampled_kinds,
         awaits_injection=takes_real_time,
         awaits_upgrade=bool(plan.upgrade_options),
-        restarts=script.find_restarts() if takes_real_time else {},
+        before_follow_ups=script.find_before_follow_ups() if takes_real_time else frozenset(),
     )
     if takes_real_time and not (script.has_triggers or plan.watch_files or plan.upgrade_options):
         # This saves the time until the clients that a fault blocks have timed out.

@@ -11,14 +11,14 @@ overtime.
 
 On real nodes an injection can take seconds. The clients also keep working until the current injection has ended, or the
 fault would meet idle servers. Likewise, they keep working until a rolling upgrade is over, and until a scenario
-has restarted the servers whose disks it has failed.
+has had its follow-up, without which its damage would stay hidden.
 
 Limitations: overtime is at most as long as the main phase itself.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 
 import msgspec
 
@@ -38,8 +38,8 @@ class WithOvertime(msgspec.Struct, frozen=True):
         awaits_injection: Whether an injection that is in progress is a reason for overtime.
         is_injecting: Whether there is such an injection.
         awaits_upgrade: Whether a rolling upgrade is still in progress.
-        restarts: As from `FaultScript.find_restarts`.
-        awaited_restart: The one of these that is due; None if there is none.
+        before_follow_ups: As from `FaultScript.find_before_follow_ups`.
+        awaits_follow_up: Whether the latest fault of a scenario was one of these.
         is_overtime: Whether overtime has begun.
     """
 
@@ -48,12 +48,12 @@ class WithOvertime(msgspec.Struct, frozen=True):
     awaits_injection: bool = False
     is_injecting: bool = False
     awaits_upgrade: bool = False
-    restarts: Mapping[int, int] = {}
-    awaited_restart: int | None = None
+    before_follow_ups: frozenset[int] = frozenset()
+    awaits_follow_up: bool = False
     is_overtime: bool = False
 
     def op(self, ctx: Context) -> Next:
-        needs_time = bool(self.missing) or self.is_injecting or self.awaits_upgrade or self.awaited_restart is not None
+        needs_time = bool(self.missing) or self.is_injecting or self.awaits_upgrade or self.awaits_follow_up
         if self.is_overtime and not needs_time:
             return None
         step = self.limited.op(ctx)
@@ -79,14 +79,17 @@ class WithOvertime(msgspec.Struct, frozen=True):
         if self.awaits_injection and event.process == NEMESIS and event.f.startswith("start-"):
             is_injecting = event.type == "invoke"
         limited = self.limited.update(ctx, event)
-        if self.restarts and event.process == NEMESIS and event.f.startswith("start-") and event.type == "ok":
-            index = event.value["planned"]
-            # The next fault of a scenario is the restart, or shows that the script has given the restart up.
-            awaited = self.restarts.get(index) if "scenario" in event.value else self.awaited_restart
-            return msgspec.structs.replace(self, limited=limited, is_injecting=is_injecting, awaited_restart=awaited)
+        if self.before_follow_ups and _starts_fault_of_scenario(event):
+            awaits = event.value["planned"] in self.before_follow_ups
+            return msgspec.structs.replace(self, limited=limited, is_injecting=is_injecting, awaits_follow_up=awaits)
         if limited is self.limited and missing is self.missing and is_injecting == self.is_injecting:
             return self  # most events change nothing, so don't allocate
         return msgspec.structs.replace(self, limited=limited, missing=missing, is_injecting=is_injecting)
+
+
+def _starts_fault_of_scenario(event: Op) -> bool:
+    is_start = event.process == NEMESIS and event.f.startswith("start-") and event.type == "ok"
+    return is_start and "scenario" in event.value
 
 
 class HealImmediately(msgspec.Struct, frozen=True):

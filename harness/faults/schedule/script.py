@@ -25,7 +25,7 @@ operation that it rejects, for example because there is no leader, is retried. T
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from itertools import groupby, pairwise, takewhile
+from itertools import groupby, takewhile
 from typing import Any, Final, Literal, NamedTuple
 
 import msgspec
@@ -179,14 +179,13 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         """Whether some faults wait for an event or a file system call."""
         return any(fault.after is not None for fault in self.faults)
 
-    def find_restarts(self) -> dict[int, int]:
-        """Map each fault whose damage lasts until a restart to the crash that follows it in its scenario, by index."""
-        restarts = {}
-        for index, (fault, following) in enumerate(pairwise(self.faults)):
-            is_follow_up = following.cue == "recovered" and find_fault(following.kind).facts.crashes
-            if is_follow_up and find_fault(fault.kind).damage == "until restarted":
-                restarts[index] = index + 1
-        return restarts
+    def find_before_follow_ups(self) -> frozenset[int]:
+        """Return the indexes of all but the last fault of each scenario that has a follow-up (the cue "recovered")."""
+        indexes: set[int] = set()
+        for scenario in (self.scenario, *self.later_scenarios):
+            if any(self.faults[index].cue == "recovered" for index in scenario):
+                indexes.update(scenario[:-1])
+        return frozenset(indexes)
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator] | None:
         """Emit the next start or stop."""

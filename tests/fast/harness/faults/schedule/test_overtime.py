@@ -63,13 +63,13 @@ def test_without_faults_there_is_no_overtime():
     assert last_invocation_s(invocations(5.0, ())) < 10
 
 
-@pytest.mark.parametrize(("kind", "is_restarted"), [("disk-full", True), ("pause", False)])
-def test_the_main_phase_lasts_until_a_server_with_a_failed_disk_is_restarted(kind, is_restarted):
-    damage = PlannedFault(kind=kind, scenario="trial", duration_s=12.0)
-    restart = PlannedFault(kind="kill", scenario="trial", cue="recovered", duration_s=1.0)
+@pytest.mark.parametrize(("cue", "is_restarted"), [("recovered", True), ("healed", False)])
+def test_the_main_phase_lasts_until_a_scenario_has_had_its_follow_up(cue, is_restarted):
+    damage = PlannedFault(kind="disk-full", scenario="trial", duration_s=12.0)
+    restart = PlannedFault(kind="kill", scenario="trial", cue=cue, duration_s=1.0)
     script = FaultScript.of([damage, restart], Lifecycle(), 10)
     work = any_(clients(stagger(0.1, repeat(Op(f="write")))), script)
-    limited = WithOvertime(time_limit(10, work), frozenset(), restarts=script.find_restarts())
+    limited = WithOvertime(time_limit(10, work), frozenset(), before_follow_ups=script.find_before_follow_ups())
     events = list(simulate(limited, lambda op: (op.ok(op.value and {**op.value, "scenario": "trial"}), 0)))
     assert any(op.f == "start-kill" for op in events) == is_restarted
     assert events[-1].time < 14 * SECOND_NS
