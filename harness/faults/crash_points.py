@@ -178,10 +178,18 @@ class CrashPoints:
         """Start a pause when a crashed server has been started, however long that took."""
         if op.type == "invoke":
             self._healing = op.value.get("planned")
+            self._release_for_restart()
         elif self._healing is not None and find_fault(self._faults[self._healing].kind).facts.crashes:
             # The next scenario comes soon after the first write. So its own crashes leave no time for more.
             self._rest_s = REST_S if self._healing in self._points else 0.0
             self._resting_until_ns = self._ns_from_now(REST_S_MAX)
+
+    def _release_for_restart(self) -> None:
+        """A restart waits until its crash points are armed. So stop offering a server that may have been killed."""
+        if self._healing is not None and find_fault(self._faults[self._healing].kind).facts.crashes:
+            for point in self._points.values():
+                if point.needs_cause:
+                    point.settled.set()
 
     def note_audit(self, is_running: bool) -> None:
         """Let the first audit after a crash end before the next crash, whose repair could hide what this one did."""

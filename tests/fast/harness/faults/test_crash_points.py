@@ -361,3 +361,24 @@ def test_crashes_during_starts_let_the_cluster_serve_after_two_in_a_row():
 
     in_start = PlannedFault(kind="kill", at_s=1.0, target="there", after=Trigger("rename", phase="start"))
     assert run_with_nemesis(nemesis, [in_start] * 3)[0] == (3.0, TRIGGERED, "n1")
+
+
+def test_a_restart_does_not_wait_for_a_crash_point_whose_server_another_fault_has_killed():
+    faults = [
+        PlannedFault(kind="kill", target="there", after=Trigger("sync", phase="start")),
+        PlannedFault(kind="kill"),
+    ]
+    announced = []
+
+    async def main():
+        loop = asyncio.get_running_loop()
+        phases = NodePhases(faults)
+        await phases.enter(["n1"], "start")
+        points = CrashPoints(faults, FakeFileWatcher(), announced.append, lambda: int(loop.time() * 1e9), str, phases)
+        async with points.armed(["n1"]):
+            await asyncio.sleep(0.1)
+            points.on_event(Op(process=NEMESIS, type="invoke", f="stop-kill", value={"planned": 1}))
+            await asyncio.sleep(0.1)
+            assert [op.f for op in announced] == [TRIGGERED, WITHDRAWN]
+
+    run_virtual(main())
