@@ -32,6 +32,8 @@ RANGES: Final = {
     "duplicate": (0.1, 0.5),
 }
 """The range from which each field of `LinkShape` is sampled."""
+DELAYING_KINDS: Final = ("latency", "packet", "packet-reorder")
+"""The fault types that take a `PlannedFault.delay_ms`."""
 PROBES: Final = 30
 """If a link loses a tenth of all packets in each direction, 30 round trips all succeed once in 500 times."""
 PROBES_PER_BATCH: Final = 6
@@ -70,6 +72,7 @@ class ShapedLinks:
 
     def __init__(self, context: FaultContext, field: str) -> None:
         self._field = field
+        self._delay_ms = context.planned.delay_ms
         self._random = context.random
         self._nodes = context.cluster.nodes
         self._net = context.interface(ShapesLinks)
@@ -133,6 +136,8 @@ class ShapedLinks:
 
     def _sample_value(self, name: str) -> float:
         """Sample a value in the field's range, rounded to two significant digits."""
+        if name == "delay_ms" and self._delay_ms is not None:
+            return self._delay_ms
         value = sample_log_uniform(self._random, RANGES[name])
         return float(f"{value:.2g}")
 

@@ -238,6 +238,7 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
             node, or a role that is resolved when the fault fires ("leader", "follower-2"). If faults may overlap, these
             three types can be active concurrently on different links.
         offset_ms: How far a clock jumps; None for a random offset.
+        delay_ms: By how much a link delays each packet; None for a random delay.
         draw: The seed of the fault's remaining random choices.
         scenario: The scenario that it belongs to; "" for none.
         cue: What must have happened to the fault before it: it "started", it was "healed", or the leader that it
@@ -260,6 +261,7 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
     partition: str = "auto"
     cuts: tuple[tuple[str, str], ...] | None = None
     offset_ms: float | None = None
+    delay_ms: float | None = None
     draw: int = 0
     scenario: str = ""
     cue: Cue = "started"

@@ -6,6 +6,7 @@ from collections.abc import Collection
 
 from splitbrain.base.errors import PlanError, suggest_name
 from splitbrain.harness.faults.catalogue import find_fault, general_faults
+from splitbrain.harness.faults.links import DELAYING_KINDS, RANGES
 from splitbrain.harness.faults.schedule.scenarios import find_scenario
 from splitbrain.harness.faults.schedule.triggers import check_triggers
 from splitbrain.harness.faults.shapes import SHAPES
@@ -104,6 +105,14 @@ def _check_operation(plan: Plan, system: System, op: PlannedOp, where: str) -> N
         raise PlanError(f"{where}: there is no node {op.node!r}.{suggest_name(op.node, plan.node_names())}")
 
 
+def _check_delay(kind: str, delay_ms: float) -> None:
+    if kind not in DELAYING_KINDS:
+        raise PlanError(f"{kind} takes no delay_ms. These faults do: {', '.join(DELAYING_KINDS)}.")
+    shortest_ms, longest_ms = RANGES["delay_ms"]
+    if not shortest_ms <= delay_ms <= longest_ms:  # the probes could not verify it
+        raise PlanError(f"delay_ms must be from {shortest_ms:g} to {longest_ms:g}, found {delay_ms:g}.")
+
+
 def _check_fault(plan: Plan, fault: PlannedFault) -> None:
     if fault.at_s < 0 or (fault.duration_s is not None and fault.duration_s < 0):
         raise PlanError("at_s and duration_s must not be negative.")
@@ -114,6 +123,8 @@ def _check_fault(plan: Plan, fault: PlannedFault) -> None:
         raise PlanError("only a fault of a scenario can have a cue or an until.")
     if fault.writes < 0 or (fault.until == "lagged" and not fault.writes):
         raise PlanError(f"writes must specify by how many writes its node lags, found {fault.writes}.")
+    if fault.delay_ms is not None:
+        _check_delay(fault.kind, fault.delay_ms)
     if nodes == SAME_NODE and fault.is_timed:
         raise PlanError(f"the target {SAME_NODE!r} is where a trigger happened, and it has none.")
     if nodes != SAME_NODE:
