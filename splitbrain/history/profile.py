@@ -141,17 +141,26 @@ def _find_hit_shards(windows: Sequence[FaultWindow], observations: Sequence[Op])
 
 
 def _measure_elections(windows: Sequence[FaultWindow], observations: Iterable[Op]) -> list[float]:
-    """Time each new leader from the first fault that targeted its predecessor and was still in force."""
+    """Time each new leader from the first fault that targeted its predecessor and was still in force.
+
+    An election does not count if other nodes were down or partitioned, since it may have had to wait for them.
+    """
     times_s = []
     previous_index = 0
     for observation in observations:
         for window in windows:
             is_cause = LEADER in window.roles and previous_index < window.start_index
             if is_cause and window.overlaps(observation.index, observation.index):
-                times_s.append(((observation.time or 0) - window.start_ns) / 1e9)
+                if len(_find_absent_nodes(windows, window.start_index, observation.index)) <= 1:
+                    times_s.append(((observation.time or 0) - window.start_ns) / 1e9)
                 break
         previous_index = observation.index
     return times_s
+
+
+def _find_absent_nodes(windows: Iterable[FaultWindow], first_index: int, last_index: int) -> set[str]:
+    outages = (window for window in windows if window.facts.silences or window.facts.effect == "cuts")
+    return {node for window in outages if window.overlaps(first_index, last_index) for node in window.nodes}
 
 
 def _measure_recoveries(events: Iterable[Op]) -> list[float]:
