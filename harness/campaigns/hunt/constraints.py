@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from splitbrain.harness.campaigns.hunt.dimensions import CALM, FAST, Choice
+from splitbrain.harness.campaigns.hunt.dimensions import CALM, FAST, STEADY, Choice
 from splitbrain.harness.campaigns.hunt.subject import Subject
 from splitbrain.harness.faults.schedule.scenarios import SCENARIOS
+from splitbrain.harness.runs.default_faults import FIRST_SCENARIOS
 from splitbrain.interfaces.protocols import TRACER
 from splitbrain.interfaces.system import LARGE_VALUE, RANGE_READ
 from splitbrain.plan.script import CATCH_UP, SERVING
@@ -229,9 +230,23 @@ def _infeasible_fault(subject: Subject, choice: Choice) -> bool:
     return any(name not in feasible for name in (choice.background, *choice.scenarios) if name)
 
 
+@_constraint("scenarios", "its timing is a guess until a run has measured an election", factor=RARE)
+def _unmeasured_timing(subject: Subject, choice: Choice) -> bool:
+    name = choice.scenarios[-1]
+    return name in SCENARIOS and name not in FIRST_SCENARIOS and not subject.served_sizes and not subject.is_simulated
+
+
 @_constraint("scenarios", "on a single node, it adds little to a single fault with a follow-up", factor=RARE)
 def _redundant_on_single_node(_subject: Subject, choice: Choice) -> bool:
     return choice.nodes == 1 and choice.scenarios[-1] in SCENARIOS
+
+
+@_constraint("scenarios", "a single node is tried for what it keeps on its disk", factor=RARE)
+def _harmless_on_single_node(subject: Subject, choice: Choice) -> bool:
+    if choice.nodes > 1 or subject.plan.nodes == 1:
+        return False
+    kinds = subject.list_faults(choice.scenarios[-1:])
+    return not any(kind.facts.crashes or kind.family == "disk" or kind.is_phase for kind in kinds)
 
 
 @_constraint("scenarios", "it does not cause the phase that the crash points wait for")
@@ -305,7 +320,12 @@ def _slow_links_with_crash_points(subject: Subject, choice: Choice) -> bool:
 
 @_constraint("pace", "servers must serve for a while to reach their crash points")
 def _no_time_to_serve(_subject: Subject, choice: Choice) -> bool:
-    return choice.crash_phase == SERVING and choice.pace != CALM
+    return choice.crash_phase == SERVING and choice.pace == FAST
+
+
+@_constraint("pace", "only the crash points of elections are reached more often with more faults", factor=0.2)
+def _little_time_to_serve(_subject: Subject, choice: Choice) -> bool:
+    return choice.crash_phase == SERVING and choice.pace == STEADY
 
 
 @_constraint("pace", "a node that has lost its data or its role must catch up before the next fault")

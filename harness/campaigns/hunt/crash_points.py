@@ -30,14 +30,17 @@ SIBLINGS_MIN: Final = 3
 """If this many names differ in one word, and none of them recurred in another run, that word is random."""
 WORD: Final = re.compile(r"(?:[^\W_]|#)+")
 RANDOM_WORD_MIN: Final = 5
-When = Literal["before", "after"]
+When = Literal["before", "after", "later"]
 TARGETS: Final = {"all": 2.0, SAME_NODE: 1.0}
 """The weight of each target. If only one node crashes, the others usually repair what it lost."""
 TIMES: Final[dict[When, float]] = {"after": 2.0, "before": 1.0}
 SYNC_TIMES: Final[dict[When, float]] = {"before": 3.0, "after": 1.0}
+LATER: Final[dict[When, float]] = {"later": 2.0}
+LATER_S: Final = 0.3
+"""Some crashes come this long after a file gets its name. By then, acknowledged writes depend on that file."""
 CALL_WEIGHTS: Final = {"rename": 1.0, CREATE: 1.0, "truncate": 0.9, "remove": 0.6, "sync": 0.4}
 FREQUENT_SHARE: Final = 0.3
-"""The least fraction of the crashes that go to frequent calls, such as the sync of the log. Those are races."""
+"""Frequent calls, such as the sync of the log, get at least this fraction of the other weights. Those are races."""
 DOWNTIME_SHARE: Final = 0.1
 """How long a crashed server stays down, as a fraction of the time between two crashes."""
 NAMING_CALLS: Final = (CREATE, "rename")
@@ -58,7 +61,9 @@ class Point(NamedTuple):
     phase: str
 
     def trigger(self, when: When) -> Trigger:
-        """Return the trigger just before or after it. A call of a serving node counts in any other phase too."""
+        """Return the trigger before or after it. A call of a serving node counts in any other phase too."""
+        if when == "later":
+            return replace(self.trigger("after"), delay_s=LATER_S)
         return Trigger(event=self.event, file=self.file, when=when, phase="" if self.phase == SERVING else self.phase)
 
 
@@ -85,13 +90,23 @@ class CrashPointCatalog:
         self._sampler = Sampler()
 
     def sample(
-        self, kind: str, phase: str, targets: Collection[str], count: int, length_s: float, random: Random
+        self,
+        kind: str,
+        phase: str,
+        targets: Collection[str],
+        count: int,
+        length_s: float,
+        random: Random,
+        *,
+        crash_s: float = 0.0,
     ) -> list[PlannedFault]:
         """Sample `count` crashes in a phase, spread over a run. Real servers also crash at names that no run has seen.
 
         Args:
             kind: The fault type.
             targets: Those of `TARGETS` that the system must survive.
+            crash_s: How long a crash and its recovery have taken. More crashes may be planned than fit, and then the
+                frequent calls would always come first. So these get at most their share of the time.
         """
         gap_s = length_s / (count + 1)
         crash = PlannedFault(kind=kind, target=next(iter(targets)), duration_s=round(DOWNTIME_SHARE * gap_s, 3))
@@ -102,15 +117,20 @@ class CrashPointCatalog:
 
         weights = self.weigh(phase)
         armed = set()
+        frequent_s = 0.0  # when the last crash at a frequent call is due
         for position in range(count):
             draws: list[Draw] = []
             point = self._sampler.draw(weights, draws, random)
-            when = self._sampler.draw(SYNC_TIMES if point.event == "sync" else TIMES, draws, random)
+            when = self._sampler.draw(_weigh_times(point, targets), draws, random)
             target = self._sampler.draw({name: TARGETS[name] for name in targets}, draws, random)
             trigger = point.trigger(when)
             if not point.file and phase not in PHASES:  # or a routine call of the serving node would come first
                 trigger = self._limit_to_new(trigger)
             at_s = (position + random.uniform(0.4, 0.8)) * gap_s
+            if self._is_frequent(point) and not all(map(self._is_frequent, weights)):
+                if at_s < frequent_s + crash_s / FREQUENT_SHARE:
+                    continue
+                frequent_s = at_s
             if self._may_come_once(point) and point not in armed:
                 at_s = 0.0
             armed.add(point)
@@ -187,6 +207,8 @@ class CrashPointCatalog:
         return point.phase != SERVING and point._replace(phase=SERVING) in self._points
 
     def _is_frequent(self, point: Point) -> bool:
+        if point not in self._points:  # it stands for any file
+            return point.phase == SERVING and point.event == "sync"
         return point.phase == SERVING and self._points[point].count >= FREQUENT_MIN
 
     def list_points(self) -> list[Point]:
@@ -210,6 +232,14 @@ class CrashPointCatalog:
 
     def _list_rarest(self) -> list[Point]:
         return sorted(self._points, key=lambda point: (self._points[point].count, point))
+
+
+def _weigh_times(point: Point, targets: Collection[str]) -> dict[When, float]:
+    if point.event == "sync":
+        return SYNC_TIMES
+    # Delayed crashes may follow each other without a recovery, so the system must survive the loss of all nodes.
+    may_delay = "all" in targets and point.phase != START
+    return TIMES | LATER if may_delay and point.event in NAMING_CALLS and not TEMPORARY.search(point.file) else TIMES
 
 
 def _blank_each_word(file: str) -> list[str]:

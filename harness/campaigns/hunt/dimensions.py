@@ -17,6 +17,8 @@ import msgspec
 from splitbrain.harness.campaigns.hunt.lengths import SCENARIOS_MAX
 from splitbrain.harness.campaigns.hunt.subject import NO_FAULTS, Options, Setup, Subject
 from splitbrain.harness.clients.choices import ChoicePlaceholder, find_choices
+from splitbrain.harness.faults.fault import FaultKind
+from splitbrain.harness.faults.process import PAUSE
 from splitbrain.harness.faults.schedule.scenarios import MINOR, SCENARIOS
 from splitbrain.harness.runs.default_faults import FIRST_SCENARIOS
 from splitbrain.harness.runs.repeat_command import format_value
@@ -59,7 +61,7 @@ RICH_DATA_SHARE: Final = 0.5
 """The fraction of runs with an option that only adds to what servers store, such as deletes or large values."""
 PREFERRED_SETTING: Final = 2.0
 """The weight of the first value in a system's `hunt_options`. Each other value has 1."""
-CRASH_PHASES: Final = {"": 11.0, SERVING: 2.0, START: 1.0, CATCH_UP: 0.6}
+CRASH_PHASES: Final = {"": 10.0, SERVING: 3.0, START: 1.0, CATCH_UP: 0.6}
 MAINTENANCE: Final = 1.5
 """The weight of crash points in an operation of the product, such as a compaction."""
 SCENARIO_COUNTS: Final = {SCENARIOS_MAX: 1.4, 2: 1.0, 1: 0.6}
@@ -67,13 +69,15 @@ SCENARIO_COUNTS: Final = {SCENARIOS_MAX: 1.4, 2: 1.0, 1: 0.6}
 ISSTA 2012). So most runs repeat only one or two."""
 PRODUCTIVE: Final = 1.5
 """Multiplies the weight of the scenarios of a default run, and of system-specific faults, which no other test has."""
-WITHOUT_CRASH: Final = 2.0
-"""Multiplies it again if the scenario crashes no node. Follow-ups and crash points provide many crashes."""
 BASIC_FAULT: Final = 2.5
 """The weight of a single partition, kill, pause or power loss. Its trials are short, and vary most."""
 DISK_ERRORS: Final = 8.0
 """The weight of all disk errors together. They need a follow-up and rule out crash points, so few runs can have one."""
-BACKGROUND_SHARE: Final = 0.35
+NO_CRASH: Final = 0.6
+"""The weight of a run without follow-ups. Each type of crash has 1."""
+BACKGROUND_SHARE: Final = 0.5
+SLOW_LINKS: Final = 2.0
+"""The weight of latency as a background fault. It widens every race between nodes, and the cluster keeps serving."""
 FAST: Final = "fast"
 STEADY: Final = "steady"
 CALM: Final = "calm"
@@ -168,7 +172,6 @@ class Dimension:
 
 def list_dimensions(subject: Subject, length_s: float) -> list[Dimension]:
     """List the dimensions that the user has left open, for runs of about this length."""
-    has_scenarios = subject.uses_scenarios
     crashes = [kind for kind in sorted(subject.plan.nemesis) if subject.find_fault(kind).is_plain_crash]
     chooses_scheduler = subject.is_simulated and "scheduler" not in subject.plan.world
     dimensions = [
@@ -177,11 +180,11 @@ def list_dimensions(subject: Subject, length_s: float) -> list[Dimension]:
         _dimension("contention", CONTENTION),
         _weigh_configurations(subject),
         _dimension("crash_phase", _weigh_crash_phases(subject) if crashes else {}),
-        _dimension("crash", dict.fromkeys(["", *crashes], 1.0) if crashes else {}),
+        _dimension("crash", {"": NO_CRASH} | dict.fromkeys(crashes, 1.0) if crashes else {}),
         _dimension("scenario_count", SCENARIO_COUNTS),
         _dimension("scenarios", {name: _weigh_fault(subject, name) for name in subject.scenarios}),
         _dimension("background", _weigh_backgrounds(subject)),
-        _dimension("pace", PACES if has_scenarios else {}),
+        _dimension("pace", PACES if subject.uses_scenarios else {}),
         *_list_settings(subject),
         *_list_workload_options(subject),
         *_list_loads(subject, length_s),
@@ -193,6 +196,11 @@ def list_dimensions(subject: Subject, length_s: float) -> list[Dimension]:
 def label(name: str, value: Setting, workload: str = "") -> Column:
     """Return the report label of a value."""
     return Column(name=name.replace("_", "-"), value=format_value(value), workload=workload)
+
+
+def is_basic(kind: FaultKind) -> bool:
+    """Whether a fault type is the partition, the kill, the pause or the power loss."""
+    return kind.is_instant or kind is PAUSE
 
 
 def _dimension(field: str, weights: Mapping[Any, float]) -> Dimension:
@@ -239,12 +247,9 @@ def _weigh_fault(subject: Subject, name: str) -> float:
     if name == NO_FAULTS or name in subject.plan.scenarios:
         return 1.0
     if name in SCENARIOS:
-        scenario = SCENARIOS[name]
-        if name not in FIRST_SCENARIOS:
-            return scenario.weight
-        return scenario.weight * PRODUCTIVE * (1.0 if scenario.needs_disk else WITHOUT_CRASH)
+        return SCENARIOS[name].weight * (PRODUCTIVE if name in FIRST_SCENARIOS else 1.0)
     kind = subject.find_fault(name)
-    if kind.is_instant or name == "pause":
+    if is_basic(kind):
         return BASIC_FAULT
     if kind.damage == "until restarted" and subject.uses_scenarios:
         return DISK_ERRORS / sum(other.damage == kind.damage for other in subject.list_faults(subject.scenarios))
@@ -263,6 +268,8 @@ def _weigh_backgrounds(subject: Subject) -> dict[str, float]:
         name: (MINOR if kind.damage == "permanent" else 1.0) / group_sizes[kind.effect, kind.damage]
         for name, kind in kinds.items()
     }
+    if "latency" in weights:
+        weights["latency"] = SLOW_LINKS
     return {"": sum(weights.values()) * (1 / BACKGROUND_SHARE - 1), **weights} if weights else {}
 
 

@@ -22,8 +22,8 @@ GAIN: Final = 6.0
 """One credit multiplies a value's probability by e to this power. So hardly any is repeated before its equals."""
 NEW_VALUE: Final = 0.012
 """The bonus of a value that was never sampled, for each draw that has passed it over. So light values get a turn."""
-NEW_PAIR: Final = 1.0
-"""Multiplies the credit of a pair that was never sampled, once its value has been."""
+OVERDUE_RUNS: Final = 50
+"""A value that was a candidate this many runs ago, and was never sampled, is taken at its next chance."""
 
 
 class Draw(NamedTuple):
@@ -49,6 +49,8 @@ class Sampler:
         )
         self._partners: defaultdict[Hashable, set[Hashable]] = defaultdict(set)  # of each sampled value
         self._waits: Counter[Hashable] = Counter()
+        self._runs = 0
+        self._first_runs: dict[Hashable, int] = {}  # in which each value was a candidate
 
     def draw(self, weights: Mapping[Candidate, float], draws: list[Draw], random: Random | None) -> Candidate:
         """Choose a candidate, charge it one unit, and append the draw to `draws`.
@@ -61,8 +63,15 @@ class Sampler:
         total = sum(weights.values())
         shares: dict[Hashable, float] = {candidate: weight / total for candidate, weight in weights.items()}
         earlier = tuple(draw.value for draw in draws)
+        self._runs += not draws
+        unsampled = [value for value in weights if value not in self._partners]
+        for value in unsampled:
+            self._first_runs.setdefault(value, self._runs)
+        overdue = [value for value in unsampled if self._runs - self._first_runs[value] >= OVERDUE_RUNS]
         if random is None:
             chosen = next(iter(weights))
+        elif overdue:
+            chosen = random.choice(overdue)
         else:
             ranks = {value: self._rank(value, earlier) + NEW_VALUE * self._waits[value] for value in weights}
             highest = max(ranks.values())
@@ -70,7 +79,7 @@ class Sampler:
             [chosen] = random.choices(list(ranks), odds)
         draws.append(Draw(chosen, shares, earlier))
         self._partners[chosen].update(earlier)
-        self._waits.update(value for value in weights if value not in self._partners)
+        self._waits.update(unsampled)
         del self._waits[chosen]
         self.charge(draws[-1], 1.0)
         return chosen
@@ -82,7 +91,7 @@ class Sampler:
         pair_credits = self._pair_credits[value]
         rank = (self._credits[value] + sum(pair_credits[other] for other in earlier) / len(earlier)) / 2
         if partners := self._partners.get(value):
-            rank += NEW_PAIR * max((pair_credits[other] for other in earlier if other not in partners), default=0.0)
+            rank += max((pair_credits[other] for other in earlier if other not in partners), default=0.0)
         return rank
 
     def charge(self, draw: Draw, cost: float) -> None:

@@ -170,7 +170,9 @@ class Swarm:
             return []
         targets = [SAME_NODE] if self.subject.spares_majority else list(TARGETS)
         count = lengths.count_crashes(self.profile, choice.crash_phase, length_s, choice.nodes)
-        return self._crash_points.sample(choice.crash, choice.crash_phase, targets, count, length_s, random)
+        return self._crash_points.sample(
+            choice.crash, choice.crash_phase, targets, count, length_s, random, crash_s=self._costs.fault_s
+        )
 
     def _with_faults(self, plan: Plan, choice: Choice, crashes: list[PlannedFault], random: Random) -> Plan:
         subject = self.subject

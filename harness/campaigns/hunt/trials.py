@@ -4,40 +4,51 @@
 
 Damage to a node's files often stays hidden while the node has the data in memory, or while it is a follower. The
 follow-up exposes it with a restart, or with a failover to that node. The follow-up varies from trial to trial, and so
-do the target and the duration of a scenario that is a single fault.
+do the target and the duration of a scenario that is a single fault, and whether its node returns into a partition.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from msgspec.structs import replace
 
-from splitbrain.harness.campaigns.hunt.dimensions import CALM, FAST, Choice
+from splitbrain.harness.campaigns.hunt.dimensions import CALM, FAST, Choice, is_basic
 from splitbrain.harness.campaigns.hunt.sampler import Draw, Sampler
 from splitbrain.harness.campaigns.hunt.subject import Subject
 from splitbrain.harness.faults.disk import nodes_to_damage
 from splitbrain.harness.faults.fault import FaultKind, sample_log_uniform
+from splitbrain.harness.faults.links import DELAYING_KINDS, RANGES
 from splitbrain.harness.faults.schedule.scenarios import (
     ELECTION_S_MIN,
     FAULTS_MAX,
     PAUSE_S,
     QUORUM_NODES,
     SCENARIOS,
+    STALE_READS_S,
     FaultMaker,
 )
-from splitbrain.harness.faults.targets import SPARED
+from splitbrain.harness.faults.targets import SPARED, VOTER
 from splitbrain.history.profile import Profile
 from splitbrain.plan import Plan
 from splitbrain.plan.script import SAME_NODE, PlannedFault
 from splitbrain.randomness.streams import Random
 
-NODE_TARGETS: Final = {"leader": 3.0, "one": 2.0}
-TARGETS: Final = {**NODE_TARGETS, "all": 2.0}
-QUORUM_TARGETS: Final = {"followers": 1.0, "majority": 0.5}
-"""The weight of each target, and of those that only a cluster with a majority has."""
-DURATIONS: Final = {(0.02, 0.4): 3.0, (0.4, 2.0): 2.0, (2.0, 6.0): 1.0}
-"""The weight of each range, in election times: far below the system's timeouts, near them, and above them."""
+TARGETS: Final = {"leader": 3.0, "one": 2.0, "all": 2.0}
+QUORUM_TARGETS: Final = {"leader": 3.0, VOTER: 2.5, "all": 2.0, "followers": 1.0, "majority": 0.5}
+"""The weight of each target, in a cluster without and with a majority."""
+NODE_TARGETS: Final = ("leader", "one", VOTER)
+SHORT: Final = "far below the timeouts"
+MEDIUM: Final = "near the timeouts"
+LONG: Final = "above the timeouts"
+LEFT_BEHIND: Final = "until a successor serves, or the follower needs a snapshot"
+DURATIONS: Final = {SHORT: 3.0, MEDIUM: 2.0, LONG: 0.7, LEFT_BEHIND: 3.0}
+ELECTIONS: Final = {SHORT: (0.02, 0.4), MEDIUM: (0.4, 2.0), LONG: (2.0, 6.0)}
+"""The range of each fixed duration, in election times."""
+ISOLATED: Final = "return into a partition"
+RETURNS: Final = {"return to the cluster": 1.0, ISOLATED: 1.0}
+"""Its peers correct a node within milliseconds of its return. In a partition, clients have time to see its state."""
 MET_S_MIN: Final = 0.1
 """The shortest duration of a fault that has an effect only if a server runs into it."""
 SINGLE_NODE_UNIT_S: Final = 0.05
@@ -52,11 +63,14 @@ FOLLOW_UPS: Final = {NOTHING: 3.0, **RESTARTS}
 QUORUM_FOLLOW_UPS: Final = {FAILOVER: 2.0, RESTART_IN_TURN: 1.0}
 FAST_PAUSE_S: Final = (0.02, 0.3)
 """For how long writes are acknowledged before a follow-up, and before the next trial at a fast pace."""
+LINK_DELAY: Final = (0.01, 0.05)
+"""The delay of slow links in the background, in election times. With much more, no election would succeed."""
 CALM_PAUSE: Final = (0.15, 0.3)
-BACKGROUND_START: Final = (0.1, 0.5)
+BACKGROUND_START: Final = (0.1, 0.3)
+SLOWDOWN_DURATION: Final = (0.3, 0.5)
 DAMAGE_START: Final = (0.5, 0.65)
 DAMAGE_DURATION: Final = (0.1, 0.2)
-"""Fractions of the main phase. Permanent damage comes late, since it may stop the cluster."""
+"""Fractions of the main phase. Slowdowns end early and permanent damage comes late, since they may stop the cluster."""
 
 
 class Trials:
@@ -101,7 +115,7 @@ class Trials:
 
     def _sample_pause_s(self, *, is_first: bool) -> float:
         if self._choice.pace == CALM:
-            return self._random.uniform(*CALM_PAUSE) * self._plan.time_limit_s
+            return self._sample_part_s(CALM_PAUSE)
         if is_first:  # the success rate before the first fault is the baseline for the recovery
             return self._random.uniform(*PAUSE_S)
         if self._choice.pace == FAST:
@@ -110,16 +124,18 @@ class Trials:
 
     def _sample_trial(self, name: str) -> list[PlannedFault]:
         draws: list[Draw] = []
-        self._sampler.draw({name: 1.0}, draws, None)
+        self._sampler.draw({name: 1.0}, draws, None)  # so that the later draws form pairs with the scenario
         scenario = self._subject.find_scenario(name)
         maker = self._crash_maker if scenario.needs_disk else self._maker
         faults = scenario.build(maker)
         kind = self._subject.find_fault(faults[0].kind)
         if name not in SCENARIOS and _takes_any_target(kind):
-            target = self._sampler.draw(self._weigh_targets(kind), draws, self._random)
-            duration_s = maker.elections(*self._sampler.draw(DURATIONS, draws, self._random))
-            faults = [maker.fault(name, target, duration_s if kind.facts.crashes else max(MET_S_MIN, duration_s))]
-        if not self._choice.crash or self._subject.plan.scenarios:
+            faults = [self._sample_single_fault(name, maker, draws)]
+        if self._subject.plan.scenarios:
+            return faults
+        if self._can_return_isolated(faults) and self._sampler.draw(RETURNS, draws, self._random) == ISOLATED:
+            faults.append(self._isolate(faults[0]))
+        if not self._choice.crash:
             return faults
 
         if kind.damage == "until restarted":
@@ -127,11 +143,51 @@ class Trials:
             faults += self._follow_up(RESTARTS if is_on_one_node else {RESTART_ALL: 1.0}, draws)
         return faults + self._follow_up(FOLLOW_UPS | QUORUM_FOLLOW_UPS if self._has_quorum else FOLLOW_UPS, draws)
 
+    def _sample_single_fault(self, name: str, maker: FaultMaker, draws: list[Draw]) -> PlannedFault:
+        kind = self._subject.find_fault(name)
+        target = self._sampler.draw(self._weigh_targets(kind), draws, self._random)
+        duration = self._sampler.draw(self._weigh_durations(kind, target), draws, self._random)
+        if duration == LEFT_BEHIND:
+            return maker.replace_leader(name) if target == "leader" else replace(maker.lag(name), target=target)
+        duration_s = maker.elections(*ELECTIONS[duration])
+        return maker.fault(name, target, duration_s if kind.facts.crashes else max(MET_S_MIN, duration_s))
+
     def _weigh_targets(self, kind: FaultKind) -> dict[str, float]:
+        weights = QUORUM_TARGETS if self._has_quorum else TARGETS
+        if kind.damage != "none":  # unlike an outage, damage matters as much on followers as on the leader
+            weights = dict.fromkeys(weights, 1.0)
         may_damage_all = self._choice.crash and not self._subject.test.environment.attaches
         if kind.damage != "none" and not may_damage_all:
-            return NODE_TARGETS
-        return TARGETS | QUORUM_TARGETS if self._has_quorum else TARGETS
+            return {target: weight for target, weight in weights.items() if target in NODE_TARGETS}
+        return weights
+
+    def _weigh_durations(self, kind: FaultKind, target: str) -> dict[str, float]:
+        durations = [SHORT, MEDIUM]
+        if kind.damage != "until restarted":  # or a snapshot would repair the damage before the restart
+            durations.append(LONG)
+        has_many_writes = self._plan.rate >= self._subject.plan.rate
+        elects = self._subject.test.system.lifecycle.elects
+        may_leave_behind = (target == "leader" and elects) or (target == VOTER and has_many_writes)
+        if self._has_quorum and is_basic(kind) and may_leave_behind:
+            durations.append(LEFT_BEHIND)
+        return {duration: DURATIONS[duration] for duration in durations}
+
+    def _can_return_isolated(self, faults: Sequence[PlannedFault]) -> bool:
+        """Whether these are one fault that stops one server, and the run may partition its node meanwhile."""
+        subject = self._subject
+        first, *others = faults
+        kind = subject.find_fault(first.kind)
+        if others or first.target not in NODE_TARGETS or first.until == "lagged" or not self._has_quorum:
+            return False
+        if not kind.facts.silences or kind.loses_unsynced or not is_basic(kind):
+            return False  # a partition cannot be verified on a node without power
+        names = [*self._choice.faults, "partition"]
+        return "partition" in subject.plan.nemesis and subject.is_guaranteed(self._choice.setup, names)
+
+    def _isolate(self, fault: PlannedFault) -> PlannedFault:
+        """Partition the node of a fault until it has served clients for a while."""
+        duration_s = (fault.duration_s or 0.0) + self._recovery_s + STALE_READS_S
+        return self._maker.fault("partition", SAME_NODE, round(duration_s, 6), until=fault.until)
 
     def _follow_up(self, weights: dict[str, float], draws: list[Draw]) -> list[PlannedFault]:
         maker = self._crash_maker
@@ -151,19 +207,31 @@ class Trials:
         return [replace(faults[0], cue="recovered", at_s=at_s), *faults[1:]]
 
     def _sample_background(self, name: str) -> PlannedFault:
-        random = self._random
-        length_s = self._plan.time_limit_s
-        fault = PlannedFault(kind=name, draw=random.getrandbits(32))
-        if self._subject.find_fault(name).damage != "permanent":
-            at_s = round(random.uniform(*BACKGROUND_START) * length_s, 3)
-            return replace(fault, at_s=at_s, target=random.choice(list(TARGETS)))
-        nodes = self._plan.node_names()
+        kind = self._subject.find_fault(name)
+        fault = PlannedFault(kind=name, draw=self._random.getrandbits(32))
+        if kind.damage == "permanent":
+            nodes = self._plan.node_names()
+            return replace(
+                fault,
+                at_s=self._sample_part_s(DAMAGE_START),
+                duration_s=self._sample_part_s(DAMAGE_DURATION),
+                target=self._random.choice(nodes_to_damage(nodes, self._plan.seed) or nodes),  # it may stay down
+            )
+        keeps_serving = kind.effect == "shifts clocks" or name == "latency"
         return replace(
             fault,
-            at_s=round(random.uniform(*DAMAGE_START) * length_s, 3),
-            duration_s=round(random.uniform(*DAMAGE_DURATION) * length_s, 3),
-            target=random.choice(nodes_to_damage(nodes, self._plan.seed) or nodes),  # it may stay down
+            at_s=self._sample_part_s(BACKGROUND_START),
+            duration_s=None if keeps_serving else self._sample_part_s(SLOWDOWN_DURATION),
+            target=self._random.choice(list(TARGETS)),
+            delay_ms=self._sample_delay_ms() if name in DELAYING_KINDS else None,
         )
+
+    def _sample_part_s(self, fractions: tuple[float, float]) -> float:
+        return round(self._random.uniform(*fractions) * self._plan.time_limit_s, 3)
+
+    def _sample_delay_ms(self) -> float:
+        shortest_ms, longest_ms = RANGES["delay_ms"]
+        return float(round(min(max(1000 * self._maker.elections(*LINK_DELAY), shortest_ms), longest_ms)))
 
 
 def _takes_any_target(kind: FaultKind) -> bool:

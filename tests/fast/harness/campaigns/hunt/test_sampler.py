@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from splitbrain.harness.campaigns.hunt.sampler import Sampler
+from splitbrain.harness.campaigns.hunt.sampler import OVERDUE_RUNS, Sampler
 from splitbrain.randomness.streams import Streams
 
 
@@ -50,3 +50,9 @@ def test_a_value_that_was_excluded_does_not_crowd_out_the_others_afterwards(rand
     for _ in range(50):
         sampler.draw({"a": 1.0, "b": 1.0}, [], random)
     assert Counter(sampler.draw(dict.fromkeys("abc", 1.0), [], random) for _ in range(9))["c"] == 3
+
+
+def test_even_a_tiny_weight_gets_its_turn_when_it_is_overdue(random):
+    sampler = Sampler()
+    values = [sampler.draw({"usual": 1.0, "rare": 1e-9}, [], random) for _ in range(2 * OVERDUE_RUNS)]
+    assert (values.count("rare"), values.index("rare")) == (1, OVERDUE_RUNS)

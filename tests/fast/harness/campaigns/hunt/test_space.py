@@ -4,6 +4,7 @@ from itertools import combinations, pairwise
 
 import pytest
 
+from splitbrain.harness.campaigns.hunt.crash_points import CrashPointCatalog
 from splitbrain.harness.campaigns.hunt.hunt_run import HuntRun, HuntRunFacts
 from splitbrain.harness.campaigns.hunt.sampler import Sampler
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
@@ -12,6 +13,7 @@ from splitbrain.harness.clients.programs import WrongClientError
 from splitbrain.harness.environments.docker import availability
 from splitbrain.harness.runs.guarantees import find_guaranteed
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.plan.script import FileOperation
 from splitbrain.randomness.streams import Streams
 
 
@@ -92,9 +94,37 @@ def test_any_fault_gets_every_target_duration_and_follow_up():
     plans = sample_plans({"system": "etcd", "nodes": 3, "workload": "append", "nemesis": ("kill", "pause")}, 40)
     faults = [fault for plan in plans for fault in plan.faults if fault.scenario.startswith("pause#")]
     pauses = [fault for fault in faults if fault.kind == "pause"]
-    assert {fault.target for fault in pauses} == {"leader", "one", "all", "followers", "majority"}
+    assert {fault.target for fault in pauses} == {"leader", "voter", "all", "followers", "majority"}
     assert max(fault.duration_s for fault in pauses) > 10 * min(fault.duration_s for fault in pauses)
     assert {fault.target for fault in faults if fault.cue == "recovered"} >= {"there", "all", "spared"}
+
+
+def test_a_single_fault_may_last_until_its_node_is_left_behind():
+    plans = sample_plans({"system": "etcd", "nodes": 3, "workload": "append", "nemesis": ("pause",)}, 12)
+    faults = [fault for plan in plans for fault in plan.faults if fault.scenario.startswith("pause#")]
+    assert {(fault.target, fault.until) for fault in faults if fault.until} == {
+        ("leader", "served"),
+        ("voter", "lagged"),
+    }
+
+
+def test_a_paused_node_may_return_into_a_partition():
+    plans = sample_plans({"system": "etcd", "nodes": 3, "workload": "append", "nemesis": ("pause", "partition")}, 20)
+    faults = [fault for plan in plans for fault in plan.faults if fault.scenario.startswith("pause#")]
+    pairs = [(first, second) for first, second in pairwise(faults) if second.kind == "partition"]
+    assert {pause.target for pause, _ in pairs} == {"leader", "voter"}
+    for pause, partition in pairs:
+        assert (partition.target, partition.cue, partition.until) == ("there", "started", pause.until)
+        assert partition.duration_s > pause.duration_s
+
+
+@pytest.mark.parametrize(("targets", "delayed"), [(["all", "there"], {("create", "log-#")}), (["there"], set())])
+def test_some_crashes_come_a_while_after_a_file_gets_its_name_unless_a_majority_must_survive(targets, delayed):
+    catalog = CrashPointCatalog()
+    calls = [("create", "log-#"), ("sync", "log-#"), ("create", "vote.tmp")]
+    catalog.learn([FileOperation(event, file, 10) for event, file in calls])
+    faults = catalog.sample("power", "serving", targets, 30, 20.0, Streams(1).stream("test"))
+    assert {(fault.after.event, fault.after.file) for fault in faults if fault.after.delay_s} == delayed
 
 
 def test_most_runs_repeat_one_or_two_scenarios():
@@ -191,3 +221,16 @@ def test_a_wrong_client_ends_a_hunt_only_until_a_run_was_served():
     swarm.learn(plan, sample, HuntRunFacts(operations=1, has_served=True), is_decided=True)
     plan, sample = swarm.sample(2, 20.0)
     assert HuntRun(name="run", plan=plan, sample=sample, may_be_unsupported=True).make(Context()).outcome == "untested"
+
+
+def test_background_faults_leave_the_cluster_time_to_serve():
+    plans = sample_plans(
+        {"system": "etcd", "nodes": 3, "workload": "append", "nemesis": ("kill", "latency", "cpu")}, 16
+    )
+    backgrounds = [(plan, fault) for plan in plans for fault in plan.faults if fault.is_timed]
+    assert {fault.kind for _, fault in backgrounds} == {"latency", "cpu"}
+    for plan, fault in backgrounds:
+        if fault.kind == "latency":
+            assert 10 <= fault.delay_ms <= 25  # an election is assumed to take 500 ms
+        else:
+            assert fault.duration_s <= plan.time_limit_s / 2

@@ -19,10 +19,10 @@ from splitbrain.plan.script import FileOperation
 from splitbrain.randomness.streams import Streams
 
 
-def sample_crashes(operations, count):
+def sample_crashes(operations, count, crash_s=0.0):
     catalog = CrashPointCatalog()
     catalog.learn(operations)
-    return catalog.sample("power", "serving", ["all"], count, 30.0, Streams(1).stream("crashes"))
+    return catalog.sample("power", "serving", ["all"], count, 30.0, Streams(1).stream("crashes"), crash_s=crash_s)
 
 
 def test_every_phase_gets_crash_points_together_with_the_scenarios_that_cause_it():
@@ -48,6 +48,15 @@ def test_a_crash_waits_from_the_start_for_a_name_that_no_run_has_seen():
     assert trigger.describe() == "just after a file of a new name is created"
     assert trigger.matches_file("topic-7")
     assert not trigger.matches_file("log.1f")
+
+
+def test_where_crashes_are_slow_frequent_calls_leave_most_of_the_time_to_rare_ones():
+    def count_at_syncs(crash_s):
+        faults = sample_crashes([FileOperation("create", "log", 9), FileOperation("sync", "log", 5000)], 30, crash_s)
+        return sum(fault.after.event == "sync" for fault in faults)
+
+    assert count_at_syncs(0.0) > 5
+    assert count_at_syncs(5.0) == 1
 
 
 def test_the_sync_of_the_log_is_tried_in_the_first_run_however_many_calls_are_rarer():
