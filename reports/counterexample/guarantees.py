@@ -94,14 +94,19 @@ def _gets_row(verdict: Verdict) -> bool:
     return verdict.answer == "invalid" or verdict.role == "guarantee"
 
 
-def _find_substitutes(name: str, result: Result) -> Iterator[Verdict]:
-    """Yield the verdicts that decide a guarantee which has no dedicated checker in this run."""
+def _find_implying(name: str, result: Result) -> Iterator[Verdict]:
+    """Yield the verdicts of the checkers that test a guarantee as a part of their own."""
     if name in OF_SESSIONS:
         return  # nothing shows that sessions moved between replicas
     for verdict in result.verdicts:
         guarantees, levels = find_tested(verdict.guarantees, level_of(verdict.level) or STRICT)
-        if verdict.role != "guarantee" or name not in guarantees | levels:
-            continue
+        if verdict.role == "guarantee" and name in guarantees | levels:
+            yield verdict
+
+
+def _find_substitutes(name: str, result: Result) -> Iterator[Verdict]:
+    """Yield the verdicts that decide a guarantee which has no dedicated checker in this run."""
+    for verdict in _find_implying(name, result):
         # The violation of a stronger guarantee says nothing about a weaker one.
         if verdict.answer != "invalid" or find_covering(list(verdict.guarantees), [name]):
             yield verdict
@@ -110,7 +115,9 @@ def _find_substitutes(name: str, result: Result) -> Iterator[Verdict]:
 def _build_row(name: str, verdict: Verdict | None, result: Result) -> GuaranteeRow:
     label = sanitize(name, LABEL_LIMIT)
     if verdict is None:
-        return GuaranteeRow(guarantee=label, outcome="untested", detail="Not checked.")
+        stronger = next(_find_implying(name, result), None) if name in _list_requested(result) else None
+        detail = "Not checked." if stronger is None else f"Checked only as a part of {stronger.checker}."
+        return GuaranteeRow(guarantee=label, outcome="untested", detail=sanitize(detail, SENTENCE_LIMIT))
     outcome, detail = _explain(name, verdict, result)
     return GuaranteeRow(
         guarantee=label,

@@ -4,6 +4,7 @@ import gzip
 import re
 
 import pytest
+from msgspec.structs import replace
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.analysis import without_reads
@@ -84,3 +85,10 @@ def test_a_malformed_exit_is_named_as_damage(tmp_path, value):
     result = analyze(run)
     assert result.outcome == "untested"
     assert "malformed" in result.reason
+
+
+def test_a_guarantee_without_its_own_checker_names_the_checker_that_found_a_violation(tmp_path):
+    result = analyze(copy_recording("loss-seen-before-slow-stop", tmp_path))
+    verdict = Verdict(checker="append-only", answer="invalid", summary="Lost.", guarantees={"append-only": "invalid"})
+    result = replace(result, plan={"check": ["durability"]}, verdicts=(verdict,))
+    assert list_guarantee_rows(result)[0].detail == "Checked only as a part of append-only."
