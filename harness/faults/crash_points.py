@@ -36,6 +36,7 @@ from splitbrain.plan.script import (
     mask_numbers,
     split_target,
 )
+from splitbrain.verdicts.fault_facts import find_facts
 
 HOLD_S: Final = 0.5
 """How long a server is held for a nemesis that is busy, and how long the crash point then stays disarmed."""
@@ -119,10 +120,12 @@ class CrashPoints:
         self._injecting: CrashPoint | None = None
         self._resting_until_ns = 0
         self._pausing_until_ns = 0
+        self._reserved_until_ns = 0  # for a delayed crash, which another one would delay further
         self._rest_s = REST_S
         self._crashes_in_a_row = 0
         self._faults = faults
         self._healing: int | None = None  # the index of the fault that the nemesis has last begun to heal
+        self._crashed: dict[int | None, Sequence[str]] = {}  # by the index of each crash, its nodes
         self._busy_since_ns: int | None = None  # of the nemesis
         self._audit: Literal["none", "due", "running"] = "none"  # of the last crash
         self._nodes: Sequence[str] = ()
@@ -162,6 +165,8 @@ class CrashPoints:
             self._note_healing(op)
         if not op.f.startswith("start-"):
             return
+        if op.type == "ok" and op.value and find_facts(op.f.removeprefix("start-")).crashes:
+            self._crashed[op.value["planned"]] = op.value.get("nodes", ())
         if op.type == "invoke":
             self._note_injection_begun(op.value["planned"])
         elif self._injecting is not None:
@@ -178,18 +183,17 @@ class CrashPoints:
         """Start a pause when a crashed server has been started, however long that took."""
         if op.type == "invoke":
             self._healing = op.value.get("planned")
-            self._release_for_restart()
+            self._release(self._crashed.pop(self._healing, ()))
         elif self._healing is not None and find_fault(self._faults[self._healing].kind).facts.crashes:
             # The next scenario comes soon after the first write. So its own crashes leave no time for more.
             self._rest_s = REST_S if self._healing in self._points else 0.0
             self._resting_until_ns = self._ns_from_now(REST_S_MAX)
 
-    def _release_for_restart(self) -> None:
-        """A restart waits until its crash points are armed. So stop offering a server that may have been killed."""
-        if self._healing is not None and find_fault(self._faults[self._healing].kind).facts.crashes:
-            for point in self._points.values():
-                if point.needs_cause:
-                    point.settled.set()
+    def _release(self, crashed: Sequence[str]) -> None:
+        """Stop offering servers that have crashed. Their restart waits until their crash points are armed again."""
+        for point in self._points.values():
+            if point.held and point.held.issubset(crashed):
+                point.settled.set()
 
     def note_audit(self, is_running: bool) -> None:
         """Let the first audit after a crash end before the next crash, whose repair could hide what this one did."""
@@ -264,7 +268,7 @@ class CrashPoints:
         return selected
 
     def _is_armed(self, point: CrashPoint) -> bool:
-        if point.armed_ns is None:
+        if point.armed_ns is None or self._now_ns() < self._reserved_until_ns:
             return False
         if point.needs_cause:
             return self._now_ns() >= point.armed_ns and self._crashes_in_a_row < IN_A_ROW_MAX
@@ -288,6 +292,7 @@ class CrashPoints:
             self._announce_event(TRIGGERED, {"planned": index, "node": node})
             if point.trigger.delay_s:  # the fault comes later, so the server need not be held
                 point.armed_ns = None
+                self._reserved_until_ns = self._ns_from_now(HOLD_S)
                 return
             if point.needs_cause:
                 self._phases.note_held(node)

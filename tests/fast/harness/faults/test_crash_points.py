@@ -363,7 +363,16 @@ def test_crashes_during_starts_let_the_cluster_serve_after_two_in_a_row():
     assert run_with_nemesis(nemesis, [in_start] * 3)[0] == (3.0, TRIGGERED, "n1")
 
 
-def test_a_restart_does_not_wait_for_a_crash_point_whose_server_another_fault_has_killed():
+def test_no_crash_point_fires_ahead_of_a_delayed_crash():
+    async def nemesis(points, files):
+        await asyncio.sleep(1.4)
+
+    delayed = PlannedFault(kind="kill", at_s=1.0, target="all", after=Trigger("create", delay_s=0.3))
+    assert run_with_nemesis(nemesis, [delayed, AT_RENAME]) == [(1.0, TRIGGERED, "n1")]
+
+
+@pytest.mark.parametrize(("killed", "expected"), [("n1", [TRIGGERED, WITHDRAWN]), ("n2", [TRIGGERED])])
+def test_a_restart_does_not_wait_for_a_crash_point_whose_server_another_fault_has_killed(killed, expected):
     faults = [
         PlannedFault(kind="kill", target="there", after=Trigger("sync", phase="start")),
         PlannedFault(kind="kill"),
@@ -375,10 +384,11 @@ def test_a_restart_does_not_wait_for_a_crash_point_whose_server_another_fault_ha
         phases = NodePhases(faults)
         await phases.enter(["n1"], "start")
         points = CrashPoints(faults, FakeFileWatcher(), announced.append, lambda: int(loop.time() * 1e9), str, phases)
+        points.on_event(start(points, 1).ok({"planned": 1, "nodes": [killed]}))
         async with points.armed(["n1"]):
             await asyncio.sleep(0.1)
             points.on_event(Op(process=NEMESIS, type="invoke", f="stop-kill", value={"planned": 1}))
             await asyncio.sleep(0.1)
-            assert [op.f for op in announced] == [TRIGGERED, WITHDRAWN]
+            assert [op.f for op in announced] == expected
 
     run_virtual(main())
