@@ -13,9 +13,11 @@ from splitbrain.harness.campaigns.hunt.dimensions import CALM, FAST, STEADY, Cho
 from splitbrain.harness.campaigns.hunt.subject import Subject
 from splitbrain.harness.faults.schedule.scenarios import SCENARIOS
 from splitbrain.harness.runs.default_faults import FIRST_SCENARIOS
+from splitbrain.harness.runs.guarantees import checks_sessions, find_checked
 from splitbrain.interfaces.protocols import TRACER
 from splitbrain.interfaces.system import LARGE_VALUE, RANGE_READ
 from splitbrain.plan.script import CATCH_UP, SERVING
+from splitbrain.verdicts.guarantees import OF_SESSIONS
 
 Rule = Callable[[Subject, Choice], bool]
 RARE: Final = 0.1
@@ -99,6 +101,14 @@ def _unsupported_workload(subject: Subject, choice: Choice) -> bool:
     if test.workload.reads_ranges and subject.has_programs:
         needed |= {RANGE_READ}  # most programs with transactions know only steps on single keys
     return not needed <= subject.supported
+
+
+@_constraint("workload", "session guarantees are tested only by clients that move between nodes", factor=RARE**2)
+def _sessions_without_moves(subject: Subject, choice: Choice) -> bool:
+    test = subject.tests[choice.workload]
+    checks_only_sessions = checks_sessions(test) and find_checked(test) <= {*OF_SESSIONS, "durability"}
+    has_several_nodes = choice.nodes > 1 and len(test.plan.client_facing_nodes()) > 1
+    return checks_only_sessions and has_several_nodes and not test.workload.switches_nodes
 
 
 @_constraint(SETUP, "the system rejects the combination, or guarantees nothing with it")
@@ -230,7 +240,7 @@ def _infeasible_fault(subject: Subject, choice: Choice) -> bool:
     return any(name not in feasible for name in (choice.background, *choice.scenarios) if name)
 
 
-@_constraint("scenarios", "its timing is a guess until a run has measured an election", factor=RARE)
+@_constraint("scenarios", "its timing is a guess until a run has served", factor=RARE)
 def _unmeasured_timing(subject: Subject, choice: Choice) -> bool:
     name = choice.scenarios[-1]
     return name in SCENARIOS and name not in FIRST_SCENARIOS and not subject.served_sizes and not subject.is_simulated
@@ -241,12 +251,18 @@ def _redundant_on_single_node(_subject: Subject, choice: Choice) -> bool:
     return choice.nodes == 1 and choice.scenarios[-1] in SCENARIOS
 
 
-@_constraint("scenarios", "a single node is tried for what it keeps on its disk", factor=RARE)
+@_constraint("scenarios", "single-node runs test durability", factor=RARE)
 def _harmless_on_single_node(subject: Subject, choice: Choice) -> bool:
     if choice.nodes > 1 or subject.plan.nodes == 1:
         return False
     kinds = subject.list_faults(choice.scenarios[-1:])
     return not any(kind.facts.crashes or kind.family == "disk" or kind.is_phase for kind in kinds)
+
+
+@_constraint("scenarios", "no other node could take over meanwhile", factor=RARE)
+def _pause_of_single_node(subject: Subject, choice: Choice) -> bool:
+    is_pause = all(kind.effect == "pauses" for kind in subject.list_faults(choice.scenarios[-1:]))
+    return is_pause and choice.nodes == 1 and not subject.test.environment.attaches
 
 
 @_constraint("scenarios", "it does not cause the phase that the crash points wait for")

@@ -33,12 +33,17 @@ RANDOM_WORD_MIN: Final = 5
 When = Literal["before", "after", "later"]
 TARGETS: Final = {"all": 2.0, SAME_NODE: 1.0}
 """The weight of each target. If only one node crashes, the others usually repair what it lost."""
-TIMES: Final[dict[When, float]] = {"after": 2.0, "before": 1.0}
-SYNC_TIMES: Final[dict[When, float]] = {"before": 3.0, "after": 1.0}
-LATER: Final[dict[When, float]] = {"later": 2.0}
+TIMES: Final[dict[str, dict[When, float]]] = {
+    CREATE: {"after": 3.0, "later": 2.0},
+    "rename": {"after": 2.0, "before": 1.0, "later": 2.0},
+    "truncate": {"after": 2.0, "before": 1.0},
+    "remove": {"after": 2.0, "before": 1.0},
+    "sync": {"after": 1.0, "before": 3.0},
+}
+"""The weight of each time, by call. Just before a file is created, nothing is half done."""
 LATER_S: Final = 0.3
 """Some crashes come this long after a file gets its name. By then, acknowledged writes depend on that file."""
-CALL_WEIGHTS: Final = {"rename": 1.0, CREATE: 1.0, "truncate": 0.9, "remove": 0.6, "sync": 0.4}
+CALL_WEIGHTS: Final = {"rename": 1.0, CREATE: 1.6, "truncate": 0.9, "remove": 0.6, "sync": 0.4}
 FREQUENT_SHARE: Final = 0.3
 """Frequent calls, such as the sync of the log, get at least this fraction of the other weights. Those are races."""
 DOWNTIME_SHARE: Final = 0.1
@@ -117,7 +122,8 @@ class CrashPointCatalog:
 
         weights = self.weigh(phase)
         armed = set()
-        frequent_s = 0.0  # when the last crash at a frequent call is due
+        frequent_gap_s = crash_s / FREQUENT_SHARE
+        next_frequent_s = min(frequent_gap_s, length_s / 2)
         for position in range(count):
             draws: list[Draw] = []
             point = self._sampler.draw(weights, draws, random)
@@ -128,9 +134,9 @@ class CrashPointCatalog:
                 trigger = self._limit_to_new(trigger)
             at_s = (position + random.uniform(0.4, 0.8)) * gap_s
             if self._is_frequent(point) and not all(map(self._is_frequent, weights)):
-                if at_s < frequent_s + crash_s / FREQUENT_SHARE:
+                if at_s < next_frequent_s:
                     continue
-                frequent_s = at_s
+                next_frequent_s = at_s + frequent_gap_s
             if self._may_come_once(point) and point not in armed:
                 at_s = 0.0
             armed.add(point)
@@ -217,6 +223,10 @@ class CrashPointCatalog:
         frequent = [point for point in serving if self._is_frequent(point)]
         return list(dict.fromkeys([*serving[:LISTED_MAX], *frequent[-LISTED_MAX:]]))
 
+    def list_triggers(self, targets: Collection[str]) -> list[Trigger]:
+        """List the triggers that `sample` can choose at the calls of `list_points`."""
+        return [point.trigger(when) for point in self.list_points() for when in _weigh_times(point, targets)]
+
     def describe(self) -> str:
         """List the file system calls in a sentence; "" if no run has traced them."""
         if not self.runs:
@@ -235,11 +245,9 @@ class CrashPointCatalog:
 
 
 def _weigh_times(point: Point, targets: Collection[str]) -> dict[When, float]:
-    if point.event == "sync":
-        return SYNC_TIMES
     # Delayed crashes may follow each other without a recovery, so the system must survive the loss of all nodes.
-    may_delay = "all" in targets and point.phase != START
-    return TIMES | LATER if may_delay and point.event in NAMING_CALLS and not TEMPORARY.search(point.file) else TIMES
+    may_delay = "all" in targets and point.phase != START and not TEMPORARY.search(point.file)
+    return {when: weight for when, weight in TIMES[point.event].items() if may_delay or when != "later"}
 
 
 def _blank_each_word(file: str) -> list[str]:

@@ -75,7 +75,8 @@ DISK_ERRORS: Final = 8.0
 """The weight of all disk errors together. They need a follow-up and rule out crash points, so few runs can have one."""
 NO_CRASH: Final = 0.6
 """The weight of a run without follow-ups. Each type of crash has 1."""
-BACKGROUND_SHARE: Final = 0.5
+NO_BACKGROUND: Final = 5.0
+"""The weight of a run without a background fault. Each group of them, such as the clock faults, has 1."""
 SLOW_LINKS: Final = 2.0
 """The weight of latency as a background fault. It widens every race between nodes, and the cluster keeps serving."""
 FAST: Final = "fast"
@@ -270,7 +271,7 @@ def _weigh_backgrounds(subject: Subject) -> dict[str, float]:
     }
     if "latency" in weights:
         weights["latency"] = SLOW_LINKS
-    return {"": sum(weights.values()) * (1 / BACKGROUND_SHARE - 1), **weights} if weights else {}
+    return {"": NO_BACKGROUND, **weights} if weights else {}
 
 
 def _list_settings(subject: Subject) -> Iterator[Dimension]:

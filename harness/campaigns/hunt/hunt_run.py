@@ -348,7 +348,11 @@ def _find_problem(result: Result, recovery_gap: CoverageGap | None) -> Problem |
 
 
 def _name_effective_faults(plan: Plan, events: Sequence[Op]) -> list[str]:
-    """Name each fault that took effect by its scenario, or else by its crash point, or else by its type."""
+    """Name each fault that took effect by its scenario, or else by its crash point, or else by its type.
+
+    A scenario counts only if its first fault took effect. Its follow-up alone does not test it.
+    """
+    first_faults = {fault.scenario: fault for fault in reversed(plan.faults or ())}
     names = []
     for window in fault_windows(events):
         if not window.had_effect:
@@ -356,6 +360,8 @@ def _name_effective_faults(plan: Plan, events: Sequence[Op]) -> list[str]:
         name = window.kind
         if plan.faults is not None:
             fault = _find_planned(plan.faults, window, events)
+            if fault.scenario and fault is not first_faults[fault.scenario]:
+                continue
             if fault.scenario:
                 name, _, _ = fault.scenario.partition("#")  # "partition-leader#2" is an instance of "partition-leader"
             elif fault.after is not None and (fault.after.file or fault.after.is_file_syscall):

@@ -23,7 +23,8 @@ GAIN: Final = 6.0
 NEW_VALUE: Final = 0.012
 """The bonus of a value that was never sampled, for each draw that has passed it over. So light values get a turn."""
 OVERDUE_RUNS: Final = 50
-"""A value that was a candidate this many runs ago, and was never sampled, is taken at its next chance."""
+"""A value that was a candidate this many runs ago, and was never sampled, is taken at its next chance. A run is
+a list of draws: for the sampler of crash points, it is one crash."""
 
 
 class Draw(NamedTuple):

@@ -9,7 +9,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from splitbrain.harness.campaigns.hunt import lengths
-from splitbrain.harness.campaigns.hunt.crash_points import TARGETS, TIMES, CrashPointCatalog
+from splitbrain.harness.campaigns.hunt.crash_points import TARGETS, CrashPointCatalog
 from splitbrain.harness.campaigns.hunt.dimensions import Choice, label
 from splitbrain.harness.campaigns.hunt.hunt_run import HuntRunFacts, Sample
 from splitbrain.harness.campaigns.hunt.novelty import RECENT_RUNS, Novelty
@@ -61,6 +61,7 @@ class Swarm:
         self.space = Space(self.subject, self.choose_length_s())
         self._sampler = Sampler()
         self._crash_points = CrashPointCatalog(is_simulated=self.subject.is_simulated)
+        self._crash_targets = [SAME_NODE] if self.subject.spares_majority else list(TARGETS)
         self._states = ReachedStates()
         self._novelty = Novelty()
         self._runs = 0
@@ -168,10 +169,9 @@ class Swarm:
     def _sample_crashes(self, choice: Choice, length_s: float, random: Random) -> list[PlannedFault]:
         if not choice.crash_phase:
             return []
-        targets = [SAME_NODE] if self.subject.spares_majority else list(TARGETS)
         count = lengths.count_crashes(self.profile, choice.crash_phase, length_s, choice.nodes)
         return self._crash_points.sample(
-            choice.crash, choice.crash_phase, targets, count, length_s, random, crash_s=self._costs.fault_s
+            choice.crash, choice.crash_phase, self._crash_targets, count, length_s, random, crash_s=self._costs.fault_s
         )
 
     def _with_faults(self, plan: Plan, choice: Choice, crashes: list[PlannedFault], random: Random) -> Plan:
@@ -241,8 +241,8 @@ class Swarm:
 
     def list_crash_points(self) -> list[str]:
         """Describe the crash points of serving nodes that reports list, the rarest first."""
-        points = self._crash_points.list_points() if self.space.list_crash_phases() else []
-        return [point.trigger(when).describe() for point in points for when in TIMES]
+        triggers = self._crash_points.list_triggers(self._crash_targets) if self.space.list_crash_phases() else []
+        return [trigger.describe() for trigger in triggers]
 
     def describe_undetectable_bugs(self) -> list[str]:
         """List the classes of bugs that no run can detect, and the states that none has reached."""

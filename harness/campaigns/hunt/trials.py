@@ -4,7 +4,7 @@
 
 Damage to a node's files often stays hidden while the node has the data in memory, or while it is a follower. The
 follow-up exposes it with a restart, or with a failover to that node. The follow-up varies from trial to trial, and so
-do the target and the duration of a scenario that is a single fault, and whether its node returns into a partition.
+do the target and the duration of a scenario that is a single fault, and whether a paused node resumes isolated.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ from splitbrain.plan.script import SAME_NODE, PlannedFault
 from splitbrain.randomness.streams import Random
 
 TARGETS: Final = {"leader": 3.0, "one": 2.0, "all": 2.0}
-QUORUM_TARGETS: Final = {"leader": 3.0, VOTER: 2.5, "all": 2.0, "followers": 1.0, "majority": 0.5}
+QUORUM_TARGETS: Final = {"leader": 3.0, VOTER: 2.0, "one": 0.7, "all": 2.0, "followers": 1.0, "majority": 0.5}
 """The weight of each target, in a cluster without and with a majority."""
 NODE_TARGETS: Final = ("leader", "one", VOTER)
 SHORT: Final = "far below the timeouts"
@@ -65,6 +65,8 @@ FAST_PAUSE_S: Final = (0.02, 0.3)
 """For how long writes are acknowledged before a follow-up, and before the next trial at a fast pace."""
 LINK_DELAY: Final = (0.01, 0.05)
 """The delay of slow links in the background, in election times. With much more, no election would succeed."""
+BACKGROUND_TARGETS: Final = ("one", "one", "all")
+"""Not the leader, which changes from trial to trial, and may be missing when the fault is due."""
 CALM_PAUSE: Final = (0.15, 0.3)
 BACKGROUND_START: Final = (0.1, 0.3)
 SLOWDOWN_DURATION: Final = (0.3, 0.5)
@@ -173,20 +175,18 @@ class Trials:
         return {duration: DURATIONS[duration] for duration in durations}
 
     def _can_return_isolated(self, faults: Sequence[PlannedFault]) -> bool:
-        """Whether these are one fault that stops one server, and the run may partition its node meanwhile."""
+        """Whether these are one pause of one server, and the run may partition its node meanwhile."""
         subject = self._subject
         first, *others = faults
-        kind = subject.find_fault(first.kind)
-        if others or first.target not in NODE_TARGETS or first.until == "lagged" or not self._has_quorum:
+        is_single_pause = not others and first.kind == "pause" and first.target in NODE_TARGETS
+        if not is_single_pause or first.until == "lagged" or not self._has_quorum:
             return False
-        if not kind.facts.silences or kind.loses_unsynced or not is_basic(kind):
-            return False  # a partition cannot be verified on a node without power
         names = [*self._choice.faults, "partition"]
         return "partition" in subject.plan.nemesis and subject.is_guaranteed(self._choice.setup, names)
 
     def _isolate(self, fault: PlannedFault) -> PlannedFault:
-        """Partition the node of a fault until it has served clients for a while."""
-        duration_s = (fault.duration_s or 0.0) + self._recovery_s + STALE_READS_S
+        """Partition a paused node until shortly after it resumes."""
+        duration_s = (fault.duration_s or 0.0) + STALE_READS_S
         return self._maker.fault("partition", SAME_NODE, round(duration_s, 6), until=fault.until)
 
     def _follow_up(self, weights: dict[str, float], draws: list[Draw]) -> list[PlannedFault]:
@@ -222,7 +222,7 @@ class Trials:
             fault,
             at_s=self._sample_part_s(BACKGROUND_START),
             duration_s=None if keeps_serving else self._sample_part_s(SLOWDOWN_DURATION),
-            target=self._random.choice(list(TARGETS)),
+            target=self._random.choice(BACKGROUND_TARGETS),
             delay_ms=self._sample_delay_ms() if name in DELAYING_KINDS else None,
         )
 

@@ -1,6 +1,6 @@
 """The search space of a hunt: every permitted pair is sampled, and no excluded one."""
 
-from itertools import combinations, pairwise
+from itertools import combinations, islice, pairwise
 
 import pytest
 
@@ -94,7 +94,7 @@ def test_any_fault_gets_every_target_duration_and_follow_up():
     plans = sample_plans({"system": "etcd", "nodes": 3, "workload": "append", "nemesis": ("kill", "pause")}, 40)
     faults = [fault for plan in plans for fault in plan.faults if fault.scenario.startswith("pause#")]
     pauses = [fault for fault in faults if fault.kind == "pause"]
-    assert {fault.target for fault in pauses} == {"leader", "voter", "all", "followers", "majority"}
+    assert {fault.target for fault in pauses} == {"leader", "voter", "one", "all", "followers", "majority"}
     assert max(fault.duration_s for fault in pauses) > 10 * min(fault.duration_s for fault in pauses)
     assert {fault.target for fault in faults if fault.cue == "recovered"} >= {"there", "all", "spared"}
 
@@ -112,7 +112,7 @@ def test_a_paused_node_may_return_into_a_partition():
     plans = sample_plans({"system": "etcd", "nodes": 3, "workload": "append", "nemesis": ("pause", "partition")}, 20)
     faults = [fault for plan in plans for fault in plan.faults if fault.scenario.startswith("pause#")]
     pairs = [(first, second) for first, second in pairwise(faults) if second.kind == "partition"]
-    assert {pause.target for pause, _ in pairs} == {"leader", "voter"}
+    assert {pause.target for pause, _ in pairs} == {"leader", "voter", "one"}
     for pause, partition in pairs:
         assert (partition.target, partition.cue, partition.until) == ("there", "started", pause.until)
         assert partition.duration_s > pause.duration_s
@@ -234,3 +234,9 @@ def test_background_faults_leave_the_cluster_time_to_serve():
             assert 10 <= fault.delay_ms <= 25  # an election is assumed to take 500 ms
         else:
             assert fault.duration_s <= plan.time_limit_s / 2
+
+
+def test_session_guarantees_are_hunted_with_clients_that_move_between_nodes():
+    fields = SUBJECTS["local, program"] | {"nodes": 3, "check": ("read-your-writes", "monotonic-reads")}
+    workloads = [choice.workload for choice, _ in islice(sample_choices(fields), 20)]
+    assert workloads.count("session") >= 17
