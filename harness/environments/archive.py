@@ -24,7 +24,9 @@ def pack_files(files: Mapping[str, str | bytes | Path], prefix: str = "") -> byt
             member.mode = mode
             member.size = len(data)
             tar.addfile(member, io.BytesIO(data))
-    return buffer.getvalue()
+        size = buffer.tell() + 2 * tarfile.BLOCKSIZE  # two empty blocks mark the end
+    # Leave out the padding after that. Podman stops reading at the mark, and may then report a broken pipe.
+    return buffer.getvalue()[:size]
 
 
 def write_files(files: Mapping[str, str | bytes | Path], directory: Path) -> None:
