@@ -167,14 +167,15 @@ class Auditor:
         is_declared = system.can_read_replicas() or system.can_digest_replicas()
         self._changes = Changes(by_element=read_f == "contains" and not is_declared)
         self._marks = Marks(self._changes, self._clients)
-        self._read_share = 1.0 if is_declared or read_f == READ_REPLICA else ORDINARY_READS_SHARE
+        reads_own_copy = is_declared or read_f == READ_REPLICA
+        self._read_share = 1.0 if reads_own_copy else ORDINARY_READS_SHARE
         self._moves_leader = read_f != READ_REPLICA and LEAD in (system.find_operations() or ())
-        self._gap_s = GAP_S if is_declared or read_f == READ_REPLICA or self._moves_leader else ORDINARY_READS_GAP_S
+        self._gap_s = GAP_S if reads_own_copy or self._moves_leader else ORDINARY_READS_GAP_S
         self._reader: Reader = ClientReader(self._clients, read_f, workload.header(plan).model)
         if system.can_read_replicas():
             self._reader = ProductReader(system, system.members_of(cluster), options, key_prefix)
         # Eventual consistency applies to every node, even one that has shown no data yet.
-        are_all_replicas = is_declared or read_f == READ_REPLICA or EVENTUAL in plan.check
+        are_all_replicas = reads_own_copy or EVENTUAL in plan.check
         replicas = set(cluster.nodes if are_all_replicas else ())
         self._comparer: Comparer = KeyComparer(
             self._reader, self._changes, self._marks, replicas, compares_mark=system.can_read_replicas()

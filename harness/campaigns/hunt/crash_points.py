@@ -40,9 +40,9 @@ TIMES: Final[dict[str, dict[When, float]]] = {
     "remove": {"after": 2.0, "before": 1.0},
     "sync": {"after": 1.0, "before": 3.0},
 }
-"""The weight of each time, by call. Just before a file is created, nothing is half done."""
+"""The weight of each time, by call. A crash just before a create mostly repeats one just after the previous call."""
 LATER_S: Final = 0.3
-"""Some crashes come this long after a file gets its name. By then, acknowledged writes depend on that file."""
+"""Some crashes come this long after a create or a rename. By then, acknowledged writes depend on that file."""
 CALL_WEIGHTS: Final = {"rename": 1.0, CREATE: 1.6, "truncate": 0.9, "remove": 0.6, "sync": 0.4}
 FREQUENT_SHARE: Final = 0.3
 """Frequent calls, such as the sync of the log, get at least this fraction of the other weights. Those are races."""
@@ -122,6 +122,7 @@ class CrashPointCatalog:
 
         weights = self.weigh(phase)
         armed = set()
+        has_rare_calls = not all(map(self._is_frequent, weights))
         frequent_gap_s = crash_s / FREQUENT_SHARE
         next_frequent_s = min(frequent_gap_s, length_s / 2)
         for position in range(count):
@@ -133,7 +134,7 @@ class CrashPointCatalog:
             if not point.file and phase not in PHASES:  # or a routine call of the serving node would come first
                 trigger = self._limit_to_new(trigger)
             at_s = (position + random.uniform(0.4, 0.8)) * gap_s
-            if self._is_frequent(point) and not all(map(self._is_frequent, weights)):
+            if self._is_frequent(point) and has_rare_calls:
                 if at_s < next_frequent_s:
                     continue
                 next_frequent_s = at_s + frequent_gap_s

@@ -262,7 +262,7 @@ def _weigh_fault(subject: Subject, name: str) -> float:
 
 
 def _weigh_backgrounds(subject: Subject) -> dict[str, float]:
-    """Give links, clocks, disks and machines equal shares. Permanent damage leaves less to check."""
+    """Give links, clocks, disks and machines equal shares, and latency more. Permanent damage leaves less to check."""
     kinds = {name: subject.find_fault(name) for name in subject.backgrounds}
     group_sizes = Counter((kind.effect, kind.damage) for kind in kinds.values())
     weights = {

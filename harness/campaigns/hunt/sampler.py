@@ -64,7 +64,8 @@ class Sampler:
         total = sum(weights.values())
         shares: dict[Hashable, float] = {candidate: weight / total for candidate, weight in weights.items()}
         earlier = tuple(draw.value for draw in draws)
-        self._runs += not draws
+        if not draws:
+            self._runs += 1
         unsampled = [value for value in weights if value not in self._partners]
         for value in unsampled:
             self._first_runs.setdefault(value, self._runs)

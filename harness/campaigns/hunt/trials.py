@@ -156,12 +156,11 @@ class Trials:
 
     def _weigh_targets(self, kind: FaultKind) -> dict[str, float]:
         weights = QUORUM_TARGETS if self._has_quorum else TARGETS
-        if kind.damage != "none":  # unlike an outage, damage matters as much on followers as on the leader
-            weights = dict.fromkeys(weights, 1.0)
+        if kind.damage == "none":
+            return weights
         may_damage_all = self._choice.crash and not self._subject.test.environment.attaches
-        if kind.damage != "none" and not may_damage_all:
-            return {target: weight for target, weight in weights.items() if target in NODE_TARGETS}
-        return weights
+        # Unlike an outage, damage matters as much on followers as on the leader.
+        return {target: 1.0 for target in weights if may_damage_all or target in NODE_TARGETS}
 
     def _weigh_durations(self, kind: FaultKind, target: str) -> dict[str, float]:
         durations = [SHORT, MEDIUM]

@@ -63,9 +63,10 @@ def test_without_faults_there_is_no_overtime():
     assert last_invocation_s(invocations(5.0, ())) < 10
 
 
+@pytest.mark.parametrize("kind", ["disk-full", "pause"])
 @pytest.mark.parametrize(("cue", "is_restarted"), [("recovered", True), ("healed", False)])
-def test_the_main_phase_lasts_until_a_scenario_has_had_its_follow_up(cue, is_restarted):
-    damage = PlannedFault(kind="disk-full", scenario="trial", duration_s=12.0)
+def test_the_main_phase_lasts_until_a_scenario_has_had_its_follow_up(kind, cue, is_restarted):
+    damage = PlannedFault(kind=kind, scenario="trial", duration_s=12.0)
     restart = PlannedFault(kind="kill", scenario="trial", cue=cue, duration_s=1.0)
     script = FaultScript.of([damage, restart], Lifecycle(), 10)
     work = any_(clients(stagger(0.1, repeat(Op(f="write")))), script)
