@@ -34,7 +34,8 @@ from splitbrain.verdicts.fault_facts import STARTS_AGAIN, Damage, Verbs
 DAMAGES: Final = {"truncate": 4096, "bitflip": 8}
 """The ways to damage a file, each with the largest number of bytes that it affects."""
 ERRORS: Final = ("EIO", "ENOSPC")
-NTH_CALL_MAX: Final = 32
+NTH_CALL_MAX: Final = {"write": 32, "sync": 4}
+"""How many calls a commit may make. Any of them can fail, but mostly one of the first does."""
 TRACED: Final = ("error", "lying-fsync")
 NEEDS: Final = frozenset({"processes", "disks", "disk-failures"})
 UNUSED: Final = "no server uses a file in its data directory"
@@ -81,8 +82,7 @@ class FailedCall(BrokenDisk):
 
     def __init__(self, context: FaultContext, call: str) -> None:
         self._error = context.random.choice(ERRORS)
-        # Two of three times it is one of the first four. The others reach the end of a commit that makes many calls.
-        nth = round(NTH_CALL_MAX ** (context.random.random() ** 2))
+        nth = round(NTH_CALL_MAX[call] ** (context.random.random() ** 2))
         super().__init__(context, f"{call}-{self._error}", nth)
 
     async def inject(self, nodes: Nodes) -> Evidence:

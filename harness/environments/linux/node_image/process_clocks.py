@@ -400,19 +400,22 @@ def measure_offset_ns(settings: Settings, clock: str, processes: ListProcesses) 
 
     A process that has just started may still be unpatched; it is polled for up to WAIT_S.
     """
+
+    def compute_offset_ns() -> int:
+        wall_ns = time.time_ns()
+        return compute_reading_ns(settings, wall_ns) - wall_ns if clock == "wall" or settings["monotonic"] else 0
+
     deadline_s = time.monotonic() + WAIT_S
     while True:
-        wanted = 0
-        if clock == "wall" or settings["monotonic"]:
-            wall_ns = time.time_ns()
-            wanted = compute_reading_ns(settings, wall_ns) - wall_ns
+        wanted = compute_offset_ns()
         images = set()
         for pid in processes():
             with suppress(ClockError, OSError):
                 images.add(Vdso(pid).image())
         offsets = [measure_image_offset_ns(image, CLOCK_IDS[clock]) for image in images]
         farthest = max(offsets, key=lambda offset: abs(offset - wanted), default=wanted)
-        if abs(farthest - wanted) < TOLERANCE_NS or time.monotonic() > deadline_s:
+        lowest, highest = sorted((wanted, compute_offset_ns()))  # a drifting clock has moved during the measurement
+        if lowest - TOLERANCE_NS < farthest < highest + TOLERANCE_NS or time.monotonic() > deadline_s:
             return farthest
         time.sleep(POLL_S)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import socket
 import struct
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -316,3 +317,22 @@ def test_control_groups_are_found_in_both_versions(machine: Path) -> None:
     (groups / "cgroup.controllers").touch()
     assert host.cgroup("blkio") == groups / "docker/abc"
     assert host.cgroups() == [groups / "docker/abc"]
+
+
+@pytest.mark.parametrize(("is_patched", "measurements"), [(True, 1), (False, 5)])
+def test_a_frozen_clock_is_measured_again_only_if_it_has_not_stopped(monkeypatch, is_patched, measurements):
+    offsets = []
+
+    def now_ns():
+        return len(offsets) * 500 * MS
+
+    def measure_slowly(_image, _clock):
+        offsets.append(-(now_ns() + 250 * MS) - 1000 * MS if is_patched else 0)
+        return offsets[-1]
+
+    time = SimpleNamespace(time_ns=now_ns, monotonic=lambda: now_ns() / 1e9, sleep=lambda _: None)
+    monkeypatch.setattr(process_clocks, "time", time)
+    monkeypatch.setattr(process_clocks, "Vdso", lambda _: SimpleNamespace(image=bytes))
+    monkeypatch.setattr(process_clocks, "measure_image_offset_ns", measure_slowly)
+    assert process_clocks.measure_offset_ns({"frozen": 1, "frozen_at": -1000 * MS}, "wall", lambda: [1]) == offsets[-1]
+    assert len(offsets) == measurements
