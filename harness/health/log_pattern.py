@@ -24,7 +24,7 @@ from __future__ import annotations
 import errno
 import re
 from collections import deque
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -188,7 +188,7 @@ class LogPattern:
         exempt_lines = _find_exempt_lines(path, matcher, self.allowed_exits.get(relative.as_posix(), ()))
         if relative.parts[0] in self.damaged:
             exempt_lines += _find_lines_about_damage(path)
-        for number, line in enumerate(_read_lines(path), 1):
+        for number, (line, following) in enumerate(_read_ahead(path), 1):
             counts["lines"] += 1
             if number % _LINES_PER_BUDGET_CHECK == 0 and budget.spent():
                 return f"the time ran out in {relative}, line {number:,}"
@@ -198,19 +198,21 @@ class LogPattern:
             if not is_exempt or DETECTOR_REPORT.search(line):
                 counts["anomalies"] += 1
                 if len(anomalies) < SHOWN_MAX:
-                    anomalies.append(self._describe_line(relative, number, line))
+                    message = _find_message(following) if line.rstrip().endswith(b":") else b""
+                    anomalies.append(self._describe_line(relative, number, line, message))
         return ""
 
-    def _describe_line(self, relative: Path, number: int, line: bytes) -> Anomaly:
+    def _describe_line(self, relative: Path, number: int, line: bytes, message: bytes) -> Anomaly:
         node = relative.parts[0]
-        text = line.decode("utf-8", "backslashreplace").strip()
+        parts = [part.decode("utf-8", "backslashreplace").strip() for part in (line, message) if part]
+        shown = " ".join(part[:LINE_SHOWN_MAX] for part in parts)
         return Anomaly(
             name="log-line",
             guarantee=LOG_PATTERN,
-            sentence=f"Node {node} wrote in {relative}, line {number:,}: {text[:LINE_SHOWN_MAX]}",
+            sentence=f"Node {node} wrote in {relative}, line {number:,}: {shown}",
             key=node,
             rule=LOG_PATTERN,
-            signature=make_signature(text),
+            signature=make_signature(" ".join(parts)),
             # What a sanitizer reports was in the program before the run began.
             proven_ns=-1 if DETECTOR_REPORT.search(line) else None,
             certificate={"file": str(relative), "line": number, "pattern": self.pattern, "healthy": self.healthy},
@@ -219,6 +221,12 @@ class LogPattern:
     def _build_unknown(self, reason: str) -> Verdict:
         summary = "The node logs were not searched."
         return Verdict(checker=self.info.name, answer="unknown", summary=summary, reason=reason)
+
+
+def _find_message(following: Iterable[bytes]) -> bytes:
+    """Return the message of a crash report from the lines below its first: Rust's panic, or Python's exception."""
+    message = next((line for line in following if not PYTHON_TRACEBACK.match(line)), b"")
+    return b"" if message.startswith(NOTE_PREFIX.encode()) else message
 
 
 def _find_exempt_lines(path: Path, matcher: _CrashMatcher, allowed_exits: Collection[int]) -> list[range]:
@@ -303,6 +311,17 @@ class _CrashMatcher:
         if line.startswith(NOTE_PREFIX.encode()):
             return False
         return self.healthy is None or not self.healthy.search(line)
+
+
+def _read_ahead(path: Path) -> Iterator[tuple[bytes, Iterable[bytes]]]:
+    """Yield each line of a file, with up to REPORT_GAP_MAX lines that follow it."""
+    lines = deque[bytes]()
+    for line in _read_lines(path):
+        lines.append(line)
+        if len(lines) > REPORT_GAP_MAX:
+            yield lines.popleft(), lines
+    while lines:
+        yield lines.popleft(), lines
 
 
 def _read_lines(path: Path) -> Iterator[bytes]:

@@ -468,6 +468,20 @@ def test_damage_exempts_only_the_crash_reports_that_name_it(tmp_path, report):
     assert 2 in find_crash_lines(tmp_path, lines, damaged=frozenset({"n2"}))
 
 
+@pytest.mark.parametrize(
+    "head",
+    [
+        ["thread 'a' panicked at src/wal.rs:7:1:"],
+        ["Exception in thread a:", "Traceback (most recent call last):", '  File "db.py"'],
+    ],
+)
+def test_crash_reports_are_distinguished_by_the_message_below_their_first_line(tmp_path, head):
+    find_crash_lines(tmp_path, [*head, "bad page 1", *head, "bad page 2", *head, "short file"])
+    first, second, third = search_logs(tmp_path).anomalies
+    assert first.identity == second.identity != third.identity
+    assert third.sentence.endswith(": short file")
+
+
 def test_a_normal_exit_exempts_only_the_crash_that_caused_it(tmp_path):
     lines = [PANIC, note_exit(75), PANIC, note_exit(101), PANIC]
     assert find_crash_lines(tmp_path, lines, allowed_exits={"n1/server.log": {75, 101}}) == [1, 5]
