@@ -43,7 +43,12 @@ from splitbrain.harness.environments.linux import unsynced_names
 from splitbrain.harness.environments.linux.fork_server import ForkedProcess, ForkServer
 from splitbrain.harness.environments.linux.host import ContainerOnHost, has_cgroup_v2, run_on_host
 from splitbrain.harness.environments.linux.node_image.disk_tool import find_written_size
-from splitbrain.harness.environments.linux.torn_writes import Piece, choose_kept_pieces, is_posix_only
+from splitbrain.harness.environments.linux.torn_writes import (
+    GROWTH_PROBABILITY,
+    Piece,
+    choose_kept_pieces,
+    is_posix_only,
+)
 from splitbrain.interfaces.protocols import PowerLoss
 from splitbrain.randomness.streams import Streams
 
@@ -76,10 +81,16 @@ PHRASES_MAX: Final = 3
 
 
 class File(NamedTuple):
-    """A snapshot of a file. `identity` is its inode and that inode's generation, which a rename does not change."""
+    """A snapshot of a file.
+
+    Attributes:
+        identity: Its inode and that inode's generation, which a rename does not change.
+        reserved_bytes: Its size if it ends in space that was never written; else 0.
+    """
 
     identity: tuple[int, bytes]
     content: bytes
+    reserved_bytes: int
 
 
 class Tool(NamedTuple):
@@ -226,7 +237,7 @@ class Volume:
         random = streams.stream(f"disks/writes/{self.node}")
         before = self._read_files()
         self._shut_down()
-        written = dict(before.values())
+        written = {file.identity: file for file in before.values()}
         inodes = {inode for inode, _ in written}
         torn = []
         dropped = []
@@ -235,11 +246,17 @@ class Volume:
             if entry.inode() not in inodes:
                 continue
             path = Path(entry)
-            content = written.pop(_identify(path), b"")
+            file = written.pop(_identify(path), None)
+            if file is None:
+                continue
+            if file.reserved_bytes > path.stat().st_size and random.random() < GROWTH_PROBABILITY:
+                _write_pieces(path, [Piece(file.reserved_bytes - 1, b"\0")])
+            content = file.content
             durable = _read_start(path, len(content))
             if durable == content:
                 continue
-            kept_bytes = _write_pieces(path, choose_kept_pieces(durable, content, random))
+            may_survive = content[: len(durable)] if file.reserved_bytes else content
+            kept_bytes = _write_pieces(path, choose_kept_pieces(durable, may_survive, random))
             kept = _read_start(path, len(content))
             if not kept_bytes:
                 dropped.append(f"{name} lost its unsynced writes")
@@ -384,9 +401,12 @@ class Volume:
             if bytes_left <= 0:
                 break
             path = Path(entries[name])
-            size = min(bytes_left, find_written_size(path))
+            written_bytes = find_written_size(path)
+            file_bytes = entries[name].stat().st_size
+            reserved_bytes = file_bytes if file_bytes >= written_bytes + BLOCK_BYTES else 0
+            size = min(bytes_left, written_bytes)
             size += -size % BLOCK_BYTES  # whole blocks, or a sector could be torn
-            files[name] = File(_identify(path), _read_start(path, size))
+            files[name] = File(_identify(path), _read_start(path, size), reserved_bytes)
             bytes_left -= size
         return files
 

@@ -59,3 +59,8 @@ def test_only_the_newest_files_of_a_volume_are_read_for_tearing(tmp_path, monkey
         (data / name).write_text("x")
         os.utime(data / name, (0, int(name)))
     assert set(volume.Volume("n1", tmp_path)._read_files()) == set(names[5:])
+
+
+def test_an_overwrite_often_survives_without_the_append_that_it_refers_to() -> None:
+    outcomes = [tear(b"old", b"new" + b"+" * PAGE_BYTES, seed) for seed in range(100)]
+    assert outcomes.count(b"new") > 10
