@@ -61,6 +61,7 @@ import msgspec
 
 ACKNOWLEDGED: Final = "acknowledged"
 DISK_EVENTS: Final = ("append", "sync", "write", "rename", "remove", "truncate")
+NEXT_SYNC: Final = "next-sync"
 CREATE: Final = "create"
 FILE_SYSCALLS: Final = {
     CREATE: "created",
@@ -147,7 +148,8 @@ class Trigger(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fi
         delay_s: Seconds between that event and the fault.
         file: For a disk event: the file, relative to the data directory; "" for any. "#" stands for a number, and "*"
             for any text. For a rename, this is the new name.
-        when: For a disk event: whether the fault is injected before or after the call.
+        when: For a disk event: whether the fault is injected "before" or "after" the call. On real nodes, "next-sync"
+            injects it just before the node's next sync, when the call and the writes since then are still unsynced.
         phase: Only events of a node in this phase count: "start", "serving", "catch-up", or the kind of a fault that is
             a phase, such as "stop" or "etcd-defragment". "" for any. Another fault of the plan must cause it.
         only_new: For a disk event: whether only a node's first such call on each name counts, ignoring numbers.
@@ -159,7 +161,7 @@ class Trigger(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fi
     count: int = 1
     delay_s: float = 0.0
     file: str = ""
-    when: Literal["before", "after"] = "before"
+    when: Literal["before", "after", "next-sync"] = "before"
     phase: str = ""
     only_new: bool = False
     besides: tuple[str, ...] = ()
@@ -203,6 +205,8 @@ class Trigger(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fi
         phase = f" {describe_phase(self.phase)}" if self.phase else ""
         if self.delay_s:
             timing = f"{self.delay_s:g} s after"
+        elif self.when == NEXT_SYNC:
+            timing = "just before the first sync after"
         elif self.is_file_syscall:
             timing = f"just {self.when}"
         else:

@@ -26,6 +26,7 @@ from splitbrain.plan.script import (
     DISK_EVENTS,
     EFFECTS,
     FILE_SYSCALLS,
+    NEXT_SYNC,
     PHASES,
     PlannedFault,
     Trigger,
@@ -207,6 +208,8 @@ def check_triggers(faults: Sequence[PlannedFault], events: Mapping[str, str], ob
         is_disk_event = fault.after.event in DISK_EVENTS or fault.after.is_file_syscall
         if not is_disk_event and (fault.after.file or fault.after.when != "before"):
             raise PlanError(f"Fault {index + 1}: only a disk event has `file` and `when`, not {fault.after.event!r}.")
+        if fault.after.when == NEXT_SYNC and (observed or fault.after.delay_s):
+            raise PlanError(f'Fault {index + 1}: when = "{NEXT_SYNC}" needs real nodes, and takes no `delay_s`.')
         if fault.after.phase and fault.after.phase not in PHASES:
             _check_phase_of_fault(fault.after.phase, index)
 

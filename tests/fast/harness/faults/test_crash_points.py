@@ -15,6 +15,7 @@ from splitbrain.harness.environments.linux.node_image.file_calls import (
     StraceParser,
     lock_state,
     record_call,
+    watch,
 )
 from splitbrain.harness.faults.catalogue import find_fault, validate_faults
 from splitbrain.harness.faults.crash_points import GATHER_S, HOLD_S, REST_S, REST_S_MAX, CrashPoints
@@ -183,6 +184,22 @@ def test_a_crash_point_for_new_names_passes_those_that_its_node_knows_and_those_
         state["points"] = {"0": point}
         held = [record_call(state, FileCall("create", file), "after") for file in ("log.#", "lock", "db", "db")]
     assert held == [None, None, "0", None]
+
+
+def test_a_crash_point_can_wait_for_the_first_sync_after_its_call(tmp_path):
+    path = str(tmp_path / "state")
+    point = {"event": "truncate", "file": "db", "besides": [], "only_new": False, "when": "next-sync", "count": 1}
+
+    def call(event):
+        with lock_state(path) as state:
+            return [record_call(state, FileCall(event, "db"), when) for when in ("before", "after")]
+
+    watch(path, {"0": point})
+    assert call("sync") == call("truncate") == [None, None]
+    assert call("sync") == ["0", None]
+    assert call("sync") == call("truncate") == [None, None]
+    watch(path, {})
+    assert call("sync") == [None, None]
 
 
 def test_the_filter_in_containers_reports_the_calls_that_the_tracer_follows():
