@@ -401,11 +401,12 @@ class KeyComparer:
         answers, _ = await self._read([mark], self._nodes)
         return answers
 
-    def _rank(self, item: Item) -> tuple[bool, int]:
+    def _rank(self, item: Item) -> tuple[bool, int, int]:
         """Sort first what differed, then what has changed since it was compared, then what was compared long ago."""
         agreed_at = self._agreed_at.get(item, -1)
         is_changed = agreed_at <= self.changes.changed_by[item]
-        return item not in self._differing, -1 if is_changed else agreed_at
+        spread = zlib.crc32(repr(item).encode())  # if the time is short, the items are a sample of the whole run
+        return item not in self._differing, -1 if is_changed else agreed_at, spread
 
     async def _read(self, items: Sequence[Item], nodes: Sequence[str]) -> tuple[dict[Item, Responses], Sequence[str]]:
         """Return the responses for each item, and the nodes that responded for all of them."""

@@ -22,6 +22,8 @@ from splitbrain.history.op import NEMESIS, Op
 SECOND_NS: Final = 1_000_000_000
 RUSH_NS_MAX: Final = 200_000_000
 RUSH_FACTOR: Final = 100
+OUTAGE_FAILURES: Final = 20
+OUTAGE_GAP_NS: Final = 10_000_000
 
 
 def stagger(seconds: float, generator: Generator) -> Generator:
@@ -41,6 +43,14 @@ def rush_at_faults(generator: Generator) -> Generator:
     fault is injected.
     """
     return Rush(generator)
+
+
+def back_off_in_outages(generator: Generator) -> Generator:
+    """After 20 consecutive failures, start at most 100 operations per second, until one succeeds.
+
+    Dead servers refuse connections at once, so the clients would take the CPU time that the restart needs.
+    """
+    return BackOff(generator)
 
 
 def sleep(seconds: float) -> Generator:
@@ -140,6 +150,31 @@ class Rush(Wrapper, frozen=True):
         if own_elapsed_ns <= own_rush_ns:
             return self.since_ns + math.ceil(own_elapsed_ns / RUSH_FACTOR)
         return self.since_ns + self.rush_ns + (own_elapsed_ns - own_rush_ns)
+
+
+class BackOff(Wrapper, frozen=True):
+    """See `back_off_in_outages`. `failures` counts those since the last success."""
+
+    failures: int = 0
+    invoked_ns: int = 0
+
+    def op(self, ctx: Context) -> Next:
+        next_ns = self.invoked_ns + OUTAGE_GAP_NS
+        if self.failures >= OUTAGE_FAILURES and ctx.time_ns < next_ns:
+            return Pending(next_ns), self
+        step = next_op(self.generator, ctx)
+        if step is None:
+            return None
+        op, rest = step
+        return op, BackOff(rest, self.failures, self.invoked_ns)
+
+    def update(self, ctx: Context, event: Op) -> Generator:
+        rest = apply_event(self.generator, ctx, event)
+        if event.process == NEMESIS:
+            return BackOff(rest, self.failures, self.invoked_ns)
+        if event.type == "invoke":
+            return BackOff(rest, self.failures, ctx.time_ns)
+        return BackOff(rest, 0 if event.type == "ok" else self.failures + 1, self.invoked_ns)
 
 
 class Sleep(msgspec.Struct, frozen=True):
