@@ -15,9 +15,10 @@ from splitbrain.harness.faults.schedule.scenarios import SCENARIOS
 from splitbrain.harness.runs.default_faults import FIRST_SCENARIOS
 from splitbrain.harness.runs.guarantees import checks_sessions, find_checked
 from splitbrain.interfaces.protocols import TRACER
-from splitbrain.interfaces.system import LARGE_VALUE, RANGE_READ
+from splitbrain.interfaces.system import LARGE_VALUE, RANGE_READ, SLOW_REQUEST
 from splitbrain.plan.script import CATCH_UP, SERVING
 from splitbrain.verdicts.guarantees import OF_SESSIONS
+from splitbrain.workloads.data import VALUE_BYTES
 
 Rule = Callable[[Subject, Choice], bool]
 RARE: Final = 0.1
@@ -147,6 +148,11 @@ def _no_contention_options(subject: Subject, choice: Choice) -> bool:
     return choice.contention and options.keys() <= subject.typed_options.keys()
 
 
+@_constraint("contention", "races are rare unless the clients can pause inside a transaction", factor=0.25)
+def _contention_without_pauses(subject: Subject, choice: Choice) -> bool:
+    return choice.contention and not subject.is_simulated and SLOW_REQUEST not in (subject.supported or ())
+
+
 @_constraint("options", "contention needs the workload's options for it, and others would dilute it")
 def _option_against_contention(subject: Subject, choice: Choice) -> bool:
     option, value = choice.options[-1]
@@ -195,6 +201,11 @@ def _no_crash_type(subject: Subject, choice: Choice) -> bool:
 def _can_crash(subject: Subject, choice: Choice) -> bool:
     kinds = (kind for kind in subject.plan.nemesis if subject.find_fault(kind).is_plain_crash)
     return any(weigh(subject, choice.add("crash", kind), "crash") for kind in kinds)
+
+
+@_constraint("options", "with small values, files seldom grow, rotate or get compacted", factor=0.3)
+def _too_little_data(_subject: Subject, choice: Choice) -> bool:
+    return choice.crash_phase == SERVING and choice.options[-1] == (VALUE_BYTES.name, 0)
 
 
 @_constraint("crash", "crash points need a crash")

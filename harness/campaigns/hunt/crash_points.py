@@ -17,7 +17,18 @@ from typing import Final, Literal, NamedTuple
 from msgspec.structs import replace
 
 from splitbrain.harness.campaigns.hunt.sampler import Draw, Sampler
-from splitbrain.plan.script import CREATE, PHASES, SAME_NODE, SERVING, START, FileOperation, PlannedFault, Trigger
+from splitbrain.harness.faults.catalogue import find_fault
+from splitbrain.plan.script import (
+    CREATE,
+    NEXT_SYNC,
+    PHASES,
+    SAME_NODE,
+    SERVING,
+    START,
+    FileOperation,
+    PlannedFault,
+    Trigger,
+)
 from splitbrain.randomness.streams import Random
 
 KNOWN_MAX: Final = 500
@@ -30,17 +41,18 @@ SIBLINGS_MIN: Final = 3
 """If this many names differ in one word, and none of them recurred in another run, that word is random."""
 WORD: Final = re.compile(r"(?:[^\W_]|#)+")
 RANDOM_WORD_MIN: Final = 5
-When = Literal["before", "after", "later"]
+When = Literal["before", "after", "next-sync", "later"]
 TARGETS: Final = {"all": 2.0, SAME_NODE: 1.0}
 """The weight of each target. If only one node crashes, the others usually repair what it lost."""
 TIMES: Final[dict[str, dict[When, float]]] = {
-    CREATE: {"after": 3.0, "later": 2.0},
+    CREATE: {"after": 3.0, NEXT_SYNC: 1.0, "later": 2.0},
     "rename": {"after": 2.0, "before": 1.0, "later": 2.0},
-    "truncate": {"after": 2.0, "before": 1.0},
+    "truncate": {"after": 2.0, NEXT_SYNC: 3.0, "before": 1.0},
     "remove": {"after": 2.0, "before": 1.0},
     "sync": {"after": 1.0, "before": 3.0},
 }
-"""The weight of each time, by call. A crash just before a create mostly repeats one just after the previous call."""
+"""The weight of each time, by call. A crash just before a create mostly repeats one just after the previous call.
+A power loss just after a call has no write to tear. By the next sync, there are writes that rely on the file's size."""
 LATER_S: Final = 0.3
 """Some crashes come this long after a create or a rename. By then, acknowledged writes depend on that file."""
 CALL_WEIGHTS: Final = {"rename": 1.0, CREATE: 1.6, "truncate": 0.9, "remove": 0.6, "sync": 0.4}
@@ -49,8 +61,8 @@ FREQUENT_SHARE: Final = 0.3
 DOWNTIME_SHARE: Final = 0.1
 """How long a crashed server stays down, as a fraction of the time between two crashes."""
 NAMING_CALLS: Final = (CREATE, "rename")
-RARE_MAX: Final = 5
-"""If no run has made a call more often, each node may make it only once."""
+RARE_MAX: Final = 15
+"""If no run has made a call more often, a node may make it only once in a run with fewer writes."""
 TEMPORARY: Final = re.compile(r"\b(tmp|temp)\b")
 TEMPORARY_SHARE: Final = 0.3
 """Servers usually ignore temporary files when they start."""
@@ -128,7 +140,7 @@ class CrashPointCatalog:
         for position in range(count):
             draws: list[Draw] = []
             point = self._sampler.draw(weights, draws, random)
-            when = self._sampler.draw(_weigh_times(point, targets), draws, random)
+            when = self._sampler.draw(self._weigh_times(point, targets, [kind]), draws, random)
             target = self._sampler.draw({name: TARGETS[name] for name in targets}, draws, random)
             trigger = point.trigger(when)
             if not point.file and phase not in PHASES:  # or a routine call of the serving node would come first
@@ -224,9 +236,21 @@ class CrashPointCatalog:
         frequent = [point for point in serving if self._is_frequent(point)]
         return list(dict.fromkeys([*serving[:LISTED_MAX], *frequent[-LISTED_MAX:]]))
 
-    def list_triggers(self, targets: Collection[str]) -> list[Trigger]:
-        """List the triggers that `sample` can choose at the calls of `list_points`."""
-        return [point.trigger(when) for point in self.list_points() for when in _weigh_times(point, targets)]
+    def list_triggers(self, targets: Collection[str], kinds: Collection[str]) -> list[Trigger]:
+        """List the triggers that `sample` can choose for these fault types at the calls of `list_points`."""
+        return [
+            point.trigger(when) for point in self.list_points() for when in self._weigh_times(point, targets, kinds)
+        ]
+
+    def _weigh_times(self, point: Point, targets: Collection[str], kinds: Collection[str]) -> dict[When, float]:
+        times = dict(TIMES[point.event])
+        is_temporary = TEMPORARY.search(point.file)
+        # Delayed crashes may follow each other without a recovery, so the system must survive the loss of all nodes.
+        if is_temporary or "all" not in targets or point.phase == START:
+            times.pop("later", None)
+        if is_temporary or self._is_simulated or not any(find_fault(kind).loses_unsynced for kind in kinds):
+            times.pop(NEXT_SYNC, None)
+        return times
 
     def describe(self) -> str:
         """List the file system calls in a sentence; "" if no run has traced them."""
@@ -243,12 +267,6 @@ class CrashPointCatalog:
 
     def _list_rarest(self) -> list[Point]:
         return sorted(self._points, key=lambda point: (self._points[point].count, point))
-
-
-def _weigh_times(point: Point, targets: Collection[str]) -> dict[When, float]:
-    # Delayed crashes may follow each other without a recovery, so the system must survive the loss of all nodes.
-    may_delay = "all" in targets and point.phase != START and not TEMPORARY.search(point.file)
-    return {when: weight for when, weight in TIMES[point.event].items() if may_delay or when != "later"}
 
 
 def _blank_each_word(file: str) -> list[str]:

@@ -33,8 +33,8 @@ USUAL_SIZE: Final = 6.0
 SIZES: Final = {1: 1.8, 3: 2.0, 5: 0.5}
 """A single node has no replica that could hide what its disk has lost."""
 WORKLOADS: Final = {
-    "append": 4.5,
-    "register": 3.5,
+    "append": 5.5,
+    "register": 3.0,
     "txn": 4.0,
     "counter": 0.8,
     "set": 0.7,
@@ -85,7 +85,7 @@ CALM: Final = "calm"
 PACES: Final = {STEADY: 2.5, FAST: 6.0, CALM: 0.5}
 """How soon the next scenario follows a recovery (`trials.py`)."""
 SIMULATED_RATES: Final = {1.0: 4.0, 3.0: 3.0, 0.05: 0.8, 10.0: 0.3}
-REAL_RATES: Final = {1.0: 3.0, 0.3: 6.0, 3.0: 1.0, 15.0: 0.6, 0.05: 1.0}
+REAL_RATES: Final = {1.0: 3.0, 0.25: 9.0, 3.0: 0.8, 15.0: 0.6, 0.05: 1.0}
 """Multiples of the usual rate. Races and snapshots need a high one; nearly equal logs need a very low one. Real
 clusters share the CPUs, so a low rate leaves room for more runs. Their clients send a burst at each fault anyway."""
 OPERATIONS_MIN: Final = 200

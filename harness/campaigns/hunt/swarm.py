@@ -39,8 +39,12 @@ NO_VERDICT_COST: Final = 3.0
 FINDING_COST: Final = 4.0
 """What the sampler is charged for a run, in usual runs. So it returns to new behavior and to faults that did not get
 their turn, and moves away from what gives no verdict, or a finding that the hunt then has."""
-OVERRUN_MAX: Final = 3.0
-"""A real run also costs more if it takes longer than expected, by at most this factor."""
+OPERATION_S: Final = 0.006
+"""Concurrent runs share the CPUs. One operation takes about as much of them as a cluster under faults in this time."""
+EFFORT_RANGE: Final = (0.5, 3.0)
+"""A real run is charged for its seconds and operations, relative to the recent runs and within this range."""
+WATCHED_RUN_S: Final = 30.0
+"""The first run, and those this long, are checked while they execute. In others, that costs more time than it saves."""
 
 
 class Swarm:
@@ -58,6 +62,7 @@ class Swarm:
         self.plan = self.subject.plan
         self.profile = Profile()
         self._recent_costs: deque[lengths.Costs] = deque(maxlen=RECENT_RUNS)
+        self._recent_efforts_s: deque[float] = deque(maxlen=RECENT_RUNS)
         self.space = Space(self.subject, self.choose_length_s())
         self._sampler = Sampler()
         self._crash_points = CrashPointCatalog(is_simulated=self.subject.is_simulated)
@@ -127,7 +132,8 @@ class Swarm:
         if not subject.is_simulated:
             if "op_timeout_s" not in subject.fixed_fields:
                 plan = replace(plan, op_timeout_s=lengths.choose_op_timeout_s(self.profile, plan.op_timeout_s))
-            if self._may_stop_early and can_stop_early(test) and not plan.check:
+            is_worth_watching = self._runs == 1 or length_s >= WATCHED_RUN_S
+            if is_worth_watching and self._may_stop_early and can_stop_early(test) and not plan.check:
                 plan = replace(plan, stop_on_violation=True)
 
         is_new_size = not subject.is_simulated and plan.nodes not in {self.plan.nodes, *subject.served_sizes}
@@ -216,7 +222,7 @@ class Swarm:
         elif facts.rejects_size and plan.nodes not in subject.served_sizes:
             subject.rejected_sizes.add(plan.nodes)
 
-        cost = self._measure_cost(plan, facts, is_decided=is_decided)
+        cost = self._measure_cost(facts, is_decided=is_decided)
         finished = facts.took_effect - {facts.unfinished}
         may_have_lacked_time = is_decided and not facts.violations
         skipped = {
@@ -225,14 +231,18 @@ class Swarm:
         for draw in sample.draws:
             self._sampler.charge(draw, (SKIPPED_COST if draw.value in skipped else cost) - 1)  # 1 is already paid
 
-    def _measure_cost(self, plan: Plan, facts: HuntRunFacts, *, is_decided: bool) -> float:
+    def _measure_cost(self, facts: HuntRunFacts, *, is_decided: bool) -> float:
         is_novel = self._novelty.add(facts.features | facts.states)
         if facts.rejects_size:
             return 0.0
         if facts.violations:
             return FINDING_COST
-        overrun = sum(facts.time_use.values()) / (plan.time_limit_s + self._costs.run_s)
-        cost = min(max(1.0, overrun), OVERRUN_MAX)
+        cost = 1.0
+        if effort_s := sum(facts.time_use.values()):
+            effort_s += OPERATION_S * facts.operations
+            self._recent_efforts_s.append(effort_s)
+            lowest, highest = EFFORT_RANGE
+            cost = min(max(lowest, effort_s / statistics.median_low(self._recent_efforts_s)), highest)
         if not is_decided:
             return cost * NO_VERDICT_COST
         return cost * NEW_BEHAVIOR_COST if is_novel else cost
@@ -241,7 +251,9 @@ class Swarm:
 
     def list_crash_points(self) -> list[str]:
         """Describe the crash points of serving nodes that reports list, the rarest first."""
-        triggers = self._crash_points.list_triggers(self._crash_targets) if self.space.list_crash_phases() else []
+        if not self.space.list_crash_phases():
+            return []
+        triggers = self._crash_points.list_triggers(self._crash_targets, self.plan.nemesis)
         return [trigger.describe() for trigger in triggers]
 
     def describe_undetectable_bugs(self) -> list[str]:

@@ -4,12 +4,11 @@
 
 Damage to a node's files often stays hidden while the node has the data in memory, or while it is a follower. The
 follow-up exposes it with a restart, or with a failover to that node. The follow-up varies from trial to trial, and so
-do the target and the duration of a scenario that is a single fault, and whether a paused node resumes isolated.
+do the target and the duration of a scenario that is a single fault, and whether a second fault overlaps it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -23,6 +22,7 @@ from splitbrain.harness.faults.links import DELAYING_KINDS, RANGES
 from splitbrain.harness.faults.schedule.scenarios import (
     ELECTION_S_MIN,
     FAULTS_MAX,
+    JUMP_MS,
     PAUSE_S,
     QUORUM_NODES,
     SCENARIOS,
@@ -46,9 +46,9 @@ LEFT_BEHIND: Final = "until a successor serves, or the follower needs a snapshot
 DURATIONS: Final = {SHORT: 3.0, MEDIUM: 2.0, LONG: 0.7, LEFT_BEHIND: 3.0}
 ELECTIONS: Final = {SHORT: (0.02, 0.4), MEDIUM: (0.4, 2.0), LONG: (2.0, 6.0)}
 """The range of each fixed duration, in election times."""
-ISOLATED: Final = "return into a partition"
-RETURNS: Final = {"return to the cluster": 1.0, ISOLATED: 1.0}
-"""Its peers correct a node within milliseconds of its return. In a partition, clients have time to see its state."""
+OVERLAPS: Final = {"pause": "partition", "partition": "clock-skew"}
+"""Half of these faults of one node overlap with a second one, which defeats its way of noticing that it is stale.
+Its peers would correct a resumed node within milliseconds, and an isolated node has only its clock."""
 MET_S_MIN: Final = 0.1
 """The shortest duration of a fault that has an effect only if a server runs into it."""
 SINGLE_NODE_UNIT_S: Final = 0.05
@@ -135,8 +135,8 @@ class Trials:
             faults = [self._sample_single_fault(name, maker, draws)]
         if self._subject.plan.scenarios:
             return faults
-        if self._can_return_isolated(faults) and self._sampler.draw(RETURNS, draws, self._random) == ISOLATED:
-            faults.append(self._isolate(faults[0]))
+        if len(faults) == 1:
+            faults += self._sample_overlap(faults[0], draws)
         if not self._choice.crash:
             return faults
 
@@ -173,20 +173,28 @@ class Trials:
             durations.append(LEFT_BEHIND)
         return {duration: DURATIONS[duration] for duration in durations}
 
-    def _can_return_isolated(self, faults: Sequence[PlannedFault]) -> bool:
-        """Whether these are one pause of one server, and the run may partition its node meanwhile."""
-        subject = self._subject
-        first, *others = faults
-        is_single_pause = not others and first.kind == "pause" and first.target in NODE_TARGETS
-        if not is_single_pause or first.until == "lagged" or not self._has_quorum:
-            return False
-        names = [*self._choice.faults, "partition"]
-        return "partition" in subject.plan.nemesis and subject.is_guaranteed(self._choice.setup, names)
+    def _sample_overlap(self, fault: PlannedFault, draws: list[Draw]) -> list[PlannedFault]:
+        """Return no fault, or that of OVERLAPS, which lasts until shortly after the given one."""
+        name = OVERLAPS.get(fault.kind, "")
+        suits_fault = fault.target in NODE_TARGETS and fault.until != "lagged" and self._has_quorum
+        if not suits_fault or not self._may_add(name):
+            return []
+        if self._sampler.draw({"alone": 1.0, "overlapping": 1.0}, draws, self._random) == "alone":
+            return []
+        duration_s = round((fault.duration_s or 0.0) + STALE_READS_S, 6)
+        overlap = self._maker.fault(name, SAME_NODE, duration_s, until=fault.until)
+        if self._subject.find_fault(name).effect == "shifts clocks":
+            overlap = replace(overlap, offset_ms=-round(self._random.uniform(*JUMP_MS)))
+        return [overlap]
 
-    def _isolate(self, fault: PlannedFault) -> PlannedFault:
-        """Partition a paused node until shortly after it resumes."""
-        duration_s = (fault.duration_s or 0.0) + STALE_READS_S
-        return self._maker.fault("partition", SAME_NODE, round(duration_s, 6), until=fault.until)
+    def _may_add(self, name: str) -> bool:
+        """Whether the run may have this fault type, beside its background fault and without losing its guarantees."""
+        subject = self._subject
+        choice = self._choice
+        if name not in subject.plan.nemesis:
+            return False
+        is_taken = any(kind.slot == subject.find_fault(name).slot for kind in subject.list_faults([choice.background]))
+        return not is_taken and subject.is_guaranteed(choice.setup, [*choice.faults, name])
 
     def _follow_up(self, weights: dict[str, float], draws: list[Draw]) -> list[PlannedFault]:
         maker = self._crash_maker

@@ -128,7 +128,7 @@ class Scenario:
         kinds: The types of its faults.
         build: Draws its faults, in order.
         weight: How often a hunt tries it. One that is mostly contained in others has less than 1, and one that
-            hunts compose from a single fault and a follow-up has 0.
+            hunts compose from a single fault and an overlap or a follow-up has 0.
         needs_disk: Whether a correct system survives it only if its nodes keep their data when they restart.
         nodes_min: The smallest cluster in which it makes sense.
         causes: The phase into which it puts a node, for crash points (`faults/phases.py`); "" for none.
@@ -233,13 +233,13 @@ def _partition_successors(maker: FaultMaker) -> list[PlannedFault]:
     return [first, second, maker.replace_leader("partition", cue="healed")]
 
 
-@_scenario("pause-leader", "pause", weight=0.6, nodes_min=1)
+@_scenario("pause-leader", "pause", nodes_min=1)
 def _pause_leader(maker: FaultMaker) -> list[PlannedFault]:
     """Pause the leader until its successor serves. It resumes with old requests, believing it is still the leader."""
     return [maker.replace_leader("pause")]
 
 
-@_scenario("wake-in-partition", "pause partition", weight=0.6)
+@_scenario("wake-in-partition", "pause partition", weight=0.0)
 def _wake_in_partition(maker: FaultMaker) -> list[PlannedFault]:
     """Pause the leader, and resume it inside a partition, where it cannot learn of its successor."""
     pause = maker.fault("pause", "leader", maker.elections(0.2, 0.5), until="served")

@@ -3,9 +3,10 @@
 from itertools import combinations, islice, pairwise
 
 import pytest
+from msgspec.structs import replace
 
 from splitbrain.harness.campaigns.hunt.crash_points import CrashPointCatalog
-from splitbrain.harness.campaigns.hunt.hunt_run import HuntRun, HuntRunFacts
+from splitbrain.harness.campaigns.hunt.hunt_run import HuntRun, HuntRunFacts, count_faults
 from splitbrain.harness.campaigns.hunt.sampler import Sampler
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.campaigns.planned_runs import InvalidPlanError
@@ -13,6 +14,7 @@ from splitbrain.harness.clients.programs import WrongClientError
 from splitbrain.harness.environments.docker import availability
 from splitbrain.harness.runs.guarantees import find_guaranteed
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.history.op import NEMESIS, Op
 from splitbrain.plan.script import FileOperation
 from splitbrain.randomness.streams import Streams
 
@@ -108,14 +110,50 @@ def test_a_single_fault_may_last_until_its_node_is_left_behind():
     }
 
 
-def test_a_paused_node_may_return_into_a_partition():
-    plans = sample_plans({"system": "etcd", "nodes": 3, "workload": "append", "nemesis": ("pause", "partition")}, 20)
-    faults = [fault for plan in plans for fault in plan.faults if fault.scenario.startswith("pause#")]
-    pairs = [(first, second) for first, second in pairwise(faults) if second.kind == "partition"]
-    assert {pause.target for pause, _ in pairs} == {"leader", "voter", "one"}
-    for pause, partition in pairs:
-        assert (partition.target, partition.cue, partition.until) == ("there", "started", pause.until)
-        assert partition.duration_s > pause.duration_s
+@pytest.mark.parametrize(("kind", "other"), [("pause", "partition"), ("partition", "clock-skew")])
+def test_a_second_fault_may_overlap_a_single_one_on_the_same_node(kind, other):
+    plans = sample_plans({"system": "etcd", "nodes": 3, "workload": "append", "nemesis": (kind, other)}, 20)
+    faults = [fault for plan in plans for fault in plan.faults if fault.scenario.startswith(f"{kind}#")]
+    pairs = [(first, second) for first, second in pairwise(faults) if second.kind == other]
+    assert {first.target for first, _ in pairs} == {"leader", "voter", "one"}
+    for first, second in pairs:
+        assert (second.target, second.cue, second.until) == ("there", "started", first.until)
+        assert second.duration_s > first.duration_s
+
+
+@pytest.mark.parametrize(
+    ("kind", "is_simulated", "waits"), [("power", False, True), ("kill", False, False), ("power", True, False)]
+)
+def test_only_real_power_losses_wait_for_the_sync_after_a_call(kind, is_simulated, waits):
+    catalog = CrashPointCatalog(is_simulated=is_simulated)
+    catalog.learn([FileOperation("truncate", "db", 10)])
+    faults = catalog.sample(kind, "serving", ["all"], 10, 20.0, Streams(1).stream("test"))
+    assert any(fault.after.when == "next-sync" for fault in faults) == waits
+
+
+def test_a_value_whose_runs_send_many_operations_gets_fewer_runs():
+    def count_high_rates(busy_s):
+        swarm = Swarm(SUBJECTS["running, http"])
+        high_rates = 0
+        for seed in range(60):
+            plan, sample = swarm.sample(seed, 5.0)
+            facts = HuntRunFacts(operations=round(plan.rate * busy_s), time_use={"pauses": 5.0})
+            swarm.learn(plan, sample, facts, is_decided=True)
+            high_rates += plan.rate > swarm.plan.rate
+        return high_rates
+
+    assert 0 < count_high_rates(busy_s=20) < count_high_rates(busy_s=0)
+
+
+def test_a_fault_counts_only_if_a_write_was_acknowledged_since_the_previous_one():
+    write = Op(process=0, f="write", key="k", value=1)
+    events = []
+    for number, completion in enumerate([write.fail("refused"), Op(process=0, f="read").ok(), write.ok(), write.ok()]):
+        for f in ("start-kill", "stop-kill"):
+            fault = Op(process=NEMESIS, f=f, value={"fault": f"kill-{number}", "nodes": ["n1"], "proven": True})
+            events += [fault, replace(fault, type="ok")]
+        events.append(completion)
+    assert count_faults([replace(op, index=index, time=index) for index, op in enumerate(events)]) == 2
 
 
 @pytest.mark.parametrize(("targets", "delayed"), [(["all", "there"], {("create", "log-#")}), (["there"], set())])
