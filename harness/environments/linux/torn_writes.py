@@ -6,7 +6,7 @@ differ can change, and only to the newer value. So nothing durable is undone, ho
     an overwrite   each sector of 512 bytes is old or new; so is a write into space that was reserved before
     an append      a prefix survives, torn at any byte; whole pages within it may read as zeros
     both           often only the overwrites survive, since they need no change of the file's size
-    a reservation  a file that was extended beyond its data, as by ftruncate, has its old size or its new one
+    an extension   after ftruncate or fallocate, a file has its old size or its new one
 
 Source: Pillai et al., "All File Systems Are Not Created Equal" (OSDI 2014).
 
@@ -26,8 +26,8 @@ TORN_PROBABILITY: Final = 0.85
 """Probability that some of a file's unsynced data survives. Otherwise none does."""
 REORDERED_PROBABILITY: Final = 0.3
 """Probability that the disk wrote the parts of a file out of order."""
-GROWTH_PROBABILITY: Final = 0.5
-"""Probability that a reservation survives, or that an append does beside overwrites."""
+APPEND_PROBABILITY: Final = 0.5
+"""Probability that a part of an append survives in a file with overwrites."""
 
 
 class Piece(NamedTuple):
@@ -48,10 +48,16 @@ def choose_kept_pieces(durable: bytes, written: bytes, random: Random) -> list[P
         pieces = [sector for sector in sectors if random.random() < 0.5]
     else:
         pieces = sectors[: random.randint(0, len(sectors))]
-    if appended_bytes and (not sectors or random.random() < GROWTH_PROBABILITY):
+    if appended_bytes and (not sectors or random.random() < APPEND_PROBABILITY):
         end = len(durable) + random.randint(1, appended_bytes)
         pieces += _split_append(written, len(durable), end, random if is_reordered else None)
     return pieces
+
+
+def choose_kept_extension(durable_size: int, extended_size: int, random: Random) -> list[Piece]:
+    """Return what gives a file its new size, or nothing. Afterwards, only writes within its size can survive."""
+    survives = extended_size > durable_size and random.random() < 0.5
+    return [Piece(extended_size - 1, b"\0")] if survives else []
 
 
 def is_posix_only(durable: bytes, written: bytes, kept: bytes) -> bool:

@@ -44,8 +44,8 @@ from splitbrain.harness.environments.linux.fork_server import ForkedProcess, For
 from splitbrain.harness.environments.linux.host import ContainerOnHost, has_cgroup_v2, run_on_host
 from splitbrain.harness.environments.linux.node_image.disk_tool import find_written_size
 from splitbrain.harness.environments.linux.torn_writes import (
-    GROWTH_PROBABILITY,
     Piece,
+    choose_kept_extension,
     choose_kept_pieces,
     is_posix_only,
 )
@@ -85,12 +85,12 @@ class File(NamedTuple):
 
     Attributes:
         identity: Its inode and that inode's generation, which a rename does not change.
-        reserved_bytes: Its size if it ends in space that was never written; else 0.
+        extended_size: Its size, if it ends in space that was never written.
     """
 
     identity: tuple[int, bytes]
     content: bytes
-    reserved_bytes: int
+    extended_size: int | None
 
 
 class Tool(NamedTuple):
@@ -249,13 +249,15 @@ class Volume:
             file = written.pop(_identify(path), None)
             if file is None:
                 continue
-            if file.reserved_bytes > path.stat().st_size and random.random() < GROWTH_PROBABILITY:
-                _write_pieces(path, [Piece(file.reserved_bytes - 1, b"\0")])
+            if file.extended_size is not None:
+                _write_pieces(path, choose_kept_extension(path.stat().st_size, file.extended_size, random))
+                if path.stat().st_size < file.extended_size:
+                    dropped.append(f"{name} lost its extension to {file.extended_size:,} bytes")
             content = file.content
             durable = _read_start(path, len(content))
             if durable == content:
                 continue
-            may_survive = content[: len(durable)] if file.reserved_bytes else content
+            may_survive = content if file.extended_size is None else content[: len(durable)]
             kept_bytes = _write_pieces(path, choose_kept_pieces(durable, may_survive, random))
             kept = _read_start(path, len(content))
             if not kept_bytes:
@@ -401,12 +403,10 @@ class Volume:
             if bytes_left <= 0:
                 break
             path = Path(entries[name])
-            written_bytes = find_written_size(path)
-            file_bytes = entries[name].stat().st_size
-            reserved_bytes = file_bytes if file_bytes >= written_bytes + BLOCK_BYTES else 0
-            size = min(bytes_left, written_bytes)
+            extended_size = _find_extended_size(path)  # first, since allocated space is no hole once it is cached
+            size = min(bytes_left, find_written_size(path))
             size += -size % BLOCK_BYTES  # whole blocks, or a sector could be torn
-            files[name] = File(_identify(path), _read_start(path, size), reserved_bytes)
+            files[name] = File(_identify(path), _read_start(path, size), extended_size)
             bytes_left -= size
         return files
 
@@ -430,6 +430,13 @@ def _keep_tracepoints_enabled() -> None:
 def _identify(path: Path) -> tuple[int, bytes]:
     with path.open("rb") as file:
         return os.fstat(file.fileno()).st_ino, fcntl.ioctl(file, FS_IOC_GETVERSION, bytes(8))
+
+
+def _find_extended_size(path: Path) -> int | None:
+    with path.open("rb", buffering=0) as file:
+        size = file.seek(0, os.SEEK_END)
+        ends_in_hole = size > 0 and file.seek(size - 1, os.SEEK_HOLE) < size
+    return size if ends_in_hole else None
 
 
 def _write_pieces(path: Path, pieces: list[Piece]) -> int:
