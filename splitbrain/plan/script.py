@@ -149,7 +149,7 @@ class Trigger(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fi
         file: For a disk event: the file, relative to the data directory; "" for any. "#" stands for a number, and "*"
             for any text. For a rename, this is the new name.
         when: For a disk event: whether the fault is injected "before" or "after" the call. On real nodes, "next-sync"
-            injects it just before the node's next sync, when the call and the writes since then are still unsynced.
+            injects it just before the file's next sync, when the call and the writes since then are still unsynced.
         phase: Only events of a node in this phase count: "start", "serving", "catch-up", or the kind of a fault that is
             a phase, such as "stop" or "etcd-defragment". "" for any. Another fault of the plan must cause it.
         only_new: For a disk event: whether only a node's first such call on each name counts, ignoring numbers.

@@ -89,7 +89,7 @@ def lock_state(path: str) -> Iterator[dict[str, Any]]:
     points:   by id, each armed crash point: its event, file (a glob), besides (globs), only_new, when and count
     matches:  by id, how many calls have matched so far
     held:     the ids of those at which a thread is held
-    due:      the ids of those whose call has been made, and that wait for the next sync
+    due:      by file, the id of a point with "next-sync" whose call was made on it
     hold:     until when a sync has to wait for a power loss, on the monotonic clock, and whether one does
     delay_s:  how long every sync has to wait
     delayed:  how many syncs have waited since `delay_s` was last 0
@@ -99,7 +99,7 @@ def lock_state(path: str) -> Iterator[dict[str, Any]]:
     with os.fdopen(os.open(path, os.O_RDWR | os.O_CREAT, 0o600), "r+b", buffering=0) as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         before = file.read()
-        state = json.loads(before or '{"points": {}, "matches": {}, "held": [], "due": [], "seen": {}, "known": []}')
+        state = json.loads(before or '{"points": {}, "matches": {}, "held": [], "due": {}, "seen": {}, "known": []}')
         yield state
         after = json.dumps(state).encode().ljust(len(before))  # padded, since truncating is slow
         if after != before:
@@ -115,7 +115,7 @@ def watch(path: str, points: dict[str, Any]) -> list[str]:
         state["points"] = points
         held = [point for point in state["held"] if point in points]
         state["held"] = held
-        state["due"] = [point for point in state["due"] if point in points]
+        state["due"] = {file: point for file, point in state["due"].items() if point in points}
     return held
 
 
@@ -250,9 +250,8 @@ def record_call(state: dict[str, Any], call: FileCall, when: str) -> str | None:
     if when == "after" and is_new:
         state["known"].append(name)
     holding_point: str | None = None
-    if state["due"] and (call.event, when) == ("sync", "before"):
-        holding_point = state["due"][0]
-        state["due"] = []
+    if (call.event, when) == ("sync", "before"):
+        holding_point = state["due"].pop(call.file, None)
     for point, trigger in state["points"].items():
         awaits_sync = trigger["when"] == "next-sync"
         awaited = (trigger["event"], "after" if awaits_sync else trigger["when"])
@@ -263,10 +262,10 @@ def record_call(state: dict[str, Any], call: FileCall, when: str) -> str | None:
             continue
         matches = state["matches"].get(point, 0) + 1
         state["matches"][point] = matches
-        if matches < trigger["count"] or point in state["due"]:
+        if matches < trigger["count"]:
             continue
         if awaits_sync:
-            state["due"].append(point)
+            state["due"].setdefault(call.file, point)
         elif holding_point is None:
             holding_point = point
     if holding_point is not None:
@@ -287,7 +286,7 @@ class Tracer:
         self._is_ending = False
         with lock_state(state) as shared:
             shared.pop("hold", None)  # that power loss is over
-            shared["due"] = []
+            shared["due"] = {}
         self._fifo = Path(f"{state}.{os.getpid()}")
         os.mkfifo(self._fifo, 0o600)
         self._pipe = os.open(self._fifo, os.O_RDWR | os.O_NONBLOCK)

@@ -190,12 +190,12 @@ def test_a_crash_point_can_wait_for_the_first_sync_after_its_call(tmp_path):
     path = str(tmp_path / "state")
     point = {"event": "truncate", "file": "db", "besides": [], "only_new": False, "when": "next-sync", "count": 1}
 
-    def call(event):
+    def call(event, file="db"):
         with lock_state(path) as state:
-            return [record_call(state, FileCall(event, "db"), when) for when in ("before", "after")]
+            return [record_call(state, FileCall(event, file), when) for when in ("before", "after")]
 
     watch(path, {"0": point})
-    assert call("sync") == call("truncate") == [None, None]
+    assert call("sync") == call("truncate") == call("sync", ".") == [None, None]
     assert call("sync") == ["0", None]
     assert call("sync") == call("truncate") == [None, None]
     watch(path, {})
