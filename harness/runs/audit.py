@@ -63,7 +63,7 @@ FINAL_READ_S: Final = 10.0
 ORDINARY_READS_SHARE: Final = 0.3
 """The fraction of these times for ordinary reads. Many systems forward them to the leader, which hides divergence."""
 ORDINARY_READS_RUN_SHARE: Final = 0.1
-"""They also take at most this fraction of the main phase, or READ_S. The final reads cover the same keys."""
+"""Caps a final audit by ordinary reads at this fraction of the main phase, but not below READ_S."""
 HOLD_S: Final = 2.0
 """How long an audit waits for a replica that is silent, and the next scenario for one that lags."""
 GAP_S: Final = 1.5

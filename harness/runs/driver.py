@@ -15,6 +15,7 @@ from splitbrain.harness.faults.schedule.operations import build_final_script, bu
 from splitbrain.harness.faults.schedule.overtime import HealImmediately, WithOvertime
 from splitbrain.harness.faults.schedule.recording import build_exact_plan
 from splitbrain.harness.faults.schedule.script import FaultScript
+from splitbrain.harness.health.baseline import is_served
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.harness.runs.run_clients import find_unsupported_operations
@@ -118,7 +119,9 @@ def _build_client_generator(test: Test, script: FaultScript) -> Generator:
     plan = test.plan
     if plan.operations is None:
         sampled = test.workload.without(find_unsupported_operations(test)).paced(plan)
-        return back_off_in_outages(rush_at_faults(sampled)) if clients_burst_at_faults(test, script) else sampled
+        if not clients_burst_at_faults(test, script):
+            return sampled
+        return back_off_in_outages(rush_at_faults(sampled), is_served)
     listed = clients(build_main_script(plan.operations, plan.concurrency))
     if test.workload.roles(plan).readers:
         # Sampled readers continue until the time limit. Healing must not begin earlier just because they are listed.

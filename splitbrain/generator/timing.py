@@ -11,9 +11,11 @@ it again doesn't move that operation.
 from __future__ import annotations
 
 import math
+from collections.abc import Callable
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from splitbrain.generator.lift import Next, Wrapper, apply_event, copy_op, next_op
 from splitbrain.generator.protocol import BUSY, Context, Generator, Pending
@@ -45,12 +47,12 @@ def rush_at_faults(generator: Generator) -> Generator:
     return Rush(generator)
 
 
-def back_off_in_outages(generator: Generator) -> Generator:
-    """After 20 consecutive failures, start at most 100 operations per second, until one succeeds.
+def back_off_in_outages(generator: Generator, is_served: Callable[[Op], bool]) -> Generator:
+    """After 20 consecutive completions that were not served, start at most 100 operations per second, until one is.
 
     Dead servers refuse connections at once, so the clients would take the CPU time that the restart needs.
     """
-    return BackOff(generator)
+    return BackOff(generator, is_served)
 
 
 def sleep(seconds: float) -> Generator:
@@ -153,8 +155,9 @@ class Rush(Wrapper, frozen=True):
 
 
 class BackOff(Wrapper, frozen=True):
-    """See `back_off_in_outages`. `failures` counts those since the last success."""
+    """See `back_off_in_outages`. `failures` counts the completions since the last one that was served."""
 
+    is_served: Callable[[Op], bool]
     failures: int = 0
     invoked_ns: int = 0
 
@@ -166,15 +169,15 @@ class BackOff(Wrapper, frozen=True):
         if step is None:
             return None
         op, rest = step
-        return op, BackOff(rest, self.failures, self.invoked_ns)
+        return op, replace(self, generator=rest)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         rest = apply_event(self.generator, ctx, event)
         if event.process == NEMESIS:
-            return BackOff(rest, self.failures, self.invoked_ns)
+            return replace(self, generator=rest)
         if event.type == "invoke":
-            return BackOff(rest, self.failures, ctx.time_ns)
-        return BackOff(rest, 0 if event.type == "ok" else self.failures + 1, self.invoked_ns)
+            return replace(self, generator=rest, invoked_ns=ctx.time_ns)
+        return replace(self, generator=rest, failures=0 if self.is_served(event) else self.failures + 1)
 
 
 class Sleep(msgspec.Struct, frozen=True):

@@ -118,6 +118,6 @@ def test_clients_slow_down_only_while_every_operation_fails(failing_nodes, sent_
         fails = op.time < 1000 * MS and next(nodes) < failing_nodes
         return op.fail("refused") if fails else op.ok(), 0
 
-    reads = back_off_in_outages(clients(stagger(0.001, repeat(Op(f="read")))))
+    reads = back_off_in_outages(clients(stagger(0.001, repeat(Op(f="read")))), lambda op: op.type == "ok")
     seconds = [op.time // (1000 * MS) for op in invocations(simulate(time_limit(2, reads), complete), "read")]
     assert [seconds.count(0), seconds.count(1)] == pytest.approx([sent_in_outage, 1000], rel=0.1)
