@@ -314,7 +314,7 @@ class _CrashMatcher:
 
 
 def _read_ahead(path: Path) -> Iterator[tuple[bytes, Iterable[bytes]]]:
-    """Yield each line of a file, with up to REPORT_GAP_MAX lines that follow it."""
+    """Yield each line with up to REPORT_GAP_MAX following ones. These are valid only until the next iteration."""
     lines = deque[bytes]()
     for line in _read_lines(path):
         lines.append(line)

@@ -62,7 +62,7 @@ DOWNTIME_SHARE: Final = 0.1
 """How long a crashed server stays down, as a fraction of the time between two crashes."""
 NAMING_CALLS: Final = (CREATE, "rename")
 RARE_MAX: Final = 15
-"""If no run has made a call more often, a node may make it only once in a run with fewer writes."""
+"""Calls that no run has made more often are armed from the start, since they may not recur."""
 TEMPORARY: Final = re.compile(r"\b(tmp|temp)\b")
 TEMPORARY_SHARE: Final = 0.3
 """Servers usually ignore temporary files when they start."""

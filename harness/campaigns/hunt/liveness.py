@@ -2,7 +2,7 @@
 
     a probe timed out ──▶ a control without faults serves ──▶ a rerun with a long --recovery-limit times out again
 
-That rerun replaces the run's run. It has exceeded a declared limit, so it is a liveness violation for `check` and
+That rerun replaces the original run. It has exceeded a declared limit, so it is a liveness violation for `check` and
 `replay` too. So does a rerun with a violation that its limit cannot have caused. Any other rerun is discarded.
 
 On Compose, the next run would find the services still hung. So they are restarted, as far as the plan allows that.

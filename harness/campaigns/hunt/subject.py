@@ -73,7 +73,7 @@ class Subject:
         self.list_feasible = lru_cache(CACHED)(self._list_feasible)
         self.is_useful = lru_cache(CACHED)(self._is_useful)
         self.keeps_data = lru_cache(CACHED)(self._keeps_data)
-        self._has_guarantee = lru_cache(16 * CACHED)(self._find_guarantee)
+        self.find_guarantees = lru_cache(16 * CACHED)(self._find_guarantees)
         self.find_scenario = cache(find_scenario)
         self.find_fault = cache(find_fault)
 
@@ -241,11 +241,11 @@ class Subject:
         is_durable_variant = setup.nodes != self.plan.nodes and self.keeps_data(setup)
         if self.ignores_guarantees and not is_durable_variant:
             return True
-        return self._has_guarantee(setup, self.find_kinds(names))
+        return bool(self.find_guarantees(setup, self.find_kinds(names)))
 
-    def _find_guarantee(self, setup: Setup, kinds: Collection[str]) -> bool:
+    def _find_guarantees(self, setup: Setup, kinds: Collection[str]) -> frozenset[str]:
         test = self.find_test(setup)
-        return test is not None and bool(find_guaranteed(test, kinds))
+        return frozenset() if test is None else find_guaranteed(test, kinds)
 
     def _is_useful(self, setup: Setup) -> bool:
         """Whether a setup resolves, and guarantees something under one of its scenarios."""

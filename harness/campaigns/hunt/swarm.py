@@ -40,11 +40,11 @@ FINDING_COST: Final = 4.0
 """What the sampler is charged for a run, in usual runs. So it returns to new behavior and to faults that did not get
 their turn, and moves away from what gives no verdict, or a finding that the hunt then has."""
 OPERATION_S: Final = 0.006
-"""Concurrent runs share the CPUs. One operation takes about as much of them as a cluster under faults in this time."""
+"""The CPU cost of one operation, in seconds of run time. Concurrent runs share the CPUs."""
 EFFORT_RANGE: Final = (0.5, 3.0)
 """A real run is charged for its seconds and operations, relative to the recent runs and within this range."""
 WATCHED_RUN_S: Final = 30.0
-"""The first run, and those this long, are checked while they execute. In others, that costs more time than it saves."""
+"""The first runs, and those this long, are checked while they execute. In others, that costs more than it saves."""
 
 
 class Swarm:
@@ -132,7 +132,7 @@ class Swarm:
         if not subject.is_simulated:
             if "op_timeout_s" not in subject.fixed_fields:
                 plan = replace(plan, op_timeout_s=lengths.choose_op_timeout_s(self.profile, plan.op_timeout_s))
-            is_worth_watching = self._runs == 1 or length_s >= WATCHED_RUN_S
+            is_worth_watching = not self._served_runs or length_s >= WATCHED_RUN_S
             if is_worth_watching and self._may_stop_early and can_stop_early(test) and not plan.check:
                 plan = replace(plan, stop_on_violation=True)
 

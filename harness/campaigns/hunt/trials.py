@@ -13,6 +13,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from splitbrain.harness.campaigns.hunt import constraints
 from splitbrain.harness.campaigns.hunt.dimensions import CALM, FAST, Choice, is_basic
 from splitbrain.harness.campaigns.hunt.sampler import Draw, Sampler
 from splitbrain.harness.campaigns.hunt.subject import Subject
@@ -47,7 +48,7 @@ DURATIONS: Final = {SHORT: 3.0, MEDIUM: 2.0, LONG: 0.7, LEFT_BEHIND: 3.0}
 ELECTIONS: Final = {SHORT: (0.02, 0.4), MEDIUM: (0.4, 2.0), LONG: (2.0, 6.0)}
 """The range of each fixed duration, in election times."""
 OVERLAPS: Final = {"pause": "partition", "partition": "clock-skew"}
-"""Half of these faults of one node overlap with a second one, which defeats its way of noticing that it is stale.
+"""Half of these faults of one node overlap with a second one, so the node cannot detect that it is stale.
 Its peers would correct a resumed node within milliseconds, and an isolated node has only its clock."""
 MET_S_MIN: Final = 0.1
 """The shortest duration of a fault that has an effect only if a server runs into it."""
@@ -174,7 +175,7 @@ class Trials:
         return {duration: DURATIONS[duration] for duration in durations}
 
     def _sample_overlap(self, fault: PlannedFault, draws: list[Draw]) -> list[PlannedFault]:
-        """Return no fault, or that of OVERLAPS, which lasts until shortly after the given one."""
+        """Sample an optional second fault that outlasts `fault`."""
         name = OVERLAPS.get(fault.kind, "")
         suits_fault = fault.target in NODE_TARGETS and fault.until != "lagged" and self._has_quorum
         if not suits_fault or not self._may_add(name):
@@ -193,8 +194,10 @@ class Trials:
         choice = self._choice
         if name not in subject.plan.nemesis:
             return False
-        is_taken = any(kind.slot == subject.find_fault(name).slot for kind in subject.list_faults([choice.background]))
-        return not is_taken and subject.is_guaranteed(choice.setup, [*choice.faults, name])
+        if not constraints.weigh(subject, choice.add("scenarios", name), "background"):
+            return False
+        kinds = subject.find_kinds(choice.faults)
+        return subject.find_guarantees(choice.setup, kinds | {name}) == subject.find_guarantees(choice.setup, kinds)
 
     def _follow_up(self, weights: dict[str, float], draws: list[Draw]) -> list[PlannedFault]:
         maker = self._crash_maker

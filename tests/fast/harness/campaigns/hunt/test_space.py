@@ -119,6 +119,7 @@ def test_a_second_fault_may_overlap_a_single_one_on_the_same_node(kind, other):
     for first, second in pairs:
         assert (second.target, second.cue, second.until) == ("there", "started", first.until)
         assert second.duration_s > first.duration_s
+        assert second.offset_ms < -1000 if other == "clock-skew" else second.offset_ms is None
 
 
 @pytest.mark.parametrize(
@@ -278,3 +279,12 @@ def test_session_guarantees_are_hunted_with_clients_that_move_between_nodes():
     fields = SUBJECTS["local, program"] | {"nodes": 3, "check": ("read-your-writes", "monotonic-reads")}
     workloads = [choice.workload for choice, _ in islice(sample_choices(fields), 20)]
     assert workloads.count("session") >= 17
+
+
+@pytest.mark.parametrize(("length_s", "is_watched"), [(10.0, False), (40.0, True)])
+def test_after_the_first_result_only_long_runs_are_checked_while_they_execute(length_s, is_watched):
+    swarm = Swarm(SUBJECTS["running, http"] | {"workload": "register", "time_limit_s": length_s})
+    first, sample = swarm.sample(1, length_s)
+    swarm.learn(first, sample, HuntRunFacts(has_served=True), is_decided=True)
+    second, _ = swarm.sample(2, length_s)
+    assert (first.stop_on_violation, second.stop_on_violation) == (True, is_watched)
