@@ -251,7 +251,11 @@ def _find_ineffective_kinds(run: RecordedRun, kinds: Sequence[str]) -> Iterator[
         if not same_kind:
             errors = [op.error for op in run.history.fault_events if op.f == f"start-{kind}" and op.error]
             why = f" ({errors[-1]})" if errors else ""
-            yield CoverageGap(f"No {noun} was injected{why}.", "Raise --time-limit, or try another --target.")
+            advice = "Raise --time-limit, or try another --target."
+            triggers = [fault.after for fault in run.plan.faults or () if fault.kind == kind and fault.after]
+            if triggers and not errors:
+                advice = f"It was due {triggers[0].describe()}. Check that trigger, or make the run longer."
+            yield CoverageGap(f"No {noun} was injected{why}.", advice)
         elif all(fault.had_no_live_target for fault in same_kind):
             yield CoverageGap(f"Every {noun} targeted a server that had already exited.", "Try another --target.")
         elif missed and not any(fault.reached for fault in same_kind):
@@ -298,6 +302,8 @@ def _need_proven_faults(run: RecordedRun) -> Iterator[CoverageGap]:
         if len(unproven) > 1:
             names += f" and {len(unproven) - 1} more"
         error = _find_error(run, unproven[0], verb)
+        if not error and verb == "start":
+            error = "".join(unproven[0].evidence[:1])
         why = f" ({error})" if error else ""
         # Where not every type must occur, one injection that came to nothing is like one that was never sampled.
         is_one_miss = verb == "start" and len(unproven) == 1 and unproven[0].healed_proven

@@ -160,6 +160,12 @@ def test_a_run_without_its_faults_is_untested_not_valid():
     assert result.reason == "No kill was injected. Raise --time-limit, or try another --target."
 
 
+def test_a_trigger_that_never_fired_is_named():
+    kill = PlannedFault(kind="kill", after=Trigger("rename", file="log"))
+    result = check_as_run(busy_history(), Plan(nemesis=("kill",), faults=(kill,)), [VALID], "again")
+    assert result.reason.startswith("No kill was injected. It was due just before `log` is renamed.")
+
+
 def test_a_listed_fault_that_waits_for_an_event_need_not_happen_where_others_do():
     fault = {"fault": "kill-1", "kind": "kill", "nodes": ["n1"], "proven": True}
     events = list(busy_history().events)

@@ -219,7 +219,8 @@ def test_an_unverified_fault_does_not_count():
     script.read(1, 5)
     script.fault("stop")
     assert (
-        describe_gaps("faults", script, faults=("partition",)) == "There is no evidence that partition-1 took effect."
+        describe_gaps("faults", script, faults=("partition",))
+        == "There is no evidence that partition-1 took effect (seen)."
     )
 
 
@@ -252,7 +253,7 @@ def test_one_unverified_fault_among_many_does_not_make_a_run_untested():
 
     assert (
         describe_gaps("faults", make_script(8), faults=("partition",))
-        == "There is no evidence that partition-1 took effect."
+        == "There is no evidence that partition-1 took effect (seen)."
     )
     assert weigh(make_script(9), faults=("partition",))["faults"].shown.startswith("9 of 10 faults took effect")
 
