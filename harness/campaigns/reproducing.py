@@ -85,7 +85,10 @@ class Reproduction(Campaign):
     def describe(self) -> str:
         """Say how often the finding showed."""
         shown = int(self.shown_in is not None)
-        return f"The finding showed in {shown} of {format_count(self.outcomes.total(), 'run')}."
+        text = f"The finding showed in {shown} of {format_count(self.outcomes.total(), 'run')}"
+        if not shown and self.find_exit_code() != EXIT_CODES["valid"]:
+            text += ", but too few were valid to rule it out"
+        return f"{text}."
 
     def find_exit_code(self) -> int:
         """Only the finding itself gives 1. Another violation may hide it, and so is inconclusive."""

@@ -196,7 +196,8 @@ class Space:
         if subject.spares_majority:
             names.append("loss of a majority")
         if not self.list_crash_phases():
-            names.append("crash points")
+            lists_some = any(fault.after and fault.after.is_file_syscall for fault in subject.plan.faults or ())
+            names.append("other crash points" if lists_some else "crash points")
         unsent = self._find_operations(self._find_exclusions(["options"]))
         unsent -= self._find_operations(self.list_values(["options"]))
         names += [noun for operation, noun in MAIN_DATA.items() if operation in unsent]

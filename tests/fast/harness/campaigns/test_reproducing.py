@@ -33,9 +33,9 @@ def make_result(ending: str) -> Stub:
         (["valid", "panic: no entry 9"], "1 of 2 runs", 1),
         (["panic: other", "infrastructure", "panic: no entry 9"], "1 of 3 runs", 1),
         (["valid", "valid", "valid"], "0 of 3 runs", 0),
-        (["valid", "panic: other", "valid"], "0 of 3 runs", 2),
-        (["untested", "untested", "untested"], "0 of 3 runs", 2),
-        (["infrastructure"], "0 of 1 run", 255),
+        (["valid", "panic: other", "valid"], "0 of 3 runs, but too few were valid to rule it out", 2),
+        (["untested", "untested", "untested"], "0 of 3 runs, but too few were valid to rule it out", 2),
+        (["infrastructure"], "0 of 1 run, but too few were valid to rule it out", 255),
     ],
 )
 def test_a_plan_is_rerun_until_its_finding_shows(endings: list[str], words: str, exit_code: int) -> None:
