@@ -296,6 +296,13 @@ def _crash_of_new_member(subject: Subject, choice: Choice) -> bool:
     return bool(choice.crash) and any(kind.changes_members for kind in subject.list_faults(choice.scenarios))
 
 
+@_constraint("scenarios background", "with one node removed and another damaged, no majority may be left")
+def _damage_with_membership_change(subject: Subject, choice: Choice) -> bool:
+    kinds = subject.list_faults(choice.faults)
+    has_damage = any(kind.damage == "permanent" and not kind.changes_members for kind in kinds)
+    return has_damage and any(kind.changes_members for kind in kinds)
+
+
 @_constraint("scenarios", "a server may reject writes after a disk error, and hide a loss, until it is restarted")
 def _damage_without_restart(subject: Subject, choice: Choice) -> bool:
     if choice.crash or all(kind.damage != "until restarted" for kind in subject.list_faults(choice.scenarios[-1:])):

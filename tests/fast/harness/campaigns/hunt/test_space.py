@@ -288,3 +288,9 @@ def test_after_the_first_result_only_long_runs_are_checked_while_they_execute(le
     swarm.learn(first, sample, HuntRunFacts(has_served=True), is_decided=True)
     second, _ = swarm.sample(2, length_s)
     assert (first.stop_on_violation, second.stop_on_violation) == (True, is_watched)
+
+
+def test_no_run_both_removes_a_node_and_damages_one_permanently():
+    choices = islice(sample_choices({"nemesis": ("membership", "pause", "corrupt"), "workload": "append"}), 200)
+    combinations_seen = {("membership" in choice.faults, "corrupt" in choice.faults) for choice, _ in choices}
+    assert combinations_seen == {(False, False), (True, False), (False, True)}
