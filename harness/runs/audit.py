@@ -62,8 +62,6 @@ FINAL_READ_S: Final = 10.0
 """How long an audit reads keys: between scenarios, and at the end."""
 ORDINARY_READS_SHARE: Final = 0.3
 """The fraction of these times for ordinary reads. Many systems forward them to the leader, which hides divergence."""
-ORDINARY_READS_RUN_SHARE: Final = 0.1
-"""Caps a final audit by ordinary reads at this fraction of the main phase, but not below READ_S."""
 HOLD_S: Final = 2.0
 """How long an audit waits for a replica that is silent, and the next scenario for one that lags."""
 GAP_S: Final = 1.5
@@ -170,14 +168,9 @@ class Auditor:
         self._changes = Changes(by_element=read_f == "contains" and not is_declared)
         self._marks = Marks(self._changes, self._clients)
         reads_own_copy = is_declared or read_f == READ_REPLICA
+        self._read_share = 1.0 if reads_own_copy else ORDINARY_READS_SHARE
         self._moves_leader = read_f != READ_REPLICA and LEAD in (system.find_operations() or ())
-        share = 1.0 if reads_own_copy else ORDINARY_READS_SHARE
-        self._read_s = share * READ_S
-        self._final_read_s = share * FINAL_READ_S
-        self._gap_s = GAP_S
-        if not reads_own_copy and not self._moves_leader:
-            self._gap_s = ORDINARY_READS_GAP_S
-            self._final_read_s = min(self._final_read_s, max(READ_S, ORDINARY_READS_RUN_SHARE * plan.time_limit_s))
+        self._gap_s = GAP_S if reads_own_copy or self._moves_leader else ORDINARY_READS_GAP_S
         self._reader: Reader = ClientReader(self._clients, read_f, workload.header(plan).model)
         if system.can_read_replicas():
             self._reader = ProductReader(system, system.members_of(cluster), options, key_prefix)
@@ -340,7 +333,7 @@ class Auditor:
         """Compare everything. If a replica is silent, as just after its restart, start over for a while."""
         last_target = self._find_last_target()
         nodes = sorted(await self._list_members(), key=lambda node: node == last_target)  # it may stay the leader
-        read_s = self._final_read_s if progress.is_final else self._read_s
+        read_s = self._read_share * (FINAL_READ_S if progress.is_final else READ_S)
         while True:
             comparison = await self._comparer.begin(nodes, read_s)
             progress.compared_s = progress.advanced_s = self._now_s()
