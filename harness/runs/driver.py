@@ -10,12 +10,11 @@ from typing import Final, Protocol
 
 from splitbrain.generator import Generator, clients, sleep, time_limit
 from splitbrain.generator import any_ as either
-from splitbrain.generator.timing import back_off_in_outages, rush_at_faults
+from splitbrain.generator.timing import rush_at_faults
 from splitbrain.harness.faults.schedule.operations import build_final_script, build_main_script
 from splitbrain.harness.faults.schedule.overtime import HealImmediately, WithOvertime
 from splitbrain.harness.faults.schedule.recording import build_exact_plan
 from splitbrain.harness.faults.schedule.script import FaultScript
-from splitbrain.harness.health.baseline import is_served
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.harness.runs.run_clients import find_unsupported_operations
@@ -119,9 +118,7 @@ def _build_client_generator(test: Test, script: FaultScript) -> Generator:
     plan = test.plan
     if plan.operations is None:
         sampled = test.workload.without(find_unsupported_operations(test)).paced(plan)
-        if not clients_burst_at_faults(test, script):
-            return sampled
-        return back_off_in_outages(rush_at_faults(sampled), is_served)
+        return rush_at_faults(sampled) if clients_burst_at_faults(test, script) else sampled
     listed = clients(build_main_script(plan.operations, plan.concurrency))
     if test.workload.roles(plan).readers:
         # Sampled readers continue until the time limit. Healing must not begin earlier just because they are listed.

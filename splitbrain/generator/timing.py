@@ -11,11 +11,9 @@ it again doesn't move that operation.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
 from typing import Final
 
 import msgspec
-from msgspec.structs import replace
 
 from splitbrain.generator.lift import Next, Wrapper, apply_event, copy_op, next_op
 from splitbrain.generator.protocol import BUSY, Context, Generator, Pending
@@ -24,8 +22,6 @@ from splitbrain.history.op import NEMESIS, Op
 SECOND_NS: Final = 1_000_000_000
 RUSH_NS_MAX: Final = 200_000_000
 RUSH_FACTOR: Final = 100
-OUTAGE_FAILURES: Final = 20
-OUTAGE_GAP_NS: Final = 10_000_000
 
 
 def stagger(seconds: float, generator: Generator) -> Generator:
@@ -45,14 +41,6 @@ def rush_at_faults(generator: Generator) -> Generator:
     fault is injected.
     """
     return Rush(generator)
-
-
-def back_off_in_outages(generator: Generator, is_served: Callable[[Op], bool]) -> Generator:
-    """After 20 consecutive completions that were not served, start at most 100 operations per second, until one is.
-
-    Dead servers refuse connections at once, so the clients would take the CPU time that the restart needs.
-    """
-    return BackOff(generator, is_served)
 
 
 def sleep(seconds: float) -> Generator:
@@ -152,32 +140,6 @@ class Rush(Wrapper, frozen=True):
         if own_elapsed_ns <= own_rush_ns:
             return self.since_ns + math.ceil(own_elapsed_ns / RUSH_FACTOR)
         return self.since_ns + self.rush_ns + (own_elapsed_ns - own_rush_ns)
-
-
-class BackOff(Wrapper, frozen=True):
-    """See `back_off_in_outages`. `failures` counts the completions since the last one that was served."""
-
-    is_served: Callable[[Op], bool]
-    failures: int = 0
-    invoked_ns: int = 0
-
-    def op(self, ctx: Context) -> Next:
-        next_ns = self.invoked_ns + OUTAGE_GAP_NS
-        if self.failures >= OUTAGE_FAILURES and ctx.time_ns < next_ns:
-            return Pending(next_ns), self
-        step = next_op(self.generator, ctx)
-        if step is None:
-            return None
-        op, rest = step
-        return op, replace(self, generator=rest)
-
-    def update(self, ctx: Context, event: Op) -> Generator:
-        rest = apply_event(self.generator, ctx, event)
-        if event.process == NEMESIS:
-            return replace(self, generator=rest)
-        if event.type == "invoke":
-            return replace(self, generator=rest, invoked_ns=ctx.time_ns)
-        return replace(self, generator=rest, failures=0 if self.is_served(event) else self.failures + 1)
 
 
 class Sleep(msgspec.Struct, frozen=True):

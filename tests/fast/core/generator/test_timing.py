@@ -1,6 +1,6 @@
 """Generators that depend on time."""
 
-from itertools import cycle, pairwise
+from itertools import pairwise
 
 import pytest
 
@@ -16,7 +16,7 @@ from splitbrain.generator import (
     time_limit,
 )
 from splitbrain.generator.simulate import perfect, quick, simulate
-from splitbrain.generator.timing import RUSH_FACTOR, RUSH_NS_MAX, back_off_in_outages, rush_at_faults
+from splitbrain.generator.timing import RUSH_FACTOR, RUSH_NS_MAX, rush_at_faults
 from splitbrain.history.op import NEMESIS, Op
 
 MS = 1_000_000
@@ -108,16 +108,3 @@ def test_clients_speed_up_during_an_injection_and_then_return_to_their_rate(inje
     assert len(rushed) == RUSH_FACTOR * rush_ns // (100 * MS)
     gaps = {after - before for before, after in pairwise(times) if not rush_start <= before < rush_end}
     assert gaps == {100 * MS}
-
-
-@pytest.mark.parametrize(("failing_nodes", "sent_in_outage"), [(3, 118), (2, 1000)])
-def test_clients_slow_down_only_while_every_operation_fails(failing_nodes, sent_in_outage):
-    nodes = cycle(range(3))
-
-    def complete(op):
-        fails = op.time < 1000 * MS and next(nodes) < failing_nodes
-        return op.fail("refused") if fails else op.ok(), 0
-
-    reads = back_off_in_outages(clients(stagger(0.001, repeat(Op(f="read")))), lambda op: op.type == "ok")
-    seconds = [op.time // (1000 * MS) for op in invocations(simulate(time_limit(2, reads), complete), "read")]
-    assert [seconds.count(0), seconds.count(1)] == pytest.approx([sent_in_outage, 1000], rel=0.1)
