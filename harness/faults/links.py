@@ -76,7 +76,6 @@ class ShapedLinks:
         self._random = context.random
         self._nodes = context.cluster.nodes
         self._net = context.interface(ShapesLinks)
-        self._probes = PROBES
         # What was measured before the fault, on the links that are probed.
         self._before: dict[Link, RoundTrips] = {}
         self._duplicates_before: dict[Link, int] = {}  # empty unless the fault duplicates or reorders packets
@@ -85,8 +84,7 @@ class ShapedLinks:
         links = links_of(nodes, self._nodes)
         shape = self._sample_shape()
         open_links = await find_open_links(self._net, links)
-        self._probes = PROBES if shape.loss or shape.corrupt else PROBES_PER_BATCH  # a few suffice for a median
-        self._before = await self._measure(open_links[:PROBED_LINKS], self._probes)
+        self._before = await self._measure(open_links[:PROBED_LINKS])
         self._duplicates_before = {}
         if shape.duplicate or shape.reorder:
             for link in self._before:
@@ -105,7 +103,7 @@ class ShapedLinks:
     async def heal(self, nodes: Nodes) -> Evidence:
         await self._net.shape({})
         open_links = await find_open_links(self._net, links_of(nodes, self._nodes))
-        after = await self._measure(open_links[:PROBED_LINKS], self._probes)
+        after = await self._measure(open_links[:PROBED_LINKS])
         order_text, order_matches = await self._measure_order(LinkShape())
         all_undisturbed = all(is_undisturbed(self._before.get(link, [0.0]), after[link]) for link in after)
         return Evidence(f"{format_round_trips(after)}{order_text}", proven=order_matches and all_undisturbed)
@@ -146,7 +144,7 @@ class ShapedLinks:
     def _all_match(self, shape: LinkShape, during: Mapping[Link, RoundTrips]) -> bool:
         return all(matches_shape(shape, self._before[link], during[link]) for link in during)
 
-    async def _measure(self, links: Iterable[Link], count: int) -> dict[Link, RoundTrips]:
+    async def _measure(self, links: Iterable[Link], count: int = PROBES) -> dict[Link, RoundTrips]:
         links = list(links)
         trips = await asyncio.gather(*(self._net.round_trip_ms(*link, count) for link in links))
         return dict(zip(links, trips, strict=True))
