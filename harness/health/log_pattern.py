@@ -316,12 +316,18 @@ class _CrashMatcher:
 def _read_ahead(path: Path) -> Iterator[tuple[bytes, Iterable[bytes]]]:
     """Yield each line with up to REPORT_GAP_MAX following ones. These are valid only until the next iteration."""
     lines = deque[bytes]()
-    for line in _read_lines(path):
-        lines.append(line)
-        if len(lines) > REPORT_GAP_MAX:
-            yield lines.popleft(), lines
+    failure = None
+    try:
+        for line in _read_lines(path):
+            lines.append(line)
+            if len(lines) > REPORT_GAP_MAX:
+                yield lines.popleft(), lines
+    except OSError as error:
+        failure = error  # the lines before it may hold a crash report
     while lines:
         yield lines.popleft(), lines
+    if failure is not None:
+        raise failure
 
 
 def _read_lines(path: Path) -> Iterator[bytes]:
