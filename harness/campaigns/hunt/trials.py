@@ -177,7 +177,8 @@ class Trials:
     def _sample_overlap(self, fault: PlannedFault, draws: list[Draw]) -> list[PlannedFault]:
         """Sample an optional second fault that outlasts `fault`."""
         name = OVERLAPS.get(fault.kind, "")
-        suits_fault = fault.target in NODE_TARGETS and fault.until != "lagged" and self._has_quorum
+        has_replicas = self._plan.nodes > 1 and not self._plan.has_roles
+        suits_fault = fault.target in NODE_TARGETS and fault.until != "lagged" and has_replicas
         if not suits_fault or not self._may_add(name):
             return []
         if self._sampler.draw({"alone": 1.0, "overlapping": 1.0}, draws, self._random) == "alone":
