@@ -85,12 +85,14 @@ class File(NamedTuple):
 
     Attributes:
         identity: Its inode and that inode's generation, which a rename does not change.
-        extended_size: Its size, if it ends in space that was never written.
+        size: Its whole size. `content` may be shorter.
+        holes_end: Where its last unwritten space ends; 0 if it has none.
     """
 
     identity: tuple[int, bytes]
     content: bytes
-    extended_size: int | None
+    size: int
+    holes_end: int
 
 
 class Tool(NamedTuple):
@@ -249,15 +251,16 @@ class Volume:
             file = written.pop(_identify(path), None)
             if file is None:
                 continue
-            if file.extended_size is not None:
-                _write_pieces(path, choose_kept_extension(path.stat().st_size, file.extended_size, random))
-                if path.stat().st_size < file.extended_size:
-                    dropped.append(f"{name} lost its extension to {file.extended_size:,} bytes")
+            was_extended = file.holes_end > path.stat().st_size  # appends leave no holes
+            if was_extended:
+                _write_pieces(path, choose_kept_extension(path.stat().st_size, file.size, random))
+                if path.stat().st_size < file.size:
+                    dropped.append(f"{name} lost its extension to {file.size:,} bytes")
             content = file.content
             durable = _read_start(path, len(content))
             if durable == content:
                 continue
-            may_survive = content if file.extended_size is None else content[: len(durable)]
+            may_survive = content[: len(durable)] if was_extended else content
             kept_bytes = _write_pieces(path, choose_kept_pieces(durable, may_survive, random))
             kept = _read_start(path, len(content))
             if not kept_bytes:
@@ -403,10 +406,10 @@ class Volume:
             if bytes_left <= 0:
                 break
             path = Path(entries[name])
-            extended_size = _find_extended_size(path)  # first, since allocated space is no hole once it is cached
+            holes_end = _find_holes_end(path)  # first, since allocated space is no hole once it is cached
             size = min(bytes_left, find_written_size(path))
             size += -size % BLOCK_BYTES  # whole blocks, or a sector could be torn
-            files[name] = File(_identify(path), _read_start(path, size), extended_size)
+            files[name] = File(_identify(path), _read_start(path, size), path.stat().st_size, holes_end)
             bytes_left -= size
         return files
 
@@ -432,11 +435,15 @@ def _identify(path: Path) -> tuple[int, bytes]:
         return os.fstat(file.fileno()).st_ino, fcntl.ioctl(file, FS_IOC_GETVERSION, bytes(8))
 
 
-def _find_extended_size(path: Path) -> int | None:
+def _find_holes_end(path: Path) -> int:
     with path.open("rb", buffering=0) as file:
         size = file.seek(0, os.SEEK_END)
-        ends_in_hole = size > 0 and file.seek(size - 1, os.SEEK_HOLE) < size
-    return size if ends_in_hole else None
+        if size == 0 or file.seek(size - 1, os.SEEK_HOLE) < size:
+            return size
+        end = 0
+        while (hole := file.seek(end, os.SEEK_HOLE)) < size:
+            end = file.seek(hole, os.SEEK_DATA)
+        return end
 
 
 def _write_pieces(path: Path, pieces: list[Piece]) -> int:

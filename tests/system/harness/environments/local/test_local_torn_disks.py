@@ -246,7 +246,8 @@ def test_a_file_that_keeps_none_of_its_unsynced_writes_is_named(
     assert (loss.damage, loss.is_posix_only) == (["log lost its unsynced writes"], False)
 
 
-def test_a_file_that_was_extended_has_its_old_size_or_its_new_one(volume: Volume) -> None:
+@pytest.mark.parametrize("offset", [0, (1 << 20) - 50_000])
+def test_a_file_that_was_extended_has_its_old_size_or_its_new_one(volume: Volume, offset: int) -> None:
     paths = [volume.directory / DATA / f"db-{number}" for number in range(12)]
     for path in paths:
         save(path, "o" * 4096)
@@ -254,6 +255,7 @@ def test_a_file_that_was_extended_has_its_old_size_or_its_new_one(volume: Volume
     for path in paths:
         os.truncate(path, 1 << 20)
         with path.open("r+") as file:
+            file.seek(offset)
             file.write("n" * 50_000)
     volume.lose_power_tearing(1)
     assert {path.stat().st_size for path in paths} == {4096, 1 << 20}
