@@ -47,7 +47,7 @@ from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.wording import add_retry_note, format_name, format_times, format_value
 from splitbrain.history import History
 from splitbrain.history.infer_model import DRAIN
-from splitbrain.history.op import FINAL_READS, FINAL_READS_TIMED_OUT
+from splitbrain.history.op import FINAL_READS, FINAL_READS_TIMED_OUT, process_name
 from splitbrain.history.operations import FAIL, NEVER, OK
 from splitbrain.verdicts.guarantees import AT_LEAST_ONCE, EXACTLY_ONCE
 from splitbrain.verdicts.verdict import Anomaly, Verdict
@@ -321,7 +321,8 @@ class _QueueCalls:
 
     def _describe_invented(self, dequeue: Call, enqueues: Sequence[Call]) -> Anomaly:
         why = "before any client began to insert it" if enqueues else "but it was never enqueued"
-        sentence = f"p{dequeue.process} got {format_value(dequeue.result)} out of queue{format_name(self.key)}, {why}."
+        process = process_name(dequeue.process)
+        sentence = f"{process} got {format_value(dequeue.result)} out of queue{format_name(self.key)}, {why}."
         return self._build_anomaly("invented-element", "queue-invented", [dequeue], sentence, dequeue=dequeue.invoke)
 
     def _describe_duplicate(self, enqueues: Sequence[Call], dequeues: Sequence[Call]) -> Anomaly:

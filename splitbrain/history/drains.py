@@ -10,7 +10,7 @@ indeterminate dequeues; one that failed took nothing.
 
     >>> drain = [Op(process=3, f="drain"), Op(process=3, type="ok", f="drain", value=[7])]
     >>> [(op.process, op.type, op.value) for op in expand_drains(drain)]
-    [(3, 'invoke', None), (4, 'invoke', None), (3, 'ok', 7), (4, 'ok', None)]
+    [('p3.1', 'invoke', None), (3, 'invoke', None), ('p3.1', 'ok', 7), (3, 'ok', None)]
 
 Limitations: only for checkers of delivery (`total-queue`); those that check the order must reject drains.
 Source: the queue tests of Jepsen, jepsen.checker/expand-queue-drain-ops, which doesn't accept indeterminate drains.
@@ -18,15 +18,16 @@ Source: the queue tests of Jepsen, jepsen.checker/expand-queue-drain-ops, which 
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
+from itertools import count
 from typing import Any
 
 import msgspec
 
 from splitbrain.base.errors import HistoryError
 from splitbrain.history.infer_model import DRAIN
-from splitbrain.history.op import Op, encode_canonical
+from splitbrain.history.op import Op, encode_canonical, process_name
 
 
 def expand_drains(events: Sequence[Op]) -> list[Op]:
@@ -35,7 +36,7 @@ def expand_drains(events: Sequence[Op]) -> list[Op]:
     Raises:
         HistoryError: A drain succeeded without a list of elements.
     """
-    next_process = 1 + max((op.process for op in events if isinstance(op.process, int)), default=-1)
+    numbers: defaultdict[int | str, Iterator[int]] = defaultdict(lambda: count(1))
     drains = list(_find_drains(events))
     missing = 0
     if any(end is None or events[end].type == "info" for _, end in drains):
@@ -45,11 +46,11 @@ def expand_drains(events: Sequence[Op]) -> list[Op]:
     for start, end in drains:
         completion = None if end is None else events[end]
         results = _list_results(completion, missing)
-        # The first dequeue keeps the process of the drain, and the others get new ones.
-        processes: list[int | str] = []
+        # The last dequeue keeps the process of the drain. The others are named after it, since reports show them.
+        owner = events[start].process
+        processes: list[int | str] = [f"{process_name(owner)}.{next(numbers[owner])}" for _ in results[1:]]
         if results:
-            processes = [events[start].process, *range(next_process, next_process + len(results) - 1)]
-        next_process += len(processes)
+            processes.append(owner)
         replacements[start] = [_as_dequeue(events[start], process, None) for process in processes]
         if end is not None:
             outcomes = zip(processes, results, strict=True)

@@ -54,6 +54,12 @@ def test_a_drain_without_a_list_is_rejected() -> None:
             check_queue(*ENQUEUE, (1, "invoke", "drain", None), (1, "ok", "drain", value))
 
 
+def test_the_dequeues_of_a_drain_are_named_after_its_process() -> None:
+    drain = Op(process=2, f="drain")
+    events = expand_drains([drain, drain.ok([7]), drain, drain.ok([8])])
+    assert [op.process for op in events if op.type == "ok"] == ["p2.1", 2, "p2.2", 2]
+
+
 def test_raw_drains_are_not_skipped() -> None:
     events = [Op(0, process=0, f="drain"), Op(1, process=0, type="ok", f="drain", value=[])]
     assert ExactlyOnce().check(History(Header(), events), Budget()).answer == "unknown"
