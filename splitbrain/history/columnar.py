@@ -46,6 +46,7 @@ from splitbrain.history.key_value import needs_translation
 from splitbrain.history.normalize import TimeCheck, is_in_order
 from splitbrain.history.op import NEMESIS, Op, OpType
 from splitbrain.history.operations import INFO, NEVER, Interner, Operations
+from splitbrain.history.outcomes import means_empty
 from splitbrain.history.repeated_names import find_other_names
 from splitbrain.history.validate import EventCheck, MalformedError, WrittenEvent, check_header
 from splitbrain.history.values import ABSENT, NUMBER, OTHER, PAIR, SILENT, ValueTable, rank_numbers
@@ -650,7 +651,7 @@ def _build_history(columns: _BlockColumns, events: Events, parser: _BlockParser,
     if "time" in columns.columns and TimeCheck(header).add(columns["time"], is_fault).disagrees:
         return None
     operations = _pair_events(columns, is_fault, parser, events)
-    if operations is None:
+    if operations is None or any(error != "empty" and means_empty(error) for error in operations.errors):
         return None
 
     # Fill in the cached properties, which would otherwise decode every event.

@@ -7,6 +7,7 @@ The rules, in the order in which they are applied:
 
 - An event has the fields of `Op`; `fields` decides about others. A null field counts as missing, except for `value`.
 - A client's event names its process, which does one thing at a time: an invocation, then at most one completion.
+- A value that states an outcome, such as false or "empty", becomes that outcome: see `outcomes`.
 - The history's model has the function `f`, and `value` has the form that the function needs: see `MODELS`.
 - A transaction that succeeded read the ranges and predicates that it was invoked with.
 
@@ -31,6 +32,7 @@ from splitbrain.base.output import escape_line
 from splitbrain.history import shapes
 from splitbrain.history.header import Header
 from splitbrain.history.op import NEMESIS, Op, OpType
+from splitbrain.history.outcomes import AmbiguousResultError, OutcomeReader, is_plain
 from splitbrain.history.repeated_names import find_other_names, find_repeated_name
 from splitbrain.history.scans import COMPARISONS, SCANS, list_queries
 from splitbrain.verdicts.guarantees import describe_unknown, level_of
@@ -537,6 +539,10 @@ class EventCheck:
         self._nil_reads = header.nil_reads
         self._place = place
         self._pending: dict[int | str, WrittenEvent] = {}
+        self._outcomes = OutcomeReader(header)
+        # A run records outcomes as such, and the values of a plugin's model may mean anything.
+        is_literal = header.plan or header.model not in ("", *MODELS)
+        self._with_outcomes = frozenset() if is_literal else OutcomeReader.FUNCTIONS
         # The (type, f) pairs that accept any value. Most events are among them, and skip the check of the value.
         self._unconstrained: set[tuple[OpType, str]] = set()
         for f, rule in self.functions.items():
@@ -559,6 +565,7 @@ class EventCheck:
 
         # The sequence: each process alternates between invocations and completions.
         if event.type == "invoke":
+            call = None
             pending = self._pending.setdefault(process, event)
             if pending is not event:
                 since = f"its {pending.f or 'operation'} of {self._place(pending.index)} is still running"
@@ -579,6 +586,8 @@ class EventCheck:
                 event = msgspec.structs.replace(event, f=call.f)
 
         # The value.
+        if event.f in self._with_outcomes:
+            event = self._read_outcome(call, event)
         if event.value is msgspec.UNSET or (event.type, event.f) not in self._unconstrained:
             problem = self.describe_problem(event.type, event.f, event.value)
             if not problem and event.type == "ok" and call is not None:
@@ -592,6 +601,15 @@ class EventCheck:
         if event.value is None and self._nil_reads == "unknown" and event.type == "ok" and event.f in _NIL_READS:
             return msgspec.structs.replace(event, type="fail", error="nil-read")
         return event
+
+    def _read_outcome(self, call: WrittenEvent | None, event: WrittenEvent) -> WrittenEvent:
+        if call is None:
+            self._outcomes.begin(event)
+            return event
+        try:
+            return self._outcomes.complete(call, event)
+        except AmbiguousResultError as error:
+            raise MalformedError(f"this {event.f} returned {quote_value(event.value)}, {error}") from error
 
     def describe_problem(self, event_type: OpType, f: str, value: Any) -> str:
         """Describe what is wrong with an event's function or value (UNSET if it has none); "" if nothing is."""
@@ -627,6 +645,8 @@ class EventCheck:
     def is_certain(self, event_type: OpType, f: str, value: Any) -> bool:
         """Whether an event is well-formed and needs no normalizing, whatever else its history contains."""
         if self.describe_problem(event_type, f, value) or shows_keys(f, event_type, value):
+            return False
+        if f in self._with_outcomes and not is_plain(event_type, f, value, self.model):
             return False
         if event_type in ("fail", "info"):
             return True

@@ -25,6 +25,7 @@ from splitbrain.history import fields
 from splitbrain.history.fields import NOT_FOUND, OUTCOMES, Names, Record, join_words
 from splitbrain.history.foreign.advice import NAME_OUTCOMES, Advice, advise
 from splitbrain.history.foreign.results import ResultReader, find_function, separate_fields
+from splitbrain.history.outcomes import TAKES, means_empty
 from splitbrain.history.validate import ASKS, MalformedError, parse_event, quote_value
 
 _TIME_ROLES: Final = ("time", "start", "end")
@@ -275,8 +276,10 @@ def _has_error(record: Record) -> bool:
     return bool(record.get("error")) and join_words(record["error"]) not in ("ok", "nil")
 
 
-def _found_nothing(record: Record) -> bool:
-    return record.get("found") is False or any(join_words(record.get(name)) in NOT_FOUND for name in ("type", "error"))
+def _reports_absence(record: Record, f: str) -> bool:
+    """Whether the status or the error says that there is no such key, or no element."""
+    words = (record.get("type"), record.get("error"))
+    return any(join_words(word) in NOT_FOUND or (f in TAKES and means_empty(word)) for word in words)
 
 
 def _find_outcome(record: Record, f: str, *, has_end: bool) -> str:
@@ -284,8 +287,7 @@ def _find_outcome(record: Record, f: str, *, has_end: bool) -> str:
     if record.get("unknown"):
         return "info"
     status = record.get("type")
-    is_explained = f in ASKS and any(join_words(word) in NOT_FOUND for word in (status, record.get("error")))
-    if is_explained:
+    if f in ASKS and _reports_absence(record, f):
         return "ok"
     if status is not None:
         outcome = OUTCOMES.get(join_words(status))
@@ -327,7 +329,7 @@ def _find_argument(record: Record, f: str) -> Record:
 
 def _find_result(record: Record, f: str) -> Record:
     """Return the field `value` of an `ok`, or nothing if the record does not say."""
-    if f in ASKS and _found_nothing(record):
+    if f in ASKS and (record.get("found") is False or _reports_absence(record, f)):
         return {"value": None}
     has_no_result = f in ("put", "append", "enqueue", "push", "cas")
     if "output" in record and not has_no_result and (record["output"] is not None or "value" not in record):
