@@ -18,9 +18,10 @@ import dataclasses
 import itertools
 import threading
 import warnings
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Hashable, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, wait
 from contextlib import AbstractContextManager, contextmanager
+from contextvars import ContextVar
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -41,11 +42,10 @@ from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.ignored_options import GivenSettings, describe_ignored, describe_overridden
 from splitbrain.harness.runs.resolve import Test, require_available, resolve, select
+from splitbrain.harness.testing.values import CallCheck, to_json
 from splitbrain.history import Header
 from splitbrain.history.functions import READS, is_read_only
 from splitbrain.history.op import FINAL_READS, NEMESIS, OBSERVATIONS, Op
-from splitbrain.history.responses import ResponseCheck
-from splitbrain.history.validate import EventCheck
 from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import FAULT_ALIASES, Fields, is_generated
@@ -71,6 +71,8 @@ TIME_LIMIT_S: Final = 1800.0
 PROGRAMMING_ERRORS: Final = (AssertionError, AttributeError, ImportError, NameError, TypeError, UsageError)
 """Exceptions that come from the test itself and not from a server, so `record` re-raises them."""
 WITH_RESULT: Final = READS | {"txn", "increment", "acquire", "generate"}
+_SESSION: Final[ContextVar[tuple[object, object]]] = ContextVar("session", default=(None, None))
+"""The task or thread that last recorded in this context, and its session."""
 
 
 @dataclass
@@ -146,7 +148,9 @@ class DrivenCluster:
             self._run.heal(index)
 
     @contextmanager
-    def record(self, f: str, key: Any = None, value: Any = None, *, node: str | None = None) -> Iterator[RecordedCall]:
+    def record(
+        self, f: str, key: Any = None, value: Any = None, *, node: str | None = None, session: Hashable = None
+    ) -> Iterator[RecordedCall]:
         """Record the block as one operation of the history.
 
         The outcome is `ok` if the block ends normally. An exception makes it `info`, or `fail` for a read, and the test
@@ -155,32 +159,50 @@ class DrivenCluster:
         Args:
             f, key, value: The operation, as in a history: ("write", "k", 1), ("cas", "k", [1, 2]) or ("read", "k").
             node: The node that the block calls, for the report.
+            session: Calls with the same name are one session. By default, each asyncio task or thread is one.
 
         Raises:
-            UsageError: The workload has no such operation, or the block of a read did not set `value`.
+            UsageError: The workload has no such operation, a value is not understood, or a read did not set `value`.
         """
         __tracebackhide__ = True
-        if node is not None:
-            node = self._find_node(node)
-        invocation = self._run.begin_call(Op(f=f, key=key, value=value, node=node))
+        if session is None:
+            session = _find_session()
+        with self._run.noting_rejection():
+            if node is not None:
+                node = self._find_node(node)
+            invocation = self._run.begin_call(self._run.check.begin(f, key, value, node), session)
         call = RecordedCall()
         try:
             yield call
-            if not call.outcome and call.value is msgspec.UNSET and f in WITH_RESULT:
-                raise UsageError(f"Set the result of the {f}: `with cluster.record(...) as call: call.value = ...`.")
-            call.outcome = call.outcome or "ok"
+            with self._run.noting_rejection():
+                completion = self._complete(invocation, call)
         except BaseException as error:
-            if not call.outcome:
-                call.outcome = "fail" if is_read_only(invocation) else "info"
-                call.error = f"{type(error).__name__}: {error}"
+            reason = call.error or f"{type(error).__name__}: {error}"
+            has_failed = call.outcome == "fail" or is_read_only(invocation)
+            completion = invocation.fail(reason) if has_failed else invocation.info(reason)
             if isinstance(error, PROGRAMMING_ERRORS) or not isinstance(error, Exception):
                 raise
         finally:
-            self._run.end_call(invocation, call)
+            call.outcome = completion.type
+            call.error = completion.error or ""
+            self._run.end_call(completion, session)
 
     def recover(self) -> None:
         """Wait for recovery and the quiet period. Later calls are the run's final reads."""
         self._run.recover()
+
+    def _complete(self, invocation: Op, call: RecordedCall) -> Op:
+        """Return the completion of a call whose block ended normally."""
+        result = invocation.value if call.value is msgspec.UNSET else call.value
+        if call.outcome == "fail":
+            return invocation.fail(call.error, to_json(result))
+        if call.outcome == "info":
+            return invocation.info(call.error)
+        if call.value is msgspec.UNSET and invocation.f in WITH_RESULT:
+            raise UsageError(
+                f"Set the result of the {invocation.f}: `with cluster.record(...) as call: call.value = ...`."
+            )
+        return self._run.check.complete(invocation, result)
 
     def _find_node(self, name: str) -> str:
         """Return the node that has this name, or the only one of the service that has it."""
@@ -200,6 +222,7 @@ class DrivenRun:
     Attributes:
         controls: Set once `start` has returned.
         has_recovered: Whether the test has called `recover`.
+        rejection: Why `record` first rejected a call, or "".
     """
 
     controls: Controls
@@ -207,12 +230,12 @@ class DrivenRun:
     def __init__(self, test: Test, store: Path) -> None:
         self.test = test
         self.has_recovered = False
+        self.rejection = ""
+        self.check = CallCheck(test.workload.header(test.plan))
         self._store = store
-        self._header = test.workload.header(test.plan)
-        self._answers = ResponseCheck(self._header)
         self._faults: list[PlannedFault] = []
         self._processes = itertools.count()
-        self._idle_process_of: dict[int, int] = {}  # by thread
+        self._idle_process_of: dict[Hashable, int] = {}  # by session
 
         # Signals from the run to the test.
         self._loop: Future[asyncio.AbstractEventLoop] = Future()
@@ -251,26 +274,26 @@ class DrivenRun:
             raise UsageError("The cluster is gone: its run has ended.")
         return self._wait_for(asyncio.run_coroutine_threadsafe(run(), self._loop.result()))
 
-    def begin_call(self, op: Op) -> Op:
-        """Record an invocation. The calls of one thread belong to one process, until one of them is indeterminate."""
-        if problem := EventCheck(self._header, str).describe_problem("invoke", op.f, op.value):
-            raise UsageError(f"The workload {self.test.plan.workload} does not support this call: {problem}")
-        process = self._idle_process_of.pop(threading.get_ident(), None)
+    @contextmanager
+    def noting_rejection(self) -> Iterator[None]:
+        """Keep a `UsageError` of the block, which must fail the test even if a thread or a task drops it."""
+        try:
+            yield
+        except UsageError as error:
+            self.rejection = self.rejection or str(error)
+            raise
+
+    def begin_call(self, op: Op, session: Hashable) -> Op:
+        """Record an invocation. The calls of a session belong to one process, until one of them is indeterminate."""
+        process = self._idle_process_of.pop(session, None)
         if process is None:
             process = next(self._processes)
         return self._record(replace(op, process=process))
 
-    def end_call(self, invocation: Op, call: RecordedCall) -> None:
+    def end_call(self, completion: Op, session: Hashable) -> None:
         """Record the completion of a call."""
-        if call.outcome == "ok":
-            completion = invocation.ok(call.value)
-        elif call.outcome == "fail":
-            completion = invocation.fail(call.error, call.value)
-        else:
-            completion = invocation.info(call.error)
-        recorded = self._record(self._answers.sanitize(invocation, completion))
-        if recorded.type != "info":
-            self._idle_process_of[threading.get_ident()] = int(invocation.process)
+        if self._record(completion).type != "info":
+            self._idle_process_of[session] = int(completion.process)
 
     def inject(self, fault: PlannedFault) -> tuple[int, tuple[str, ...]]:
         """Inject a fault. Returns its index for `heal`, and the affected nodes."""
@@ -361,6 +384,23 @@ class DrivenRun:
 
     def _elapsed_s(self) -> float:
         return self.controls.recorder.elapsed_ns() / 1e9
+
+
+def _find_session() -> Hashable:
+    """Return the session of the current task or thread.
+
+    It is kept in the context, because thread ids are reused, and so are the threads of `asyncio.to_thread`. A new task
+    inherits a copy of its parent's context, which the owner reveals.
+    """
+    try:
+        caller: object = asyncio.current_task()
+    except RuntimeError:  # no event loop runs in this thread
+        caller = threading.current_thread()
+    owner, session = _SESSION.get()
+    if session is None or owner is not caller:
+        session = object()
+        _SESSION.set((caller, session))
+    return session
 
 
 def _resolve_once(future: Future[None]) -> None:

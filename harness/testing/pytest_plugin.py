@@ -293,7 +293,10 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
         raise
     if run is None:
         return
+    rejection = run.rejection  # before the run ends, after which it rejects the calls of leftover threads
     finished = run.finish()
+    if rejection:
+        pytest.fail(f"{output.escape_multiline(rejection)}\n{finished.describe()}", pytrace=False)
     if finished.result.outcome == "valid":
         return
     lines = [finished.describe()]

@@ -13,6 +13,7 @@ from tests.support import ROOT, documents
 
 pytestmark = pytest.mark.namespaces
 MISTAKES = """
+import contextlib
 import sys
 import pytest
 
@@ -29,7 +30,7 @@ def test_only_errors(cluster):
     assert call.outcome == "info"
 
 def test_no_result(cluster):
-    with cluster.pause("n1"), cluster.record("read", "k"):
+    with contextlib.suppress(Exception), cluster.pause("n1"), cluster.record("read", "k"):
         pass
 """
 
