@@ -1,0 +1,18 @@
+x-image: &image
+  image: splitbrain-libraries
+  build: {context: .., args: {BASE: "${BASE:-debian:bookworm-slim}"}}
+  init: true
+
+services:
+  app:
+    <<: *image
+    command: ["deps/${VERSION}/app"]
+    volumes: [".:/app:ro"]
+    depends_on: [db]
+    expose: [8080]
+  db:
+    <<: *image
+    command: [sh, /postgres.sh]
+    user: postgres
+    stop_signal: SIGINT
+    expose: [5432]
