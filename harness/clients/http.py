@@ -18,7 +18,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from http import HTTPStatus
 from threading import Event, Semaphore, Thread
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from splitbrain.base import clock
 from splitbrain.interfaces.product_protocol import Node
@@ -26,13 +26,47 @@ from splitbrain.interfaces.product_protocol import Node
 if TYPE_CHECKING:
     from ssl import SSLContext
 
-    from urllib3 import BaseHTTPResponse, HTTPConnectionPool
+    from urllib3 import BaseHTTPResponse, HTTPConnectionPool, HTTPHeaderDict
 
 CHUNK_BYTES: Final = 65_536
 LINES_AHEAD: Final = 256
 """A stream reads no further ahead of its client, so that the server notices a slow consumer."""
 TRUNCATED: Final = object()
 """Marks a response that is delimited only by the connection's close, and whose JSON is empty or truncated."""
+
+
+class Response(NamedTuple):
+    """A complete response.
+
+    Attributes:
+        path: That of its request, with the query.
+        body: Its JSON, decoded; or else its `text`; or `TRUNCATED`.
+    """
+
+    path: str
+    status: int
+    headers: HTTPHeaderDict
+    text: str
+    body: Any
+
+    @property
+    def content_type(self) -> str:
+        """Without parameters such as the character set."""
+        return self.headers.get("Content-Type", "").partition(";")[0].strip().lower()
+
+    @property
+    def next_link(self) -> str:
+        """The URL of the next page in its Link header (RFC 8288); "" if there is none."""
+        if "Link" not in self.headers:
+            return ""
+        from requests.utils import parse_header_links
+
+        links = parse_header_links(self.headers["Link"])
+        return next((link["url"] for link in links if "next" in link.get("rel", "").split()), "")
+
+    def info(self) -> HTTPHeaderDict:
+        """Return the headers, for `http.cookiejar`."""
+        return self.headers
 
 
 def open_http(
@@ -82,11 +116,10 @@ def open_pool(host: str, port: int, timeout_s: float, certified_name: str | None
 
 def send_request(
     http: HTTPConnectionPool, method: str, path: str, body: bytes | None, headers: Mapping[str, str], timeout_s: float
-) -> tuple[int, Any]:
+) -> Response:
     """Like `request_json`, with a body that is encoded already. Redirects are not followed.
 
     `timeout_s` limits the whole response. The pool's timeout limits only each piece, and a response may never end.
-    The response may be `TRUNCATED`.
     """
     deadline_ns = clock.monotonic_ns() + timeout_s * 1e9
     chunks = []
@@ -99,7 +132,8 @@ def send_request(
                 raise TimeoutError("the answer did not end")
         response.release_conn()
     data = b"".join(chunks)
-    return response.status, TRUNCATED if _may_be_truncated(response, data) else _decode(data)
+    decoded = TRUNCATED if _may_be_truncated(response, data) else _decode(data)
+    return Response(path, response.status, response.headers, data.decode(errors="replace"), decoded)
 
 
 class JsonStream:

@@ -1,478 +1,325 @@
-"""The clients of `--client http://{host}:{port}`. They send the requests that the plan declares (`http_requests.py`).
+"""Performs operations with the HTTP requests that the plan declares (`http_requests.py`).
 
-A request is sent once. A change is `fail` only if no connection was made, or if the plan says that its status means a
-rejection. Any other error makes it `info`. Before the first operation, each request is tried on a separate key, because
-an error in the plan would otherwise look like a bug of the service.
+A write is `fail` only if no connection was made, or if the plan says that its status means a rejection. Any other error
+makes it `info`. It is retried only if it has an idempotency key, and stays `info` unless a retry succeeds.
 """
 
 from __future__ import annotations
 
 import asyncio
-import base64
 import copy
 import secrets
-import uuid  # noqa: TID251 - with ids from the seed, a repeated run would look like a retry of the first one
-from collections.abc import Awaitable, Callable, Mapping
-from concurrent.futures import ThreadPoolExecutor
-from functools import partial
-from itertools import cycle
-from typing import TYPE_CHECKING, Any, Final
-from urllib.parse import quote, urlsplit
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import Any, Final, NamedTuple
+from urllib.parse import urljoin, urlsplit
 
 from msgspec.structs import replace
 
-from splitbrain.base import redaction, registry
-from splitbrain.base.blocking_calls import call
-from splitbrain.base.errors import PlanError, SetupError
-from splitbrain.harness.clients.fresh_keys import record_key_prefix
-from splitbrain.harness.clients.http import TRUNCATED, open_pool, send_request
-from splitbrain.harness.clients.http_requests import (
-    OPTIONS,
-    Api,
-    Request,
-    ResponseShapeError,
-    find_value,
-    format_values,
-    list_declared,
-    parse_api,
-)
-from splitbrain.harness.clients.programs import WorkloadOperations, format_address
-from splitbrain.harness.clients.url_tls import TlsMode
-from splitbrain.harness.clients.urls import PERMANENT_ERROR_GRACE_S, ClientUrl, UrlClients
-from splitbrain.history.op import Op
+from splitbrain.harness.clients.http import TRUNCATED, Response
+from splitbrain.harness.clients.http_requests import Request, ResponseShapeError, format_values
+from splitbrain.harness.clients.http_responses import Envelope, find_page_markers
+from splitbrain.harness.clients.http_service import HttpService
+from splitbrain.harness.clients.http_session import HttpSession, RequestError
+from splitbrain.history.functions import OPENING_BALANCE
+from splitbrain.history.op import MISMATCH, Op
 from splitbrain.history.responses import MALFORMED
 from splitbrain.interfaces.protocols import Cluster
-from splitbrain.plan import Plan, Setting
-from splitbrain.plan.flags import format_flag
-from splitbrain.verdicts.guarantees import find_covering
 
-if TYPE_CHECKING:
-    from urllib3 import HTTPConnectionPool
-
-WORKLOADS: Final = {"write": "register", "append": "append", "increment": "counter", "add": "set"}
-"""The default workload is that of the first of these operations that the plan declares."""
-EMPTY: Final[Mapping[str, Any]] = {"write": None, "append": [], "increment": 0, "add": []}
-"""The initial value of a key, by the operation that changes it."""
-DEFAULT_PORTS: Final = {"http": 80, "https": 443}
+EMPTY: Final[Mapping[str, Any]] = {"write": None, "append": [], "increment": 0, "add": [], "transfer": {}}
+"""What a read of a new key returns, by the operation that changes it."""
 MARGIN_S: Final = 0.1
 """The client gives up this long before the interpreter does, so that a read can still be `fail`."""
-QUOTE_MAX: Final = 120
-TRIAL_S: Final = 5.0
-"""How long one request of the trial may take."""
-CATCH_UP_S: Final = 10.0
-"""How long the trial waits until a read shows a change. Reads may lag: that is for the run to check."""
-POLL_S: Final = 0.2
-NULL_ATTEMPTS: Final = 3
-TRIAL_VALUES: Final = (41, 42, 43)
-LONG_LIST_LENGTH: Final = 101
-"""The trial makes a list this long, if `TRIAL_S` allows: pages rarely hold more than 100 elements."""
-EXTRA_ELEMENTS: Final = 10
-"""A read is paginated if it returns none of this many additional elements."""
-SETTLE_S: Final = 2.0
-"""How long a read may miss elements of the long list before the extra ones are sent."""
+ERROR_MAX: Final = 500
+RETRY_PAUSES_S: Final = (0.02, 0.1)
+EXCHANGES_MAX: Final = 3
+"""How many of an operation's requests the history keeps."""
+PAGINATED: Final = "paginated"
+STALE_ETAG: Final = "conflict: the ETag is out of date"
 
 
-class HttpByUrl(UrlClients):
-    """The clients of http:// and https://. `check_plan` reads the requests.
+class _Target(NamedTuple):
+    """What to send, as in `HttpSession.send`."""
 
-    Attributes:
-        api: The requests of the plan.
-        change: The operation that changes the keys of the plan's workload, such as "append".
-        accepts_null: Whether a compare-and-set from null creates a key. The trial finds that out.
-        trial_prefix: How the keys of the trial begin.
-    """
-
-    options = OPTIONS
-    follows_node = True
-    isolates_runs = False
-    may_take_large_values = True
-    api: Api
-    change = ""
-    accepts_null = True
-    _has_cas = False
-
-    def __init__(self, url: ClientUrl, options: Mapping[str, Setting]) -> None:
-        super().__init__(url, options)
-        redaction.add(_encode_login(url))
-        self.trial_prefix = f"trial-{secrets.token_hex(3)}"
-        self.ports = {"client": DEFAULT_PORTS[url.scheme]}
-        self.why_no_proxy = ""
-        declared = [f for f in WORKLOADS if f in list_declared(options)]
-        if declared == ["increment"] and not (options.get("http_read") or options.get("http_read_counter")):
-            self.defaults = {"workload": "ids"}
-        elif declared:
-            self.defaults = {"workload": WORKLOADS[declared[0]]}
-
-    def find_tls_mode(self) -> TlsMode:
-        return TlsMode.VERIFY_NAME if self.url.scheme == "https" else TlsMode.OFF
-
-    def keeps_name_behind_proxy(self) -> bool:
-        return True
-
-    def check_plan(self, plan: Plan) -> None:
-        """Raise `PlanError` if a request is malformed, or the workload needs one that is not in the plan."""
-        workload: WorkloadOperations = registry.load("workloads", plan.workload)
-        self.api = parse_api(plan.options)
-        self.change = _find_change(self.api, plan, workload)
-        self.operations = frozenset({"read", *self.api.changes} if self.api.reads else self.api.changes)
-        self._has_cas = "cas" in self.operations & workload.operations
-
-    def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> HttpClient:
-        return HttpClient(self, cluster, home, options["deadline_s"], options.get("change", self.change))
-
-    async def begin_run(self, cluster: Cluster, options: Mapping[str, Any], deadline_s: float) -> None:
-        """Wait until the service serves reads, and try each request."""
-        self.servers = cluster
-        record_key_prefix(cluster, self.trial_prefix, has_own_client=True)
-        await Trial(self, cluster, deadline_s).run(tries_changes=True, tries_cas=self._has_cas)
-
-    async def wait_until_served(self, cluster: Cluster, deadline_s: float) -> None:
-        """An application opens its port long before its database is back."""
-        await Trial(self, cluster, deadline_s).run()
-
-    def build_headers(self, cluster: Cluster, node: str) -> dict[str, str]:
-        """Return the headers that follow from the URL. Host names the node, also if a proxy stands in between."""
-        server = self.members_of(self.servers or cluster)[node]  # after the run, `cluster` has no proxy
-        headers = {"Host": format_address(server.host, server.ports["client"]).removesuffix(f":{self.port}")}
-        if self.url.user:
-            headers["Authorization"] = f"Basic {_encode_login(self.url)}"
-        return headers
+    request: Request
+    values: Mapping[str, str]
+    link: str = ""
 
 
 class HttpClient:
-    """A `Client` that sends each operation as one request, to the node that it names or else to its own.
+    """A `Client` that sends each operation to the node that it names, or else to its own.
 
     Args:
         change: The operation whose keys it reads, such as "append".
+
+    Attributes:
+        is_learning: Whether it accepts every envelope, as the preflight check needs.
+        envelopes: Those of the last operation's responses, each with the option of its request.
     """
 
-    def __init__(self, service: HttpByUrl, cluster: Cluster, home: str, timeout_s: float, change: str) -> None:
+    def __init__(self, service: HttpService, cluster: Cluster, home: str, timeout_s: float, change: str) -> None:
+        self.is_learning = change != service.change  # only the run's own requests have been learned
+        self.envelopes: list[tuple[str, Envelope]] = []
         self._service = service
         self._change = change
         self._api = service.api
-        self._cluster = cluster
-        self._home = home
+        self._home = self._node = home
         self._timeout_s = max(timeout_s - MARGIN_S, timeout_s / 2)
-        self._pools: dict[tuple[str, int, str | None], HTTPConnectionPool] = {}
-        self._thread = ThreadPoolExecutor(1, thread_name_prefix="http-client")
+        self._deadline_s = 0.0
+        self._session = HttpSession(service.clients, cluster, self._timeout_s)
 
     async def invoke(self, op: Op) -> Op:
-        node = op.node or self._home
-        is_read = op.f == "read"
-        if op.f == "cas" and op.value[0] is None and not self._service.accepts_null:
-            return op.fail("unsupported: the service does not take null for an absent key", node=node)
-        request = self._api.reads[self._change] if is_read else self._api.changes[op.f]
+        self._node = op.node or self._home
+        self._deadline_s = _now_s() + self._timeout_s
+        self.envelopes = []
+        exchanges = self._session.exchanges = []
         try:
-            async with asyncio.timeout(self._timeout_s):
-                status, response = await self._send(request, op, node)
-        except ConnectionRefusedError:
-            return op.fail("unreachable: the connection was refused", node=node)
-        except OSError as error:
-            await self.close()  # the thread may still wait for its response
-            self._thread = ThreadPoolExecutor(1, thread_name_prefix="http-client")
-            reason = "timeout" if isinstance(error, TimeoutError) else f"{type(error).__name__}: {error}"
-            return op.fail(reason, node=node) if is_read else op.info(reason, node=node)
-        try:
-            return self._complete(op, request, status, response, node)
+            completion = op.ok(await self._perform(op))
+        except RequestError as error:
+            completion = op.fail(str(error)) if error.is_definite or op.f == "read" else op.info(str(error))
         except ResponseShapeError as error:
-            flag = format_flag(request.option)
-            return op.info(f"{MALFORMED}{flag} got {_quote(repr(response))}, but {error}", node=node)
+            completion = op.info(f"{MALFORMED}{error}: {exchanges[-1]}")
+        return replace(completion, node=self._node, http_exchange="; then ".join(exchanges[-EXCHANGES_MAX:]) or None)
 
     async def close(self) -> None:
-        """Close the connections, once the request that is in progress has ended."""
-        for pool in self._pools.values():
-            self._thread.submit(pool.close)
-        self._pools = {}
-        self._thread.shutdown(wait=False)
+        self._session.close()
 
-    async def _send(self, request: Request, op: Op, node: str) -> tuple[int, Any]:
-        path, body, headers = request.fill_in(format_values(op.f, op.key, op.value, str(uuid.uuid4())))
-        url = self._service.url
-        path = quote(f"/{url.path}".rstrip("/")) + path
-        headers = self._service.build_headers(self._cluster, node) | headers
-        member = self._service.members_of(self._cluster)[node]  # a restarted container may have a new address
-        certified_name = None
-        if self._service.tls_mode is TlsMode.VERIFY_NAME:
-            certified_name = urlsplit(f"//{headers['Host']}").hostname
-            if not certified_name:
-                raise PlanError("With https://, a Host header must name the host of the server's certificate.")
-        key = (member.host, member.ports["client"], certified_name)
-        if key not in self._pools:
-            self._pools[key] = open_pool(member.host, member.ports["client"], self._timeout_s, certified_name)
-        send = partial(send_request, self._pools[key], request.method, path, body, headers, self._timeout_s)
-        reply: tuple[int, Any] = await call(send, threads=self._thread)
-        return reply
+    aclose = close  # for `contextlib.aclosing`
 
-    def _complete(self, op: Op, request: Request, status: int, response: Any, node: str) -> Op:
+    async def _perform(self, op: Op) -> Any:
+        """Return the value of a successful operation."""
+        if op.f == "cas" and op.value[0] is None and not self._service.accepts_null:
+            raise RequestError("unsupported: the service does not take null for an absent key", is_definite=True)
+        try:
+            names = await self._find_names(op.key)
+            values = format_values(op.f, op.value, names)
+            if op.f == "cas" and self._api.compares_etags:
+                values["etag"] = await self._find_etag(op, values)
+                await asyncio.sleep(min(self._service.edit_s, self._timeout_s / 4))
+        except RequestError as error:
+            error.is_definite = True  # the operation's own request was never sent
+            raise
+        if op.f != "read":
+            return await self._write_with_retries(op, values)
+        if self._change == "transfer":
+            return await self._read_balances(values, names)
+        if EMPTY[self._change] == []:
+            return await self._read_list(values)
+        return await self._read_value(op.key, values)
+
+    # ── creating objects ─────────────────────────────────────────────────────────────────────────────────────────────
+
+    async def _find_names(self, key: str) -> Mapping[str, str]:
+        """Return the service's name for the "key", and for each account of a bank. Create them at their first use."""
+        create = self._api.create
+        if create is None:
+            return self._service.choose_names(key)
+        if key not in self._service.created:
+            # Each attempt has its own names, since an earlier or a concurrent one may have created some objects.
+            names = self._service.choose_names(f"{key}-{secrets.token_hex(2)}")
+            for name in self._service.accounts if create.uses("account") else ["key"]:
+                values = format_values("create", None, names) | {"account": names[name]}
+                response = await self._send(_Target(create, values | {"balance": str(OPENING_BALANCE)}))
+                self._require_success(create, response)
+                if create.place:
+                    names[name] = str(_require_id(create.find_field(response.body)))
+            self._service.created.setdefault(key, names)
+        return self._service.created[key]
+
+    # ── writes ───────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    async def _write_with_retries(self, op: Op, values: Mapping[str, str]) -> Any:
+        request = self._api.changes[op.f]
+        if not request.is_idempotent or self.is_learning:
+            return await self._write(op, values)
+        try:
+            return await self._write(op, values, time_share=0.5)
+        except RequestError as error:
+            for pause_s in RETRY_PAUSES_S:
+                if error.is_definite or _now_s() + pause_s >= self._deadline_s:
+                    break
+                await asyncio.sleep(pause_s)
+                with suppress(RequestError, ResponseShapeError):  # a rejection says nothing about the first attempt
+                    result = await self._write(op, values)
+                    if result is not False:  # a delete that finds nothing may follow its own first attempt
+                        return result
+            raise
+
+    async def _write(self, op: Op, values: Mapping[str, str], time_share: float = 1.0) -> Any:
         api = self._api
-        if response is TRUNCATED and status in api.done and (op.f == "read" or request.place):
-            reason = "cut-off: the answer has no Content-Length, and ended before its value"
-            return op.fail(reason, node=node) if op.f == "read" else op.info(reason, node=node)
-        if op.f == "read":
-            if status in api.absent:
-                return op.ok(copy.copy(EMPTY[self._change]), node=node)
-            if status in api.done:
-                return op.ok(self._read_value(response, request), node=node)
-            return op.fail(_format_error(status, response), node=node)
-        if op.f == "cas" and status in api.mismatch:
-            return op.fail("mismatch", node=node)
-        if op.f == "delete" and status in api.absent:
-            return op.ok(value=False, node=node)
-        if status in api.refused or (op.f == "cas" and status in api.absent):
-            return op.fail(_format_error(status, response), node=node)
-        if status not in api.done:
-            return op.info(_format_error(status, response), node=node)
-        if op.f == "increment":
-            number = _require(int, "a whole number", find_value(response, request.place)) if request.place else None
-            return replace(op.ok(node=node), value=number)
-        if request.place and not _require(bool, "true or false", find_value(response, request.place)):
+        request = api.changes[op.f]
+        response = await self._send(_Target(request, values), time_share)
+        if op.f == "cas" and response.status in api.mismatch:
+            raise self._reject_cas(op)
+        if op.f in ("cas", "delete") and response.status in api.absent:
+            self._check_envelope(request, response, self._service.envelopes.allow_absence)
             if op.f == "cas":
-                return op.fail("mismatch", node=node)
-            return op.info(f"unconfirmed: {_quote(str(response))}", node=node)
-        return op.ok(node=node)
+                raise RequestError(self._describe(response), is_definite=True)
+            return False
+        self._require_success(request, response)
+        if not request.place:
+            return None if op.f == "increment" else op.value
 
-    def _read_value(self, response: Any, request: Request) -> Any:
-        value = find_value(response, request.place)
-        empty = EMPTY[self._change]
-        if value is None:
-            return copy.copy(empty)
-        if isinstance(empty, list):
-            return _require(list, "a list", value)
+        result = request.find_field(response.body)
+        if op.f == "increment":
+            is_id = self._service.issues_ids
+            return _require_id(result) if is_id else _require(int, "an integer", api.decode(result))
+        if result is not None and not isinstance(result, int):
+            raise ResponseShapeError(f"`{request.place}` is neither true, false nor a number of rows")
+        if result is not None and result > 0:
+            return op.value
+        if op.f == "cas" and result == 0:
+            self._check_envelope(request, response, self._service.envelopes.allow_acknowledgement)
+            raise self._reject_cas(op)
+        raise RequestError(f"unconfirmed: {self._session.quote(response.text, ERROR_MAX)}")
+
+    def _require_success(self, request: Request, response: Response) -> None:
+        self._require_status(response, needs_body=bool(request.place))
+        known = self._service.envelopes
+        self._check_envelope(request, response, known.allow_value if request.place else known.allow_acknowledgement)
+
+    async def _find_etag(self, op: Op, values: Mapping[str, str]) -> str:
+        """Return an ETag with which a read returned the old value. The service must notice if it is out of date."""
+        version = (op.key, str(op.value[0]))
+        if version not in self._service.etags and await self._read_value(op.key, values) != op.value[0]:
+            raise RequestError(MISMATCH)
+        return self._service.etags[version]
+
+    def _reject_cas(self, op: Op) -> RequestError:
+        if not self._api.compares_etags:
+            return RequestError(MISMATCH, is_definite=True)
+        # This is no mismatch: the key may hold the old value again, with a newer ETag.
+        self._service.etags.pop((op.key, str(op.value[0])), None)
+        return RequestError(STALE_ETAG, is_definite=True)
+
+    # ── reads ────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    async def _read(self, target: _Target) -> tuple[Any, Response]:
+        """Return the value in one response, and that response."""
+        response = await self._send(target)
+        value = None
+        if response.status not in self._api.absent:
+            self._require_status(response, needs_body=True)
+            value = self._api.reads[self._change].find_field(response.body)
+        known = self._service.envelopes
+        self._check_envelope(target.request, response, known.allow_value if value else known.allow_absence)
+        return copy.copy(EMPTY[self._change]) if value is None else self._api.decode(value), response
+
+    async def _read_value(self, key: str, values: Mapping[str, str]) -> Any:
+        value, response = await self._read(_Target(self._api.reads[self._change], values))
+        if self._change == "increment":
+            return _require(int, "an integer", value)
         if isinstance(value, dict | list):
-            raise ResponseShapeError("that is not a single value: specify the field, as in `-> data.value`")
-        return value if empty is None else _require(int, "a whole number", value)
+            raise ResponseShapeError("the value is not a number or a string")
+        if self._api.compares_etags and value is not None:
+            if "ETag" not in response.headers:
+                raise ResponseShapeError("the response has no ETag header")
+            self._service.etags[key, str(value)] = response.headers["ETag"]
+        return value
+
+    async def _read_balances(self, values: Mapping[str, str], names: Mapping[str, str]) -> dict[str, Any]:
+        rows, response = await self._read(_Target(self._api.reads[self._change], values))
+        try:
+            balances = {str(name): self._api.decode(balance) for name, balance in dict(rows).items()}
+        except (TypeError, ValueError):
+            raise ResponseShapeError("the value is neither balances by account, nor such pairs") from None
+        unused = None if self._api.create else OPENING_BALANCE
+        if any(names[account] not in balances for account in self._service.accounts):
+            self._reject_first_page(response, len(balances), "request all accounts at once")
+        return {account: balances.get(names[account], unused) for account in self._service.accounts}
+
+    async def _read_list(self, values: Mapping[str, str]) -> list[Any]:
+        """Read all pages. They are a snapshot only if the earlier ones are unchanged after the last one was read."""
+        while True:
+            pages = await self._read_pages(values)
+            for target, elements in pages[:-1]:
+                again, _ = await self._read(target)
+                if again != elements:
+                    break
+            else:
+                return [element for _, elements in pages for element in elements]
+
+    async def _read_pages(self, values: Mapping[str, str]) -> list[tuple[_Target, list[Any]]]:
+        pages: list[tuple[_Target, list[Any]]] = []
+        target: _Target | None = _Target(self._api.reads[self._change], values)
+        while target is not None:
+            elements, response = await self._read(target)
+            was_announced = bool(pages) and bool(target.link or target.request.uses("next"))
+            if was_announced and response.status in self._api.absent:
+                raise RequestError(f"{PAGINATED}: the next page got {self._describe(response)}")
+            if not _require(list, "a list", elements):
+                break
+            if pages and elements == pages[0][1]:
+                raise RequestError(f"{PAGINATED}: the next page repeats the first")
+            pages.append((target, elements))
+            position = {"page": str(len(pages) + 1), "offset": str(sum(len(page) for _, page in pages))}
+            target = self._find_next_page(response, {**values, **position})
+            if target is None and len(pages) == 1 and self._api.next_page is None:
+                self._reject_first_page(response, len(elements), "declare --http-next-page")
+        return pages
+
+    def _find_next_page(self, response: Response, values: Mapping[str, str]) -> _Target | None:
+        request = self._api.next_page
+        if request is None:
+            link = response.next_link
+            return _Target(self._api.reads[self._change], values, _resolve_link(response, link)) if link else None
+        cursor = request.find_field(response.body) if request.place else True
+        if not cursor:
+            return None
+        if request.path == "{next}":
+            return _Target(request, {**values, "next": ""}, _resolve_link(response, str(cursor)))
+        return _Target(request, {**values, "next": str(cursor)})
+
+    def _reject_first_page(self, response: Response, length: int, advice: str) -> None:
+        markers = find_page_markers(response.body, length)
+        if self.is_learning:  # its lists are short, so these fields mean something else
+            self._service.false_page_markers |= markers
+        elif markers := markers - self._service.false_page_markers:
+            raise RequestError(f"{PAGINATED}: `{min(markers)}` says that there is a next page; {advice}")
+
+    # ── one request ──────────────────────────────────────────────────────────────────────────────────────────────────
+
+    async def _send(self, target: _Target, time_share: float = 1.0) -> Response:
+        deadline_s = _now_s() + time_share * (self._deadline_s - _now_s())
+        return await self._session.send(self._node, target.request, target.values, deadline_s, target.link)
+
+    def _require_status(self, response: Response, *, needs_body: bool) -> None:
+        is_refused = response.status in self._api.refused
+        if is_refused or response.status not in self._api.done:
+            raise RequestError(self._describe(response), is_definite=is_refused)
+        if needs_body and response.body is TRUNCATED:
+            raise RequestError("cut-off: the response has no Content-Length, and ended before its value")
+
+    def _check_envelope(self, request: Request, response: Response, allows: Callable[[str, Envelope], bool]) -> None:
+        envelope = Envelope.of(response, self._api.data_fields)
+        self.envelopes.append((request.option, envelope))
+        if not self.is_learning and not allows(request.option, envelope):
+            raise RequestError(f"unexpected-response: {self._describe(response)}")
+
+    def _describe(self, response: Response) -> str:
+        text = self._session.quote(response.text, ERROR_MAX)
+        return f"http-{response.status}: {text}" if text else f"http-{response.status}"
 
 
-def _format_error(status: int, response: Any) -> str:
-    return f"http-{status}" if response in (None, TRUNCATED) else f"http-{status}: {_quote(str(response))}"
+def _now_s() -> float:
+    return asyncio.get_running_loop().time()
 
 
-def _quote(response: str) -> str:
-    """Shorten a response for an error. It may echo the request's credentials."""
-    return redaction.redact(response)[:QUOTE_MAX]
-
-
-def _encode_login(url: ClientUrl) -> str:
-    return base64.b64encode(f"{url.user}:{url.password}".encode()).decode() if url.user else ""
+def _resolve_link(response: Response, link: str) -> str:
+    """Return the path and the query of a link. Its host is ignored, so credentials go only to the plan's nodes."""
+    parts = urlsplit(urljoin(response.path, link))
+    return f"{parts.path}?{parts.query}".removesuffix("?")
 
 
 def _require(kind: type, description: str, value: Any) -> Any:
     if type(value) is not kind:
-        raise ResponseShapeError(f"that is not {description}: specify the field, as in `-> data.value`")
+        raise ResponseShapeError(f"the value is not {description}")
     return value
 
 
-class Trial:
-    """Tries the requests of a run's workload, before any fault.
-
-    Args:
-        deadline_s: When the service must serve, on the event loop's clock.
-    """
-
-    def __init__(self, service: HttpByUrl, cluster: Cluster, deadline_s: float) -> None:
-        self._service = service
-        self._client = HttpClient(service, cluster, cluster.client_facing_nodes[0], TRIAL_S, service.change)
-        self._nodes = cycle(cluster.client_facing_nodes)
-        self._node = next(self._nodes)
-        self._deadline_s = deadline_s
-
-    async def run(self, *, tries_changes: bool = False, tries_cas: bool = False) -> None:
-        """Wait until the service serves reads. Then try the changes, if requested.
-
-        Raises:
-            SetupError: It does not serve in time, or a response is not what the plan says.
-        """
-        change = self._service.change
-        try:
-            if change in self._service.api.reads:
-                await self._repeat(self._try_absent)
-            if tries_changes:
-                await self._repeat(self._try_change)
-            if tries_changes and isinstance(EMPTY[change], list):
-                await self._repeat(self._try_long_list)
-            if tries_cas:
-                await self._repeat(self._try_cas)
-            if tries_changes and change == "write" and "delete" in self._service.api.changes:
-                await self._repeat(partial(self._try_delete, tries_cas=tries_cas))
-        finally:
-            await self._client.close()
-
-    async def _repeat(self, attempt: Callable[[str], Awaitable[None]]) -> None:
-        """Retry until an attempt is served, each with a new key, and at the next node: some may be followers."""
-        while True:
-            try:
-                return await attempt(self._service.trial_prefix + secrets.token_hex(3))
-            except _NotServedError as error:
-                if asyncio.get_running_loop().time() >= self._deadline_s:
-                    raise SetupError(f"The service did not serve in time: {error}.") from error
-            self._node = next(self._nodes)
-            await asyncio.sleep(POLL_S)
-
-    async def _try_absent(self, key: str) -> None:
-        read = await self._require_success(
-            "read", key, advice="If that means an absent key, list the status in --http-absent."
-        )
-        if read.value != EMPTY[self._service.change]:
-            raise SetupError(f"{self._name('read')} returned {read.value!r:.{QUOTE_MAX}} for a key that nobody wrote.")
-
-    async def _try_change(self, key: str) -> None:
-        f = self._service.change
-        first, second, _ = TRIAL_VALUES
-        arguments = (1, 1) if f == "increment" else (first, second)
-        advice = "Check the request. If that means success, list the status in --http-done."
-        results = [(await self._require_success(f, key, argument, advice=advice)).value for argument in arguments]
-        if f not in self._service.api.reads:
-            return  # ids need not begin at 1
-        if f == "increment" and results not in ([1, 2], [None, None]):
-            raise SetupError(
-                f"{self._name(f)} returned {results[0]} and {results[1]} for a new key, not 1 and 2."
-                " If it does not return the new number, leave out the `->`."
-            )
-        expected = {"write": second, "increment": 2}.get(f, [first, second])
-        await self._wait_for(key, expected, after=f)
-
-    async def _try_long_list(self, key: str) -> None:
-        """Reject a read that stops growing. Errors and single losses are for the run to check."""
-        count = await self._insert(key, range(1, LONG_LIST_LENGTH + 1))
-        read_count = await self._wait_for_length(key, count, SETTLE_S)
-        if not 0 < read_count < count:
-            return
-        extra_count = await self._insert(key, range(LONG_LIST_LENGTH + 1, LONG_LIST_LENGTH + 1 + EXTRA_ELEMENTS))
-        if extra_count == EXTRA_ELEMENTS and await self._wait_for_length(key, read_count + 1, CATCH_UP_S) == read_count:
-            raise SetupError(
-                f"{self._name('read')} returned only {read_count} of {count + extra_count} elements,"
-                " and there was no fault yet."
-                " If the response is paginated, request all elements, as in `?limit=1000`."
-            )
-
-    async def _insert(self, key: str, elements: range) -> int:
-        """Send elements until one is not acknowledged, or the time is over. Return how many were acknowledged."""
-        loop = asyncio.get_running_loop()
-        end_s = loop.time() + min(TRIAL_S, (self._deadline_s - loop.time()) / 2)
-        for count, element in enumerate(elements):
-            op = Op(f=self._service.change, key=key, value=element, node=self._node)
-            if loop.time() >= end_s or (await self._client.invoke(op)).type != "ok":
-                return count
-        return len(elements)
-
-    async def _wait_for_length(self, key: str, length: int, timeout_s: float) -> int:
-        """Read until a list has this length, or the wait times out. Return its last length; 0 if no read succeeded."""
-        loop = asyncio.get_running_loop()
-        end_s = loop.time() + timeout_s
-        read_count = 0
-        while True:
-            read = await self._client.invoke(Op(f="read", key=key, node=self._node))
-            if read.type == "ok":
-                read_count = len(read.value)
-            if read_count >= length or loop.time() >= end_s:
-                return read_count
-            await asyncio.sleep(POLL_S)
-
-    async def _try_cas(self, key: str) -> None:
-        first, second, third = TRIAL_VALUES
-        await self._require_success("write", key, first)
-        await self._wait_for(key, first, after="write")
-        await self._require_success("cas", key, [first, second], advice="The key held {old}, so check the request.")
-        await self._wait_for(key, second, after="cas")
-        advice = "If that means that the key held another value, list the status in --http-mismatch."
-        wrong = await self._require_success("cas", key, [third, first], advice=advice, may_mismatch=True)
-        if wrong.type == "ok":
-            raise SetupError(
-                f"{self._name('cas')} succeeded although the key did not hold {{old}}."
-                " If the response reports whether it wrote, specify that field, as in `-> succeeded`."
-            )
-        self._service.accepts_null = await self._creates_from_null(key)
-
-    async def _try_delete(self, key: str, *, tries_cas: bool) -> None:
-        """Delete a key twice: a service that only marks it as deleted may not let a write or a cas create it again."""
-        advice = "Check the request. If that means success, list the status in --http-done."
-        for value in TRIAL_VALUES[:2]:
-            await self._require_success("write", key, value, advice="A write must create a deleted key again.")
-            await self._wait_for(key, value, after="write")
-            deletion = await self._require_success("delete", key, advice=advice)
-            if deletion.value is False:
-                raise SetupError(f"{self._name('delete')} got a status of --http-absent for a key that exists.")
-            await self._wait_for(key, None, after="delete")
-        if tries_cas and self._service.accepts_null:
-            creation = await self._client.invoke(Op(f="cas", key=key, value=[None, TRIAL_VALUES[2]], node=self._node))
-            self._service.accepts_null = creation.type == "ok"
-
-    async def _creates_from_null(self, key: str) -> bool:
-        """Try a few times, because an error may be transient rather than a rejection of null."""
-        for attempt in range(NULL_ATTEMPTS):
-            op = Op(f="cas", key=f"{key}-new{attempt}", value=[None, TRIAL_VALUES[0]], node=self._node)
-            creation = await self._client.invoke(op)
-            if creation.type == "ok" or creation.error == "mismatch":
-                return creation.type == "ok"
-            await asyncio.sleep(POLL_S)
-        return False
-
-    async def _wait_for(self, key: str, expected: Any, *, after: str) -> None:
-        loop = asyncio.get_running_loop()
-        deadline_s = loop.time() + CATCH_UP_S
-        while True:
-            value = (await self._require_success("read", key)).value
-            is_unordered = after == "add"
-            if (sorted(value, key=str) if is_unordered else value) == expected:
-                return
-            if loop.time() >= deadline_s:
-                raise SetupError(
-                    f"{CATCH_UP_S:g} s after {self._name(after)}, {self._name('read')} returned"
-                    f" {value!r:.{QUOTE_MAX}}, not {expected!r}. There was no fault yet, so check that both requests"
-                    " mean the same object, and do what their names say (docs/reference/http.md)."
-                )
-            await asyncio.sleep(POLL_S)
-
-    async def _require_success(
-        self, f: str, key: str, value: Any = None, *, advice: str = "", may_mismatch: bool = False
-    ) -> Op:
-        """Send a request and return its successful completion. Raises `SetupError` for a permanent error."""
-        completion = await self._client.invoke(Op(f=f, key=key, value=value, node=self._node))
-        error = completion.error or ""
-        if completion.type == "ok" or (may_mismatch and error == "mismatch"):
-            return completion
-        if error.startswith(MALFORMED):
-            raise SetupError(f"{error.removeprefix(MALFORMED)}.")
-        is_rejection = any(error.startswith(f"http-{status}") for status in self._service.api.refused)
-        is_permanent = error.startswith(("http-2", "http-3", "http-4", "mismatch")) and not error.startswith("http-429")
-        request = self._find_request(f)
-        sent = f"`{request.method} {request.path}` ({request.option} in a plan)"
-        response = f"{self._name(f)} got `{error}` from {self._node}, for {sent}"
-        if error.startswith("SSLCertVerificationError"):  # a service that is starting may still have a placeholder
-            self._deadline_s = min(self._deadline_s, asyncio.get_running_loop().time() + PERMANENT_ERROR_GRACE_S)
-        if is_permanent and not is_rejection:
-            raise SetupError(f"{response}. {advice} If it means that nothing was done, list it in --http-refused.")
-        raise _NotServedError(response)
-
-    def _name(self, f: str) -> str:
-        return format_flag(self._find_request(f).option)
-
-    def _find_request(self, f: str) -> Request:
-        api = self._service.api
-        return api.reads[self._service.change] if f == "read" else api.changes[f]
-
-
-class _NotServedError(Exception):
-    """The service may still be starting, or this node may be a follower."""
-
-
-def _find_change(api: Api, plan: Plan, workload: WorkloadOperations) -> str:
-    """Return the operation that changes the workload's keys. Raises `PlanError` if a request is missing."""
-    needed = workload.find_needed(plan)
-    change = next((f for f in WORKLOADS if f in needed), None)
-    if change is None or needed - {"read", "cas", change}:
-        raise PlanError(f"The {plan.workload} workload cannot be declared as HTTP requests; it needs a client program.")
-    if change not in api.changes:
-        raise PlanError(f"The {plan.workload} workload needs --http-{change}.")
-    if change == "append" and plan.check and not find_covering(["append-only"], plan.check):
-        raise PlanError(
-            "A list is checked only if linearizability is guaranteed. If reads may lag, check it as a set, which also"
-            " finds lost writes: declare the same request as --http-add, with --check eventual."
-        )
-    if "read" in needed and change not in api.reads:
-        raise PlanError(f"The {plan.workload} workload needs --http-read.")
-    if "read" not in needed and not api.changes[change].place:
-        raise PlanError(
-            f"The {plan.workload} workload needs the result of --http-{change}: specify the field, as in `-> id`."
-        )
-    return change
+def _require_id(value: Any) -> int | str:
+    if type(value) is int:
+        return value if value.bit_length() < 64 else str(value)
+    if not isinstance(value, str) or not value:
+        raise ResponseShapeError("the ID is not an integer or a string")
+    return value

@@ -3,7 +3,7 @@
     http_write = 'PUT /items/{key} {"value": {value}}'
     http_read = "GET /items/{key} -> data.value"
 
-The first line of a request has its method, its path, perhaps a body, and perhaps the place of the value behind `->`.
+The first line of a request has its method, its path, perhaps a body, and perhaps a JMESPath expression behind `->`.
 Additional lines are headers. `docs/reference/http.md` has the rules; `http_client.py` sends the requests.
 """
 
@@ -12,11 +12,15 @@ from __future__ import annotations
 import json
 import os
 import re
+import uuid  # noqa: TID251 - with ids from the seed, a repeated run would look like a retry of the first one
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from functools import partial
+from functools import cached_property, partial
 from typing import Any, Final
 from urllib.parse import quote
+
+import jmespath
+from jmespath.exceptions import JMESPathError, JMESPathTypeError
 
 from splitbrain.base.errors import PlanError, suggest_name
 from splitbrain.interfaces.conditions import when_set
@@ -30,6 +34,7 @@ READS: Final = {
     "append": "http_read_list",
     "increment": "http_read_counter",
     "add": "http_read_set",
+    "transfer": "http_read",
 }
 """For each operation that changes something, the option that reads it back. Each falls back on `http_read`."""
 SEPARATORS: Final = {
@@ -56,6 +61,9 @@ OPTIONS: Final = tuple(
         ("http_append", "", "HTTP: adds {value} to the end of a list"),
         ("http_add", "", "HTTP: adds {value} to a set"),
         ("http_increment", "", "HTTP: adds 1 to a counter"),
+        ("http_transfer", "", "HTTP: moves {amount} from the account {from} to the account {to}"),
+        ("http_create", "", "HTTP: creates an empty object before its first use; -> names its ID: 'POST /carts -> id'"),
+        ("http_next_page", "", "HTTP: reads the next page of a list: 'GET /items/{key}?after={next} -> cursor'"),
         ("http_read_list", "", "HTTP: reads a list; empty: as --http-read"),
         ("http_read_set", "", "HTTP: reads a set; empty: as --http-read"),
         ("http_read_counter", "", "HTTP: reads a counter; empty: as --http-read"),
@@ -66,7 +74,24 @@ OPTIONS: Final = tuple(
         ("http_refused", "307,308", "HTTP: the statuses that mean that the request definitely failed"),
     )
 )
-FIRST_LINE: Final = re.compile(r"(?P<method>[A-Z]+) +(?P<path>/\S*)(?P<body>.*?)(?: +-> *(?P<place>[^\s\"']+))?")
+FIRST_LINE: Final = re.compile(r"(?P<method>[A-Z]+) +(?P<path>/\S*|\{next\})(?P<rest>.*)")
+BODY_AND_PLACE: Final = re.compile(r'(?P<body>(?:[^"]|"(?:[^"\\]|\\.)*")*?) +-> *(?P<place>.+)')
+"""An arrow within a JSON string belongs to the body."""
+DOTTED_PATH: Final = re.compile(r"(?:[\w*$-]|@\w|\.)*\??")
+IDEMPOTENCY_KEY: Final = re.compile(r"\{idempotency_key\}|idempoten[\w-]*\W{1,4}[\w-]*\{id\}", re.IGNORECASE)
+"""Elsewhere, {id} may only be for tracing, and a retry would apply the write twice."""
+DECORATED_VALUE: Final = re.compile(r"(?P<prefix>[\w-]*)\{value\}(?P<suffix>[\w-]*)")
+PLACEHOLDERS: Final = {
+    "http_write": ("key value", ""),
+    "http_append": ("key value", ""),
+    "http_add": ("key value", ""),
+    "http_cas": ("key value old|etag", ""),
+    "http_increment": ("", "key value"),
+    "http_transfer": ("from to amount", "key"),
+    "http_create": ("", "key account balance"),
+    "http_next_page": ("next|page|offset", "key"),
+}
+"""The required and the optional placeholders of each request. Any other request needs {key}."""
 HEADER: Final = re.compile(r"(?P<name>[\w-]+): *(?P<value>.*)")
 PLACEHOLDER: Final = re.compile(r"\$\{(?P<variable>\w+)\}|\{(?P<name>[A-Za-z_]\w*)\}")
 NUMBER: Final = re.compile(r"-?\d{1,19}(?:\.0*)?")
@@ -83,7 +108,7 @@ class Request:
 
     Attributes:
         option: The name of the option that declares it.
-        place: Where the value is in the response, as `find_value` takes it; "" if the plan does not specify it.
+        place: The expression after `->`; "" if there is none.
     """
 
     option: str
@@ -92,6 +117,37 @@ class Request:
     body: str
     headers: Mapping[str, str]
     place: str
+
+    @cached_property
+    def text(self) -> str:
+        """Its path, body and headers."""
+        return " ".join([self.path, self.body, *(f"{name}: {value}" for name, value in self.headers.items())])
+
+    @cached_property
+    def is_idempotent(self) -> bool:
+        """Whether it has an idempotency key."""
+        return bool(IDEMPOTENCY_KEY.search(self.text))
+
+    @cached_property
+    def _expression(self) -> str:
+        return _to_jmespath(self.place)
+
+    def uses(self, placeholder: str) -> bool:
+        """Whether it contains a placeholder, such as "key"."""
+        return f"{{{placeholder}}}" in self.text
+
+    def find_field(self, body: Any) -> Any:
+        """Apply its expression to a decoded response. Returns None if that has no such part."""
+        try:
+            return jmespath.search(self._expression, body)
+        except JMESPathTypeError:  # as with length(null)
+            return None
+
+    def describe(self, values: Mapping[str, str]) -> str:
+        """Format it for a report, without the values of variables, and without headers that may be credentials."""
+        headers = [f"({name}: {value})" for name, value in self.headers.items() if name.startswith("If-")]
+        template = " ".join([self.method, self.path, self.body, *headers])
+        return PLACEHOLDER.sub(lambda match: values.get(match["name"], match[0]), template)
 
     def fill_in(self, values: Mapping[str, str]) -> tuple[str, bytes | None, dict[str, str]]:
         """Return the path, the body and the headers, with these texts for the placeholders, by name."""
@@ -116,15 +172,50 @@ class Api:
     Attributes:
         changes: The request of each declared operation that changes something, by its `f`.
         reads: By the same `f`, the request that reads what it has changed; none if the plan has no read.
+        create, next_page: The requests of the options with these names; None if the plan has none.
         done, absent, mismatch, refused: The statuses of the options with these names.
     """
 
     changes: Mapping[str, Request]
     reads: Mapping[str, Request]
+    create: Request | None
+    next_page: Request | None
     done: frozenset[int]
     absent: frozenset[int]
     mismatch: frozenset[int]
     refused: frozenset[int]
+
+    @cached_property
+    def compares_etags(self) -> bool:
+        """Whether a compare-and-set sends an ETag."""
+        return "cas" in self.changes and self.changes["cas"].uses("etag")
+
+    @cached_property
+    def data_fields(self) -> frozenset[str]:
+        """The names of the fields that may hold a key or a value."""
+        places = [read.place for read in self.reads.values()]
+        places += [change.place for f, change in self.changes.items() if f == "increment"]
+        bodies = " ".join(change.body for change in self.changes.values())
+        return frozenset([*re.findall(r"\w+", " ".join(places)), *re.findall(r'"(\w+)": *"?\{\w+\}', bodies)])
+
+    @cached_property
+    def _decorations(self) -> list[tuple[str, str]]:
+        pairs = [pair for change in self.changes.values() for pair in DECORATED_VALUE.findall(change.text)]
+        return [pair for pair in pairs if any(pair)]
+
+    def decode(self, value: Any) -> Any:
+        """Return a value as the workload wrote it. A service may keep 7 as "7" or 7.0, or be sent "sku-7"."""
+        if isinstance(value, list):
+            return [self.decode(element) for element in value]
+        for prefix, suffix in self._decorations if isinstance(value, str) else ():
+            if value.startswith(prefix) and value.endswith(suffix):
+                value = value.removeprefix(prefix).removesuffix(suffix)
+                break
+        if isinstance(value, str | float) and NUMBER.fullmatch(str(value)):
+            return int(str(value).partition(".")[0])
+        if isinstance(value, str) and QUOTED_LARGE_VALUE.fullmatch(value):  # the service did not decode it as JSON
+            return value[1:-1]
+        return value
 
 
 def list_declared(options: Mapping[str, Any]) -> list[str]:
@@ -152,63 +243,19 @@ def parse_api(options: Mapping[str, Any]) -> Api:
             )
     if not changes.keys() - {"cas", "delete"}:
         raise PlanError(
-            "Specify how to update a key with --http-write, --http-append, --http-add or --http-increment,"
-            " as in --http-write 'PUT /items/{key} {value}' (docs/how-to/test-a-service.md)."
+            "Specify how to update a key with --http-write, --http-append, --http-add, --http-increment or"
+            " --http-transfer, as in --http-write 'PUT /items/{key} {value}' (docs/how-to/test-a-service.md)."
         )
     return Api(
         changes=changes,
         reads=reads,
+        create=_parse_request("http_create", settings) if settings["http_create"] else None,
+        next_page=_parse_request("http_next_page", settings) if settings["http_next_page"] else None,
         done=_parse_statuses("http_done", settings),
         absent=_parse_statuses("http_absent", settings),
         mismatch=_parse_statuses("http_mismatch", settings),
         refused=_parse_statuses("http_refused", settings),
     )
-
-
-def find_value(response: Any, place: str) -> Any:
-    """Return the part of a decoded response that `place` names. A string that is an integer becomes that number.
-
-    Args:
-        place: Names of fields and positions in lists, with dots. `*` stands for every element of a list. With `?` at
-            the end, a part that is missing is None. "" and "." are the whole response.
-
-    Raises:
-        ResponseShapeError: The response has no such part.
-
-    >>> find_value({"cart": {"lines": [{"sku": "3"}, {"sku": 4}]}}, "cart.lines.*.sku")
-    [3, 4]
-    """
-    steps = [step for step in place.removesuffix("?").split(".") if step]
-    try:
-        return _to_numbers(_follow(response, steps))
-    except LookupError:
-        if place.endswith("?"):
-            return None
-        raise ResponseShapeError(f"it has no `{place}`") from None
-
-
-def _follow(part: Any, steps: list[str]) -> Any:
-    if not steps:
-        return part
-    step, *rest = steps
-    if isinstance(part, dict):
-        return _follow(part[step], rest)
-    if isinstance(part, list) and step == "*":
-        return [_follow(element, rest) for element in part]
-    if isinstance(part, list) and step.isdecimal():
-        return _follow(part[int(step)], rest)
-    raise LookupError(step)
-
-
-def _to_numbers(value: Any) -> Any:
-    """Workloads write integers, and a service may keep them as texts or as floats."""
-    if isinstance(value, list):
-        return [_to_numbers(element) for element in value]
-    if isinstance(value, str | float) and NUMBER.fullmatch(str(value)):
-        return int(str(value).partition(".")[0])
-    if isinstance(value, str) and QUOTED_LARGE_VALUE.fullmatch(value):  # the service did not decode it as JSON
-        return value[1:-1]
-    return value
 
 
 def _parse_request(option: str, settings: Mapping[str, Any]) -> Request:
@@ -218,16 +265,36 @@ def _parse_request(option: str, settings: Mapping[str, Any]) -> Request:
     if match is None:
         raise PlanError(f"{flag} must begin with a method and a path, as in 'GET /items/{{key}}', not {first_line!r}.")
     headers = _parse_headers("--http-headers", settings["http_headers"]) | _parse_headers(flag, own_headers)
+    parts = BODY_AND_PLACE.fullmatch(match["rest"])
     request = Request(
         option=option,
         method=match["method"],
         path=match["path"],
-        body=match["body"].strip(),
+        body=(parts["body"] if parts else match["rest"]).strip(),
         headers=headers,
-        place=match["place"] or "",
+        place=parts["place"] if parts else "",
     )
-    _check_placeholders(request)
+    _check_placeholders(request, needs_key=not settings["http_transfer"])
+    try:
+        request.find_field({})
+    except JMESPathError as error:
+        reason = str(error).splitlines()[0].rstrip(":")
+        raise PlanError(f"{flag}: `{request.place}` is not a JMESPath expression ({reason}).") from error
+    if request.uses("next") and not request.place:
+        raise PlanError(f"{flag}: specify the field that has {{next}}, as in `-> links.next`.")
     return request
+
+
+def _to_jmespath(place: str) -> str:
+    """Translate a plain path with dots. Anything else is JMESPath already.
+
+    >>> _to_jmespath("rows.0.line-items.*.sku")
+    '@."rows"[0]."line-items"[*]."sku"'
+    """
+    if not DOTTED_PATH.fullmatch(place):
+        return place
+    steps = filter(None, place.removesuffix("?").split("."))
+    return "@" + "".join(f"[{step}]" if step == "*" or step.isdecimal() else f'."{step}"' for step in steps)
 
 
 def _parse_headers(flag: str, text: str) -> dict[str, str]:
@@ -241,28 +308,19 @@ def _parse_headers(flag: str, text: str) -> dict[str, str]:
     return headers
 
 
-def _check_placeholders(request: Request) -> None:
+def _check_placeholders(request: Request, *, needs_key: bool) -> None:
     """Reject unknown placeholders. Also reject missing required ones, which would cause false positives."""
     flag = format_flag(request.option)
-    needed = ["key"]
-    known = ["key", "id"]
-    if not request.option.startswith(("http_read", "http_delete")):
-        known.append("value")
-        if request.option != "http_increment":
-            needed.append("value")
-    if request.option == "http_cas":
-        known.append("old")
-        needed.append("old")
-
-    text = " ".join([request.path, request.body, *request.headers.values()])
-    used = [match["name"] for match in PLACEHOLDER.finditer(text) if match["name"]]
+    required, optional = PLACEHOLDERS.get(request.option, ("key", "") if needs_key else ("", "key"))
+    known = re.findall(r"\w+", f"{required} {optional} id idempotency_key")
+    used = [match["name"] for match in PLACEHOLDER.finditer(request.text) if match["name"]]
     for name in used:
         if name not in known:
             raise PlanError(f"{flag}: {{{name}}} is not a placeholder of this request.{suggest_name(name, known)}")
-    for name in needed:
-        if name not in used:
-            raise PlanError(f"{flag} must contain {{{name}}}.")
-    for match in PLACEHOLDER.finditer(text):
+    for alternatives in required.split():
+        if set(alternatives.split("|")).isdisjoint(used):
+            raise PlanError(f"{flag} must contain {{{alternatives.replace('|', '} or {')}}}.")
+    for match in PLACEHOLDER.finditer(request.text):
         if match["variable"] and match["variable"] not in os.environ:
             raise PlanError(f"{flag}: the environment has no variable {match['variable']}.")
     for match in PLACEHOLDER.finditer(" ".join([request.path, *request.headers.values()])):
@@ -292,9 +350,12 @@ def _fill_in(template: str, values: Mapping[str, str], encode: Callable[[str], s
     return PLACEHOLDER.sub(replace, template)
 
 
-def format_values(f: str, key: Any, value: Any, request_id: str) -> dict[str, str]:
-    """Return the text of each placeholder for one operation. Values are written as JSON."""
-    values = {"key": str(key), "id": request_id}
+def format_values(f: str, value: Any, names: Mapping[str, str]) -> dict[str, str]:
+    """Return the text of each placeholder for one operation. `names` has the "key" and any accounts."""
+    request_id = str(uuid.uuid4())
+    values = {"key": names["key"], "id": request_id, "idempotency_key": request_id}
+    if f == "transfer":
+        return values | {"from": names[value["from"]], "to": names[value["to"]], "amount": str(value["amount"])}
     if f == "cas":
         old, value = value
         values["old"] = json.dumps(old)

@@ -49,7 +49,7 @@ REJECTIONS: Final[Mapping[str, re.Pattern[str]]] = {
     f: re.compile(pattern, re.IGNORECASE)
     for f, pattern in {
         "cas": "mismatch",
-        "transfer": "insufficient(?:$|:|.funds|.balance)",
+        "transfer": "insufficient(?:$|:|.funds|.balance)|http-4(?!29)",
         "acquire": "held",
         "write": "absent$",
         "increment": "overflow$",

@@ -81,6 +81,7 @@ class Op(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
         applied: On a completion, the newest version that the node had applied.
         final: Marks a read after the system had time to converge, on either of its events. Files call it "final?", as
             Jepsen does. Our runs record the event FINAL_READS instead.
+        http_exchange: On a completion, its HTTP requests and responses, shortened and redacted. Only reports use it.
     """
 
     index: Bounded = -1
@@ -97,6 +98,7 @@ class Op(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     token: Version | None = None
     applied: Version | None = None
     final: bool = msgspec.field(default=False, name="final?")
+    http_exchange: str | None = None
 
     def ok(self, value: Any = msgspec.UNSET, version: Version | None = None, node: str | None = None) -> Op:
         """Complete this operation as one that happened.

@@ -84,6 +84,7 @@ class Recorder:
             op_error,
             op.token,
             op.applied,
+            http_exchange=op.http_exchange,
         )
         try:
             line = self._encode(recorded)

@@ -36,6 +36,7 @@ class ResponseCheck:
     def __init__(self, header: Header) -> None:
         self._check = EventCheck(header, str)
         self._model = header.model
+        self._issues_ids = header.workload == "ids"
 
     def sanitize(self, invocation: Op, op: Op) -> Op:
         """Return a client's completion `op`, or an `info` instead if it does not fit the invocation."""
@@ -70,7 +71,7 @@ class ResponseCheck:
 
     def _describe_other_result(self, f: str, requested: Any, op: Op) -> str:
         """Describe how a well-formed `ok` of a built-in model differs from what was `requested`; "" if it fits."""
-        if f == "increment" and not fits(COUNT, op.value):
+        if f == "increment" and not fits(COUNT, op.value) and not (self._issues_ids and isinstance(op.value, str)):
             return f"the value of an increment that succeeded must be a number, not {quote_value(op.value)}"
         if f in WITH_MICRO_OPS and _list_requests(op.value, is_response=True) != _list_requests(
             requested, is_response=False

@@ -174,6 +174,7 @@ def make_op(event: WrittenEvent, index: int) -> Op:
         event.token,
         event.applied,
         event.final,
+        event.http_exchange,
     )
 
 

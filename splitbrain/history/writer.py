@@ -113,7 +113,7 @@ def _format_fields(op: Op, pair_prefix: str | None) -> Iterator[tuple[str, str]]
         yield "value", pair_prefix + format_edn([op.key, op.value], micro_ops=op.f == "txn")
     else:
         yield "value", format_edn(op.value, micro_ops=op.f == "txn")
-    for name in ("node", "session", "version", "error", "token", "applied"):
+    for name in ("node", "session", "version", "error", "token", "applied", "http_exchange"):
         value = getattr(op, name)
         if value is not None:
             yield name, format_edn(value)

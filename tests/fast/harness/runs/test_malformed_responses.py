@@ -40,7 +40,8 @@ def run_with_answer(workload, answer):
 @pytest.mark.parametrize(
     ("workload", "answer", "problem"),
     [
-        *((name, "nonsense", "must be") for name in ("counter", "ids", "lock", "set", "set-remove", "append", "txn")),
+        *((name, "nonsense", "must be") for name in ("counter", "lock", "set", "set-remove", "append", "txn")),
+        ("ids", ["nonsense"], "must be"),
         *((name, [], "must have the steps of its request") for name in ("txn", "ranges", "long-fork")),
         ("kafka", [], "its request"),
         ("watch", [], "its request"),

@@ -16,7 +16,7 @@ import pytest
 
 from splitbrain.base.errors import SetupError
 from splitbrain.harness.cli import main
-from splitbrain.harness.clients import http_client
+from splitbrain.harness.clients import http_trial
 from splitbrain.harness.clients.http import open_pool, send_request
 from splitbrain.harness.environments.running.environment import RunningCluster
 from splitbrain.harness.runs.resolve import resolve
@@ -26,7 +26,7 @@ REGISTER = {
     "http_read": "GET /{key} -> value",
     "http_write": "PUT /{key} {value}",
     "http_cas": "PATCH /{key} [{old}, {value}]",
-    "http_headers": "Idempotency-Key: {id}",
+    "http_headers": "X-Request-Id: {id}",
     "http_refused": "429",
 }
 COUNTER = {"http_read": "GET /{key} -> value", "http_increment": "POST /{key}"}
@@ -47,7 +47,7 @@ class Store(ThreadingHTTPServer):
         if key.startswith("status-"):
             return int(key.removeprefix("status-")), {}
         if key == "echo":
-            return 500, f"{'.' * 110}{self.ids[-1]}"
+            return 500, f"{'.' * 490}{self.ids[-1]}"
         if method == "PUT":
             self.values[key] = body
         elif method == "POST":
@@ -69,7 +69,7 @@ class Handler(BaseHTTPRequestHandler):
     def serve(self) -> None:
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"] or 0)) or "null")
         with self.server.lock:
-            self.server.ids.append(self.headers["Idempotency-Key"])
+            self.server.ids.append(self.headers["X-Request-Id"])
             if self.path == "/reset":
                 return
             status, answer = self.server.answer(self.command, self.path[1:], body)
@@ -124,7 +124,7 @@ def send(store: Store, requests: dict[str, str], *ops: Op) -> list[Op]:
         ("status-429", "fail", "fail", "fail"),
         ("status-412", "fail", "info", "fail"),
         ("status-404", "ok", "info", "fail"),
-        ("status-200", "info", "ok", "ok"),
+        ("status-200", "fail", "info", "info"),
     ],
 )
 def test_an_indeterminate_outcome_is_info(store: Store, key: str, read: str, write: str, cas: str) -> None:
@@ -144,10 +144,10 @@ def serve_lists(store: Store, monkeypatch: pytest.MonkeyPatch, *, shown: slice =
         return 200, odd.get(key, {"ok": True, "value": elements[shown]})
 
     monkeypatch.setattr(store, "answer", answer)
-    monkeypatch.setattr(http_client, "LONG_LIST_LENGTH", 12)
-    monkeypatch.setattr(http_client, "TRIAL_S", 30.0)
-    monkeypatch.setattr(http_client, "SETTLE_S", 0.0)
-    monkeypatch.setattr(http_client, "CATCH_UP_S", 0.0)
+    monkeypatch.setattr(http_trial, "LONG_LIST_LENGTH", 12)
+    monkeypatch.setattr(http_trial, "TRIAL_S", 30.0)
+    monkeypatch.setattr(http_trial, "SETTLE_S", 0.0)
+    monkeypatch.setattr(http_trial, "CATCH_UP_S", 0.0)
 
 
 @pytest.mark.parametrize("place", ["", " -> value"])
@@ -155,7 +155,7 @@ def test_a_response_that_was_truncated_is_not_an_absent_key(
     store: Store, monkeypatch: pytest.MonkeyPatch, place: str
 ) -> None:
     serve_lists(store, monkeypatch)
-    monkeypatch.setattr(http_client.Trial, "run", AsyncMock())
+    monkeypatch.setattr(http_trial.Trial, "try_requests", AsyncMock())
     requests = {"http_read": "GET /{key}" + place, "http_append": "POST /{key} {value}"}
     ops = [Op(f="read", key="empty"), Op(f="read", key="half"), Op(f="append", key="empty", value=1)]
     assert [completion.type for completion in send(store, requests, *ops)] == ["fail", "fail", "ok"]
@@ -209,8 +209,8 @@ def test_one_error_in_the_trial_does_not_rule_null_out(store: Store, monkeypatch
     [
         ({"http_absent": "410"}, r"`GET /{key}` \(http_read in a plan\).*--http-absent"),
         ({"http_mismatch": "409"}, "--http-mismatch"),
-        ({"http_read": "GET /{key}"}, "not a single value"),
-        ({"http_read": "GET /{key} -> data"}, "no `data`"),
+        ({"http_read": "GET /{key}"}, "not a number or a string"),
+        ({"http_read": "GET /{key} -> data"}, "check the field"),
         ({"http_read": "GET /other-{key} -> value"}, "the same object"),
         ({"http_cas": "PUT /{key} {value}\nIf-Match: {old}"}, "succeeded although"),
         ({"http_delete": "DELETE /other-{key}"}, "for a key that exists"),
@@ -220,7 +220,7 @@ def test_one_error_in_the_trial_does_not_rule_null_out(store: Store, monkeypatch
 def test_an_error_in_the_plan_causes_no_false_positive(
     store: Store, monkeypatch: pytest.MonkeyPatch, mistake: dict[str, str], message: str
 ) -> None:
-    monkeypatch.setattr(http_client, "CATCH_UP_S", 0.0)
+    monkeypatch.setattr(http_trial, "CATCH_UP_S", 0.0)
     with pytest.raises(SetupError, match=message):
         send(store, REGISTER | mistake)
 
@@ -242,8 +242,8 @@ def test_an_echoed_variable_is_hidden_before_the_response_is_truncated(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("A", "hunter2-and-much-more")
-    [read] = send(store, REGISTER | {"http_headers": "Idempotency-Key: ${A}"}, Op(f="read", key="echo"))
-    assert read.error == f"http-500: {'.' * 110}***"
+    [read] = send(store, REGISTER | {"http_headers": "X-Request-Id: ${A}"}, Op(f="read", key="echo"))
+    assert read.error == f'http-500: "{"." * 490}***"'
 
 
 def test_a_response_that_never_ends_frees_its_thread(store: Store) -> None:

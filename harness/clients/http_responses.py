@@ -1,0 +1,156 @@
+"""Interprets HTTP responses. A response that we do not understand is an error, and never data.
+
+The *envelope* of a response is what surrounds its value: the status, the content type, and the fields that report the
+result. The preflight check learns the envelopes of a healthy service. A gateway's 404 or a GraphQL error has another.
+
+    404 application/json {"error": "no cart k7"}      learned: the key is absent
+    404 text/plain no route                           an error
+    200 {"items": [3], "errors": ["timeout"]}         an error
+
+Limitations: an error that looks exactly like an absent key is taken for one.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator
+from typing import Any, Final, NamedTuple
+
+from splitbrain.harness.clients.http import Response
+
+# These match the names of fields in lower case, without punctuation.
+ERROR_FIELD: Final = re.compile(r"err|errors?|err(or)?(code|msg|message|s?description)|exception|fault|failure")
+CODE_FIELD: Final = re.compile(r"ok|success|(status|result|ret)?code")
+MESSAGE_FIELD: Final = re.compile(r"message|msg|detail|reason|title|status")
+NEXT_PAGE_FIELD: Final = re.compile(
+    r"(has)?more|hasnext(page)?|(is)?truncated|(odata)?next(page)?(cursor|token|url|link|offset)?|continu(e|ationtoken)"
+)
+TOTAL_FIELD: Final = re.compile(r"count|total(count|items|elements|results|rows)?")
+FAILURE: Final = re.compile(r"err|error|fail(ed|ure)?", re.IGNORECASE)
+DEPTH_MAX: Final = 3
+WORDS_MAX: Final = 50
+
+
+class Envelope(NamedTuple):
+    """A response without its value.
+
+    Attributes:
+        codes: Its top-level error fields and result codes, as (name, text).
+        messages: Its other texts that may describe an error, as (name, text).
+        fields: The paths of its fields, outside lists.
+    """
+
+    status: int
+    content_type: str
+    codes: frozenset[tuple[str, str]]
+    messages: frozenset[tuple[str, str]]
+    fields: frozenset[str]
+
+    @classmethod
+    def of(cls, response: Response, data_fields: Collection[str]) -> Envelope:
+        """`data_fields` are the names that the plan uses for its data, which may be `code` or `title` too."""
+        codes: set[tuple[str, str]] = set()
+        messages = set()
+        if isinstance(response.body, str):
+            messages.add(("", _generalize(response.body)))
+        for depth, name, value in _list_fields(response.body):
+            plain_name = _to_plain(name)
+            if name in data_fields:
+                continue
+            if ERROR_FIELD.fullmatch(plain_name) and value:
+                (codes if depth == 1 else messages).add((name, _generalize(str(value))))
+            elif depth == 1 and _is_code(plain_name, value):
+                codes.add((name, str(value) if isinstance(value, int) else _generalize(str(value))))
+            elif depth == 1 and MESSAGE_FIELD.fullmatch(plain_name) and value:
+                messages.add((name, _generalize(str(value))))
+        texts = frozenset((name, text) for name, text in messages if text)
+        return cls(response.status, response.content_type, frozenset(codes), texts, _list_paths(response.body))
+
+
+class Envelopes:
+    """The envelopes of a healthy service, by the option of their request. A request without any accepts all."""
+
+    def __init__(self) -> None:
+        self._known: defaultdict[str, set[Envelope]] = defaultdict(set)
+
+    def learn(self, envelopes: Iterable[tuple[str, Envelope]]) -> None:
+        for option, envelope in envelopes:
+            self._known[option].add(envelope)
+
+    def allow_value(self, option: str, envelope: Envelope) -> bool:
+        """Whether a response that contains a value reports no error. The value may still be wrong."""
+        if alike := self._list_with_status(option, envelope):
+            return any(known.content_type == envelope.content_type and envelope.codes <= known.codes for known in alike)
+        return not self._known[option] or any(envelope.codes <= known.codes for known in self._known[option])
+
+    def allow_absence(self, option: str, envelope: Envelope) -> bool:
+        """Whether a response without a value means that there is none. Errors have none either, so all must match."""
+        return not self._known[option] or envelope in self._known[option]
+
+    def allow_acknowledgement(self, option: str, envelope: Envelope) -> bool:
+        """Whether the response to a write without a success condition is like those of writes that took effect."""
+        alike = self._list_with_status(option, envelope)
+        matches = any(envelope.messages <= known.messages and envelope.fields >= known.fields for known in alike)
+        return self.allow_value(option, envelope) and (matches or not alike)
+
+    def _list_with_status(self, option: str, envelope: Envelope) -> list[Envelope]:
+        return [known for known in self._known[option] if known.status == envelope.status]
+
+
+def find_page_markers(body: Any, length: int) -> set[str]:
+    """Return the fields which suggest that a response with `length` elements is not the whole list.
+
+    >>> sorted(find_page_markers({"meta": {"totalCount": 7, "has_more": True, "next": None}}, 5))
+    ['has_more', 'totalCount']
+    """
+    markers = set()
+    for _, name, value in _list_fields(body, enters_lists=False):
+        plain_name = _to_plain(name)
+        counts_more = TOTAL_FIELD.fullmatch(plain_name) and isinstance(value, int) and value > length
+        if counts_more or (NEXT_PAGE_FIELD.fullmatch(plain_name) and value):
+            markers.add(name)
+    return markers
+
+
+def _is_code(plain_name: str, value: Any) -> bool:
+    if plain_name == "status":  # often the state of a record
+        return isinstance(value, int) or bool(FAILURE.fullmatch(str(value)))
+    return bool(CODE_FIELD.fullmatch(plain_name))
+
+
+def _list_fields(part: Any, depth: int = 1, *, enters_lists: bool = True) -> Iterator[tuple[int, str, Any]]:
+    """Yield the depth, the name and the value of each field."""
+    if depth > DEPTH_MAX:
+        return
+    if isinstance(part, dict):
+        for name, value in part.items():
+            yield depth, name, value
+            yield from _list_fields(value, depth + 1, enters_lists=enters_lists)
+    elif isinstance(part, list) and enters_lists:
+        for element in part:
+            if isinstance(element, dict):
+                yield from _list_fields(element, depth + 1)
+
+
+def _list_paths(body: Any) -> frozenset[str]:
+    paths = set()
+    for name, value in body.items() if isinstance(body, dict) else ():
+        paths.add(_generalize(name))
+        if isinstance(value, dict):
+            paths.update(f"{_generalize(name)}.{_generalize(inner)}" for inner in value)
+    return frozenset(paths)
+
+
+def _to_plain(name: str) -> str:
+    return re.sub(r"[\W_]", "", name).lower()
+
+
+def _generalize(text: str) -> str:
+    """Drop the words with a digit: keys, values, times and request IDs differ between equal responses.
+
+    >>> _generalize("no cart 'run-k7' at 12:30")
+    'no cart at'
+    """
+    words = text.split(maxsplit=WORDS_MAX)[:WORDS_MAX]
+    return " ".join(word for word in words if not re.search(r"\d", word))

@@ -1,0 +1,322 @@
+"""The preflight check of an HTTP service.
+
+It tries each request on a separate key, because an error in the plan would otherwise look like a bug of the service.
+It also learns the envelopes of the responses (`http_responses.py`), but only from attempts that succeeded as a whole.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import secrets
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import aclosing
+from functools import partial
+from itertools import cycle
+from typing import Any, Final
+
+from splitbrain.base.errors import SetupError
+from splitbrain.harness.clients.http_client import EMPTY, PAGINATED, STALE_ETAG, HttpClient
+from splitbrain.harness.clients.http_requests import Request
+from splitbrain.harness.clients.http_responses import Envelope
+from splitbrain.harness.clients.http_service import HttpService
+from splitbrain.harness.clients.http_session import QUOTE_MAX
+from splitbrain.harness.clients.urls import PERMANENT_ERROR_GRACE_S
+from splitbrain.history.functions import OPENING_BALANCE
+from splitbrain.history.op import MISMATCH, Op
+from splitbrain.history.responses import MALFORMED
+from splitbrain.interfaces.protocols import Cluster
+from splitbrain.plan.flags import format_flag
+
+TRIAL_S: Final = 5.0
+"""How long one request of the trial may take."""
+CATCH_UP_S: Final = 10.0
+"""How long the trial waits until a read shows a change. Reads may lag: that is for the run to check."""
+POLL_S: Final = 0.2
+LONG_EDIT_S: Final = 0.5
+NULL_ATTEMPTS: Final = 3
+TRIAL_VALUES: Final = (41, 42, 43)
+LONG_LIST_LENGTH: Final = 101
+"""The trial makes a list this long, if `TRIAL_S` allows: pages rarely hold more than 100 elements."""
+EXTRA_ELEMENTS: Final = 10
+"""A read is paginated if it returns none of this many additional elements."""
+SETTLE_S: Final = 2.0
+"""How long a read may miss elements of the long list before the extra ones are sent."""
+WRITERS: Final = 8
+"""How many clients finish the long list of a service that is too slow for one."""
+PERMANENT_ERRORS: Final = ("http-2", "http-3", "http-4", MISMATCH, STALE_ETAG)
+CHECK_STATUS: Final = "Check the request. If that means success, list the status in --http-done."
+
+
+class Trial:
+    """Tries the requests of a run's workload, before any fault.
+
+    Args:
+        deadline_s: When the service must serve, on the event loop's clock.
+    """
+
+    def __init__(self, service: HttpService, cluster: Cluster, key_prefix: str, deadline_s: float) -> None:
+        self._service = service
+        self._key_prefix = key_prefix
+        self._open_client = partial(
+            HttpClient, service, cluster, cluster.client_facing_nodes[0], TRIAL_S, service.change
+        )
+        self._client = self._open_client()
+        self._nodes = cycle(cluster.client_facing_nodes)
+        self._node = next(self._nodes)
+        self._deadline_s = deadline_s
+        self._envelopes: list[tuple[str, Envelope]] = []  # of the current attempt
+
+    async def wait_for_reads(self) -> None:
+        """Wait until the service serves reads. Raises `SetupError` if it does not in time."""
+        async with aclosing(self._client):
+            if self._service.change in self._service.api.reads:
+                await self._repeat(self._try_read)
+
+    async def try_requests(self, *, tries_cas: bool) -> None:
+        """Try every request of the workload.
+
+        Raises:
+            SetupError: The service does not serve in time, or a response is not what the plan says.
+        """
+        change = self._service.change
+        is_read_back = not self._service.issues_ids
+        self._client.is_learning = True
+        async with aclosing(self._client):
+            if is_read_back:
+                await self._repeat(self._try_absent)  # not learned: a gateway may respond while the service starts
+            await self._learn(self._try_transfer if change == "transfer" else self._try_change)
+            if is_read_back:
+                await self._learn(self._try_absent)
+            if is_read_back and self._service.api.create is not None:
+                await self._learn(self._try_missing_object)
+            if tries_cas:
+                await self._learn(self._try_cas)
+            if change == "write" and "delete" in self._service.api.changes:
+                await self._learn(partial(self._try_delete, tries_cas=tries_cas))
+            self._client.is_learning = False
+            if EMPTY[change] == []:
+                await self._repeat(self._try_long_list)
+
+    async def _learn(self, attempt: Callable[[str], Awaitable[None]]) -> None:
+        await self._repeat(attempt)
+        self._service.envelopes.learn(self._envelopes)
+
+    async def _repeat(self, attempt: Callable[[str], Awaitable[None]]) -> None:
+        """Retry until an attempt is served, each with a new key, and at the next node: some may be followers."""
+        while True:
+            self._envelopes = []
+            try:
+                return await attempt(f"{self._key_prefix}{secrets.randbelow(10**6):06}")
+            except _NotServedError as error:
+                if asyncio.get_running_loop().time() >= self._deadline_s:
+                    raise SetupError(f"The service did not serve in time: {error}.") from error
+            self._node = next(self._nodes)
+            await asyncio.sleep(POLL_S)
+
+    async def _try_read(self, key: str) -> None:
+        """The plan has been tried already, so any error is the service's, and a wrong value is for the checkers."""
+        read = await self._send("read", key)
+        if read.type != "ok":
+            raise _NotServedError(f"a read at {self._node} got `{read.error}`")
+
+    async def _try_absent(self, key: str) -> None:
+        advice = "If that means an absent key, list the status in --http-absent."
+        read = await self._require_success("read", key, advice=advice)
+        expected = dict.fromkeys(self._service.accounts, OPENING_BALANCE) or EMPTY[self._service.change]
+        if read.value != expected and self._service.api.create is not None:
+            await self._wait_for(key, expected, after="create")
+        elif read.value != expected:
+            raise SetupError(
+                f"{self._name('read')} returned {read.value!r:.{QUOTE_MAX}} for a key that nobody wrote,"
+                f" not {expected!r}: {read.http_exchange}"
+            )
+
+    async def _try_missing_object(self, key: str) -> None:
+        """Read an object that was never created, to recognize one that is lost later."""
+        self._service.created[key] = self._service.choose_names(key)
+        await self._send("read", key)
+
+    async def _try_transfer(self, key: str) -> None:
+        source, destination, *_ = self._service.accounts
+        amount = TRIAL_VALUES[0]
+        advice = f"{CHECK_STATUS} If accounts must be opened first, declare --http-create."
+        transfer = {"from": source, "to": destination, "amount": amount}
+        await self._require_success("transfer", key, transfer, advice=advice)
+        expected = dict.fromkeys(self._service.accounts, OPENING_BALANCE)
+        expected[source] -= amount
+        expected[destination] += amount
+        await self._wait_for(key, expected, after="transfer")
+
+    async def _try_change(self, key: str) -> None:
+        f = self._service.change
+        first, second, _ = TRIAL_VALUES
+        arguments = (1, 1) if f == "increment" else (first, second)
+        results = [(await self._require_success(f, key, argument, advice=CHECK_STATUS)).value for argument in arguments]
+        if self._service.issues_ids:
+            return  # ids need not begin at 1
+        if f == "increment" and results not in ([1, 2], [None, None]):
+            raise SetupError(
+                f"{self._name(f)} returned {results[0]} and {results[1]} for a new key, not 1 and 2."
+                " If it does not return the new number, leave out the `->`."
+            )
+        expected = {"write": second, "increment": 2}.get(f, [first, second])
+        await self._wait_for(key, expected, after=f)
+
+    async def _try_long_list(self, key: str) -> None:
+        """Reject a read that stops growing. Errors and single losses are for the run to check."""
+        count = await self._insert(key, range(1, LONG_LIST_LENGTH + 1))
+        read_count = await self._wait_for_length(key, count, SETTLE_S)
+        if not 0 < read_count < count:
+            return
+        extra_count = await self._insert(key, range(LONG_LIST_LENGTH + 1, LONG_LIST_LENGTH + 1 + EXTRA_ELEMENTS))
+        if extra_count == EXTRA_ELEMENTS and await self._wait_for_length(key, read_count + 1, CATCH_UP_S) == read_count:
+            raise SetupError(
+                f"{self._name('read')} returned only {read_count} of {count + extra_count} elements,"
+                " and there was no fault yet."
+                " If the response has pages, declare --http-next-page, or request all elements, as in `?limit=1000`."
+            )
+
+    async def _insert(self, key: str, elements: range) -> int:
+        """Return how many elements were acknowledged. Concurrent clients send what one does not manage in time."""
+        remaining = iter(elements)
+        count = await self._insert_some(key, remaining)
+        return count + sum(await asyncio.gather(*(self._insert_some(key, remaining) for _ in range(WRITERS))))
+
+    async def _insert_some(self, key: str, elements: Iterator[int]) -> int:
+        loop = asyncio.get_running_loop()
+        end_s = loop.time() + min(TRIAL_S / 2, (self._deadline_s - loop.time()) / 4)
+        count = 0
+        async with aclosing(self._open_client()) as client:
+            for element in elements:
+                completion = await client.invoke(Op(f=self._service.change, key=key, value=element, node=self._node))
+                count += completion.type == "ok"
+                if completion.type != "ok" or loop.time() >= end_s:
+                    break
+        return count
+
+    async def _wait_for_length(self, key: str, length: int, timeout_s: float) -> int:
+        """Read until a list has this length, or the wait times out. Return its last length; 0 if no read succeeded."""
+        loop = asyncio.get_running_loop()
+        end_s = loop.time() + timeout_s
+        read_count = 0
+        while True:
+            read = await self._send("read", key)
+            if read.type == "ok":
+                read_count = len(read.value)
+            if (read.error or "").startswith(PAGINATED) and loop.time() >= end_s:
+                raise SetupError(f"{self._name('read')} cannot read a list of {length} elements: {read.error}.")
+            if read_count >= length or loop.time() >= end_s:
+                return read_count
+            await asyncio.sleep(POLL_S)
+
+    async def _try_cas(self, key: str) -> None:
+        first, second, third = TRIAL_VALUES
+        await self._require_success("write", key, first)
+        await self._wait_for(key, first, after="write")
+        await self._require_success("cas", key, [first, second], advice="The key held {old}, so check the request.")
+        await self._wait_for(key, second, after="cas")
+        advice = "If that means that the key held another value, list the status in --http-mismatch."
+        if self._service.api.compares_etags:
+            stale = await self._require_success("cas", key, [first, third], advice=advice, may_mismatch=True)
+            if stale.type == "ok":  # that is a bug of the service, so let the run record it
+                logging.getLogger("clients").warning("The service accepted a stale ETag: %s", stale.http_exchange)
+                self._service.edit_s = LONG_EDIT_S
+            self._service.accepts_null = False
+            return
+        wrong = await self._require_success("cas", key, [third, first], advice=advice, may_mismatch=True)
+        if wrong.type == "ok":
+            raise SetupError(
+                f"{self._name('cas')} succeeded although the key did not hold {{old}}."
+                " If the response reports whether it wrote, specify that field, as in `-> succeeded`."
+            )
+        await self._send("cas", f"{key}-absent", [first, second])
+        self._service.accepts_null = await self._creates_from_null(key)
+
+    async def _try_delete(self, key: str, *, tries_cas: bool) -> None:
+        """Delete a key twice: a service that only marks it as deleted may not let a write or a cas create it again."""
+        for value in TRIAL_VALUES[:2]:
+            await self._require_success("write", key, value, advice="A write must create a deleted key again.")
+            await self._wait_for(key, value, after="write")
+            deletion = await self._require_success("delete", key, advice=CHECK_STATUS)
+            if deletion.value is False:
+                raise SetupError(f"{self._name('delete')} got a status of --http-absent for a key that exists.")
+            await self._wait_for(key, None, after="delete")
+        for absent_key in (key, f"{key}-absent"):
+            await self._send("delete", absent_key)
+        if tries_cas and self._service.accepts_null:
+            creation = await self._send("cas", key, [None, TRIAL_VALUES[2]])
+            self._service.accepts_null = creation.type == "ok"
+
+    async def _creates_from_null(self, key: str) -> bool:
+        """Try a few times, because an error may be transient rather than a rejection of null."""
+        for attempt in range(NULL_ATTEMPTS):
+            creation = await self._send("cas", f"{key}-new{attempt}", [None, TRIAL_VALUES[0]])
+            if creation.type == "ok" or creation.error == MISMATCH:
+                return creation.type == "ok"
+            await asyncio.sleep(POLL_S)
+        return False
+
+    async def _wait_for(self, key: str, expected: Any, *, after: str) -> None:
+        loop = asyncio.get_running_loop()
+        deadline_s = loop.time() + CATCH_UP_S
+        earlier_count = len(self._envelopes)
+        while True:
+            del self._envelopes[earlier_count:]  # a read with another value may have been an error
+            read = await self._require_success("read", key)
+            value = read.value
+            is_unordered = after == "add"
+            if (sorted(value, key=str) if is_unordered else value) == expected:
+                return
+            if loop.time() >= deadline_s:
+                raise SetupError(
+                    f"{CATCH_UP_S:g} s after {self._name(after)}, {self._name('read')} returned"
+                    f" {value!r:.{QUOTE_MAX}}, not {expected!r}. There was no fault yet, so check the field after `->`,"
+                    f" and that both requests mean the same object (docs/reference/http.md): {read.http_exchange}"
+                )
+            await asyncio.sleep(POLL_S)
+
+    async def _send(self, f: str, key: str, value: Any = None) -> Op:
+        completion = await self._client.invoke(Op(f=f, key=key, value=value, node=self._node))
+        if completion.type != "info":
+            self._envelopes += self._client.envelopes
+        return completion
+
+    async def _require_success(
+        self, f: str, key: str, value: Any = None, *, advice: str = "", may_mismatch: bool = False
+    ) -> Op:
+        """Send a request and return its successful completion. Raises `SetupError` for a permanent error."""
+        completion = await self._send(f, key, value)
+        error = completion.error or ""
+        if completion.type == "ok" or (may_mismatch and error in (MISMATCH, STALE_ETAG)):
+            return completion
+        if self._service.api.create is not None and key not in self._service.created:
+            f, advice = "create", CHECK_STATUS
+        if error.startswith(MALFORMED):
+            problem = error.removeprefix(MALFORMED)
+            raise SetupError(f"{self._name(f)}: {problem}. Specify the field, as in `-> data.value`.")
+        if error.startswith(PAGINATED):
+            raise SetupError(f"{self._name(f)} got `{error}`: {completion.http_exchange}")
+        is_rejection = any(error.startswith(f"http-{status}") for status in self._service.api.refused)
+        is_permanent = error.startswith(PERMANENT_ERRORS) and not error.startswith("http-429")
+        request = self._find_request(f)
+        sent = f"`{request.method} {request.path}` ({request.option} in a plan)"
+        response = f"{self._name(f)} got `{error}` from {self._node}, for {sent}"
+        if error.startswith(("SSLCertVerificationError", "unconfirmed")):  # unless the service is still starting
+            self._deadline_s = min(self._deadline_s, asyncio.get_running_loop().time() + PERMANENT_ERROR_GRACE_S)
+        if is_permanent and not is_rejection:
+            raise SetupError(f"{response}. {advice} If it means that nothing was done, list it in --http-refused.")
+        raise _NotServedError(response)
+
+    def _name(self, f: str) -> str:
+        return format_flag(self._find_request(f).option)
+
+    def _find_request(self, f: str) -> Request:
+        api = self._service.api
+        if f == "create" and api.create is not None:
+            return api.create
+        return api.reads[self._service.change] if f == "read" else api.changes[f]
+
+
+class _NotServedError(Exception):
+    """The service may still be starting, or this node may be a follower."""

@@ -1,0 +1,104 @@
+"""The entry point of `--client http://{host}:{port}`: fits the plan's requests to its workload, and opens clients."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any, Final
+
+from splitbrain.base import redaction, registry
+from splitbrain.base.errors import PlanError
+from splitbrain.harness.clients.fresh_keys import record_key_prefix
+from splitbrain.harness.clients.http_client import HttpClient
+from splitbrain.harness.clients.http_requests import OPTIONS, Api, list_declared, parse_api
+from splitbrain.harness.clients.http_service import HttpService
+from splitbrain.harness.clients.http_session import encode_login
+from splitbrain.harness.clients.http_trial import Trial
+from splitbrain.harness.clients.programs import WorkloadOperations
+from splitbrain.harness.clients.url_tls import TlsMode
+from splitbrain.harness.clients.urls import ClientUrl, UrlClients
+from splitbrain.interfaces.protocols import Cluster
+from splitbrain.plan import Plan, Setting
+from splitbrain.verdicts.guarantees import find_covering
+
+WORKLOADS: Final = {"write": "register", "append": "append", "increment": "counter", "add": "set", "transfer": "bank"}
+"""The default workload is that of the first of these operations that the plan declares."""
+DEFAULT_PORTS: Final = {"http": 80, "https": 443}
+
+
+class HttpByUrl(UrlClients):
+    """The clients of http:// and https://. `check_plan` reads the requests."""
+
+    options = OPTIONS
+    follows_node = True
+    isolates_runs = False
+    may_take_large_values = True
+    _service: HttpService
+    _has_cas = False
+
+    def __init__(self, url: ClientUrl, options: Mapping[str, Setting]) -> None:
+        super().__init__(url, options)
+        redaction.add(encode_login(url))
+        self._trial_prefix = f"trial-{secrets.token_hex(3)}"
+        self.ports = {"client": DEFAULT_PORTS[url.scheme]}
+        self.why_no_proxy = ""
+        declared = [f for f in WORKLOADS if f in list_declared(options)]
+        if declared == ["increment"] and not (options.get("http_read") or options.get("http_read_counter")):
+            self.defaults = {"workload": "ids"}
+        elif declared:
+            self.defaults = {"workload": WORKLOADS[declared[0]]}
+
+    def find_tls_mode(self) -> TlsMode:
+        return TlsMode.VERIFY_NAME if self.url.scheme == "https" else TlsMode.OFF
+
+    def keeps_name_behind_proxy(self) -> bool:
+        return True
+
+    def check_plan(self, plan: Plan) -> None:
+        """Raise `PlanError` if a request is malformed, or the workload needs one that is not in the plan."""
+        workload = registry.load("workloads", plan.workload)
+        api = parse_api(plan.options)
+        change = _find_change(api, plan, workload)
+        self.operations = frozenset({"read", *api.changes} if api.reads else api.changes)
+        self.compares_by_reading = api.compares_etags
+        self._has_cas = "cas" in self.operations & workload.operations
+        accounts = tuple(workload.header(plan).initial) if change == "transfer" else ()
+        self._service = HttpService(self, api, change, issues_ids="read" not in workload.operations, accounts=accounts)
+
+    def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> HttpClient:
+        service = self._service
+        return HttpClient(service, cluster, home, options["deadline_s"], options.get("change", service.change))
+
+    async def begin_run(self, cluster: Cluster, options: Mapping[str, Any], deadline_s: float) -> None:
+        """Wait until the service serves reads, and try each request."""
+        self.servers = cluster
+        self._service = replace(self._service)  # without what an earlier run has learned
+        record_key_prefix(cluster, self._trial_prefix, has_own_client=True)
+        await Trial(self._service, cluster, self._trial_prefix, deadline_s).try_requests(tries_cas=self._has_cas)
+
+    async def wait_until_served(self, cluster: Cluster, deadline_s: float) -> None:
+        """An application opens its port long before its database is back."""
+        await Trial(self._service, cluster, self._trial_prefix, deadline_s).wait_for_reads()
+
+
+def _find_change(api: Api, plan: Plan, workload: WorkloadOperations) -> str:
+    """Return the operation that changes the workload's keys. Raises `PlanError` if a request is missing."""
+    needed = workload.find_needed(plan)
+    change = next((f for f in WORKLOADS if f in needed), None)
+    if change is None or needed - {"read", "cas", change}:
+        raise PlanError(f"The {plan.workload} workload cannot be declared as HTTP requests; it needs a client program.")
+    if change not in api.changes:
+        raise PlanError(f"The {plan.workload} workload needs --http-{change}.")
+    if change == "append" and plan.check and not find_covering(["append-only"], plan.check):
+        raise PlanError(
+            "A list is checked only if linearizability is guaranteed. If reads may lag, check it as a set, which also"
+            " finds lost writes: declare the same request as --http-add, with --check eventual."
+        )
+    if "read" in needed and change not in api.reads:
+        raise PlanError(f"The {plan.workload} workload needs --http-read.")
+    if "read" not in needed and not api.changes[change].place:
+        raise PlanError(
+            f"The {plan.workload} workload needs the result of --http-{change}: specify the field, as in `-> id`."
+        )
+    return change
