@@ -20,7 +20,9 @@ from splitbrain.verdicts.guarantees import EVENTUAL
 from splitbrain.workloads.read_back import read_from_every_node
 
 CONVERGE_S: Final = 30.0
-"""How long the reads are repeated, unless the plan sets a limit for a recovery."""
+"""How long the reads are repeated without progress, unless the plan sets a limit for a recovery."""
+PROGRESS_S_MAX: Final = 300.0
+"""How long they are repeated while missing data keeps arriving, as from the backlog of a queue."""
 BACKOFF_FRACTION: Final = 0.25
 """The backoff is this fraction of the elapsed time, so that a real loss costs few reads."""
 PAUSE_MIN_NS: Final = 250_000_000
@@ -36,6 +38,12 @@ def find_convergence_timeout_s(plan: Plan) -> float:
     return float(plan.options.get("recovery_limit") or CONVERGE_S)
 
 
+def limit_convergence_s(plan: Plan) -> float:
+    """Like `find_convergence_timeout_s`, but with the time that progress may add."""
+    timeout_s = find_convergence_timeout_s(plan)
+    return PROGRESS_S_MAX if timeout_s and not plan.options.get("recovery_limit") else timeout_s
+
+
 @dataclass(frozen=True, slots=True)
 class ConvergingReads:
     """Generator of rounds of final reads. Build it with `read_until_complete`.
@@ -47,6 +55,7 @@ class ConvergingReads:
         queried_nodes: By process, the node that it queried last.
         due_ns: When the current round begins.
         began_ns: When the first round began; None before that.
+        progress_ns: When a node last returned more than in the round before.
     """
 
     plan: Plan
@@ -56,23 +65,27 @@ class ConvergingReads:
     queried_nodes: Mapping[int | str, str | None] = field(default_factory=dict)
     due_ns: int = 0
     began_ns: int | None = None
+    progress_ns: int = 0
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator] | None:
         if self.began_ns is None:
-            return replace(self, began_ns=ctx.time_ns).op(ctx)
+            return replace(self, began_ns=ctx.time_ns, progress_ns=ctx.time_ns).op(ctx)
         if ctx.time_ns < self.due_ns:
             return Pending(self.due_ns), self
         step = next_op(self.reads, ctx)
         if step is not None:
             return step[0], replace(self, reads=step[1])
 
-        end_ns = self.began_ns + round(find_convergence_timeout_s(self.plan) * 1e9)
+        end_ns = min(
+            self.progress_ns + round(find_convergence_timeout_s(self.plan) * 1e9),
+            self.began_ns + round(limit_convergence_s(self.plan) * 1e9),
+        )
         incomplete = {
             key for (key, _), response in self.responses.items() if _is_incomplete(response, self.required.get(key))
         }
         if not incomplete or self.due_ns >= end_ns:
             return None
-        pause_ns = max(PAUSE_MIN_NS, round(BACKOFF_FRACTION * (ctx.time_ns - self.began_ns)))
+        pause_ns = max(PAUSE_MIN_NS, round(BACKOFF_FRACTION * (ctx.time_ns - self.progress_ns)))
         return self._begin_round(incomplete, due_ns=min(ctx.time_ns + pause_ns, end_ns)).op(ctx)
 
     def update(self, ctx: Context, event: Op) -> Generator:
@@ -80,9 +93,10 @@ class ConvergingReads:
         if event.type == "invoke":
             return replace(after, queried_nodes={**self.queried_nodes, event.process: event.node})
         if event.type == "ok":
-            return replace(
-                after, responses={**self.responses, (event.key, self.queried_nodes.get(event.process)): event.value}
-            )
+            place = (event.key, self.queried_nodes.get(event.process))
+            if place in self.responses and _measure(event.value) > _measure(self.responses[place]):
+                after = replace(after, progress_ns=ctx.time_ns)
+            return replace(after, responses={**self.responses, place: event.value})
         return after
 
     def _begin_round(self, keys: set[Any], due_ns: int) -> ConvergingReads:
@@ -119,6 +133,10 @@ def _find_required(events: Sequence[Op]) -> dict[Any, Contents]:
 
 def _to_elements(response: Any) -> frozenset[bytes]:
     return frozenset(map(encode_canonical, response)) if isinstance(response, list | tuple) else frozenset()
+
+
+def _measure(response: Any) -> float:
+    return response if isinstance(response, int | float) else len(_to_elements(response))
 
 
 def _is_incomplete(response: Any, required: Contents | None) -> bool:

@@ -15,7 +15,7 @@ from splitbrain.interfaces.protocols import Option
 from splitbrain.interfaces.system import LARGE_VALUE
 from splitbrain.plan import Plan, Setting
 from splitbrain.workloads.client_examples import Example
-from splitbrain.workloads.convergence import find_convergence_timeout_s, read_until_complete
+from splitbrain.workloads.convergence import find_convergence_timeout_s, limit_convergence_s, read_until_complete
 from splitbrain.workloads.data import VALUE_BYTES, VALUE_SIZES
 from splitbrain.workloads.keys import RotatingKeys, list_reads
 from splitbrain.workloads.protocol import Workload
@@ -130,6 +130,9 @@ class ObjectWorkload(Workload):
         if self.has_impatient_clients:
             return assign_roles(plan, with_readers=False)
         return Roles()
+
+    def limit_waiting_s(self, plan: Plan) -> float:
+        return limit_convergence_s(plan)
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         reads = list_reads(events, (self.change,))

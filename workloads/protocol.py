@@ -73,6 +73,13 @@ class Workload:
         """Whether its writes may be sent again after the final reads, by a new client, to see if they work."""
         return self.compares_replicas
 
+    def check_plan(self, plan: Plan) -> None:
+        """Raise `PlanError` if the plan lacks something that the workload needs."""
+
+    def limit_waiting_s(self, plan: Plan) -> float:
+        """Return how long its final reads may wait for data that is late."""
+        return 0.0
+
     def find_needed(self, plan: Plan) -> frozenset[str]:
         """Find the operations that a system must have to run this plan."""
         return self.operations - self.optional_operations

@@ -21,7 +21,6 @@ from splitbrain.harness.runs.run_clients import find_unsupported_operations
 from splitbrain.history.final_responses import any_final_read_succeeded
 from splitbrain.history.op import FINAL_READS_TIMED_OUT, NEMESIS, Op
 from splitbrain.plan import Plan
-from splitbrain.workloads.convergence import find_convergence_timeout_s
 
 FINAL_READS_S: Final = 60.0
 """No final read begins after this time. The run does not fail then, but unread writes stay unverified."""
@@ -62,7 +61,7 @@ class PlanDriver:
             reads = run.test.workload.final_reads(plan, events)
 
         time_is_up = asyncio.Event()
-        limit_s = FINAL_READS_S + find_convergence_timeout_s(plan)
+        limit_s = FINAL_READS_S + run.test.workload.limit_waiting_s(plan)
         reason = f"they were stopped after {limit_s:g} s"
 
         def stop_if_dead() -> None:

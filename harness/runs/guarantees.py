@@ -172,7 +172,8 @@ def may_kill_all(test: ResolvedTest) -> bool:
 
 def keeps_data(test: ResolvedTest) -> bool:
     """Whether a hunt may kill all nodes: `may_kill_all`, or no replica could restore what `--check` forbids losing."""
-    return may_kill_all(test) or (_may_be_alone(test.plan) and not WITHOUT_LOSS.isdisjoint(test.plan.check))
+    checked = test.plan.check or (find_checked(test) if test.plan.has_roles else ())
+    return may_kill_all(test) or (_may_be_alone(test.plan) and not WITHOUT_LOSS.isdisjoint(checked))
 
 
 # ── --check ──────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -284,6 +285,8 @@ def choose_checkers(plan: Plan, workload: Workload) -> list[Checker]:
         hint = ""
         if EVENTUAL in names:
             hint = " Eventual consistency needs -w set or -w counter."
+        elif model == "set" and choose_workload(names) == "queue":
+            hint = " For background jobs, use -w jobs. For a queue that clients consume, use -w queue."
         elif "durability" in names:
             hint = " Add what reads must show, such as linearizability or eventual."
         elif better := choose_workload(names):

@@ -541,6 +541,7 @@ def _check_fit(test: Test) -> None:
     if plan.stop_on_violation and not can_stop_early(test):
         names = ", ".join(checker.info.name for checker in test.checkers)
         raise PlanError(f"The checkers of this run ({names}) check only a finished run: leave out --stop-on-violation.")
+    workload.check_plan(plan)
     test.system.check_plan(plan)
     check_programs(plan, test.system)
     check_custom_faults(plan, test.system)

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from splitbrain.base.errors import PlanError
-from splitbrain.harness.clients.http_requests import ResponseShapeError, find_value, format_values, parse_api
+from splitbrain.harness.clients.http_requests import format_values, parse_api
 from splitbrain.harness.runs.resolve import resolve
 
 READ = {"http_read": "GET /items/{key}"}
@@ -25,7 +25,7 @@ def test_a_request_is_filled_in(monkeypatch: pytest.MonkeyPatch) -> None:
     api = parse_api({**READ, **WRITE, "http_cas": cas, "http_headers": "X-Key: ${TOKEN} {id}"})
     request = api.changes["cas"]
     assert (request.method, request.place) == ("PATCH", "done")
-    assert request.fill_in(format_values("cas", "k/1", [1, 2], "abc")) == (
+    assert request.fill_in(format_values("cas", [1, 2], {"key": "k/1"}) | {"id": "abc"}) == (
         "/a/k%2F1?was=1",
         b'{"new": {"value": "2"}}',
         {"X-Key": "secret abc", "If-Match": "1", "Content-Type": "application/json"},
@@ -39,15 +39,31 @@ def test_a_request_is_filled_in(monkeypatch: pytest.MonkeyPatch) -> None:
         ({"rows": [{"v": 3.0}]}, "rows.0.v", 3),
         ({"rows": []}, "rows.0.v?", None),
         ([{"v": "1"}, {"v": "3.5"}], "*.v", [1, "3.5"]),
+        ([{"v": "sku-1", "s": "done"}, {"v": "sku-2"}], "[?s == 'done'].v", [1]),
+        ({"line-items": 3}, "line-items", 3),
+        ({}, "length(rows)", None),
     ],
 )
 def test_the_value_is_found(answer: Any, place: str, value: Any) -> None:
-    assert repr(find_value(answer, place)) == repr(value)
+    read = 'POST /{key} {"sql": "a -> b"}' + (place and f" -> {place}")
+    api = parse_api({"http_read": read, "http_write": "PUT /{key}/sku-{value}"})
+    assert api.reads["write"].body == '{"sql": "a -> b"}'
+    assert repr(api.decode(api.reads["write"].find_field(answer))) == repr(value)
 
 
-def test_a_missing_value_is_not_mistaken_for_an_absent_key() -> None:
-    with pytest.raises(ResponseShapeError, match="no `value`"):
-        find_value({"error": "try again"}, "value")
+@pytest.mark.parametrize(
+    ("rest", "is_idempotent"),
+    [
+        ("\nIdempotency-Key: {id}", True),
+        (' {"idempotency_key": "{id}"}', True),
+        ("?token={idempotency_key}", True),
+        ("\nX-Request-Id: {id}", False),
+        (' {"jsonrpc": "2.0", "id": "{id}"}', False),
+    ],
+)
+def test_only_an_idempotency_key_allows_a_retry(rest: str, is_idempotent: bool) -> None:
+    api = parse_api({**READ, "http_write": "PUT /{key}/{value}" + rest})
+    assert api.changes["write"].is_idempotent == is_idempotent
 
 
 @pytest.mark.parametrize(
@@ -75,6 +91,8 @@ def test_the_workload_follows_from_the_requests(options: dict[str, str], workloa
         (READ | {"http_write": "/items/{key}"}, "register", "a method and a path"),
         (READ | {"http_write": "PUT /items {value}"}, "register", r"must contain \{key\}"),
         (READ | {"http_write": "PUT /{key} {vaule}"}, "register", "Did you mean 'value'"),
+        (WRITE | {"http_read": "GET /{key} -> a[?"}, "register", "not a JMESPath expression"),
+        (READ | {"http_add": "PUT /{key}/{value}"}, "jobs", "needs --redelivery-time"),
         (READ | WRITE | {"http_absent": "4xx"}, "register", "takes comma-separated statuses"),
         (READ | WRITE | {"http_headers": "Key: ${NO_SUCH_VARIABLE}"}, "register", "no variable"),
     ],
