@@ -277,6 +277,7 @@ def describe_faults() -> Blocks:
     headings = {
         "net": "Network",
         "clients": "Between clients and servers",
+        "connections": "Only between an application and its dependencies",
         "disks": "Disks",
         "clocks": "Clocks",
         "processes": "Processes and machines",

@@ -29,7 +29,8 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from splitbrain.harness.clients.program import LOG
-from splitbrain.harness.faults.client_proxy import ClientProxy, Connection, Direction
+from splitbrain.harness.faults.client_proxy import ClientProxy
+from splitbrain.harness.faults.connections import Connection, Direction
 from splitbrain.history.op import Op
 from splitbrain.history.responses import MALFORMED
 from splitbrain.interfaces.product_protocol import members_at
@@ -258,7 +259,7 @@ class ClientCheck:
                 settled = await self._call(direct, _build_request(read, key))
 
         loss = _ResponseLoss(pass_count, read_after_loss, silence_s=2 * SILENCE_S if is_silent else 0.0)
-        proxy.disturbances = [loss]
+        proxy.disturbances = [loss.on_message]
         async with (
             aclosing(self._open_caller(self._cluster, node)) as direct,
             aclosing(self._open_caller(proxy.cluster, node)) as proxied,
@@ -292,7 +293,7 @@ class ClientCheck:
 
 
 class _ResponseLoss:
-    """A `Disturbance` that lets some responses pass, and drops the next. It calls `read` before the client notices.
+    """Lets some responses pass, and drops the next. It calls `read` before the client notices.
 
     Attributes:
         reading: That call; None while no response is lost.
@@ -306,7 +307,7 @@ class _ResponseLoss:
         self._read = read
         self._silence_s = silence_s
 
-    async def on_message(self, connection: Connection, direction: Direction) -> None:
+    async def on_message(self, connection: Connection, direction: Direction, _message: bytes) -> None:
         if self.reading is not None:
             self.has_reconnected = True
         elif direction == "answer" and self._pass_count > 0:

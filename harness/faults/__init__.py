@@ -7,7 +7,7 @@
 - `targets`    which nodes ("leader", "minority", ...) are targeted, resolved when the fault is injected
 - `leaders`    finds out which node is the leader
 - `partition`, `links`, `process`, `machine`, `disk`, `clock`, `membership`   the faults, one file per family
-- `clients`    the faults between clients and servers, which act in `client_proxy`
+- `clients`    the faults on the `connections` of clients (`client_proxy`), and of an application to its dependencies
 - `schedule`   when faults are injected and healed
 
 Every fault is four events: its invocation, its completion with evidence that it took effect, and the same two for

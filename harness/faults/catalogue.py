@@ -120,7 +120,7 @@ def validate_faults(plan: Plan, offered: Set[str], lacking: Mapping[str, str] = 
             effect = find_fault(name).effect
             if effect == "cuts":
                 raise PlanError(f"A single node cannot be partitioned, so {name} cannot be injected.")
-            if effect == "fails over":
+            if effect == "fails over" and not find_fault(name).is_own:  # one address may stand for many nodes
                 raise PlanError(f"The fault {name} promotes another node, so it needs --nodes 2 or more.")
     has_crash_points = CRASH_POINTS in offered and CRASH_POINTS not in lacking
     if plan.traces_files and not has_crash_points:

@@ -5,9 +5,6 @@
 
 Only a run whose plan has such a fault opens one. It listens on loopback, and only for the nodes that clients call.
 
-It knows no protocol. A *message* is what one read returns: a request if the client sent it, and else a response. A
-connection that has lost a message never delivers another, because TCP leaves no gaps, and reorders nothing.
-
 Limitations: a client that connects to an address that a server has named bypasses the proxy. A client that checks the
 server's name, as TLS does, sees 127.0.0.1.
 """
@@ -16,52 +13,22 @@ from __future__ import annotations
 
 import asyncio
 import socket
-import struct
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Collection, Mapping
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
-from typing import Any, Final, Literal, Protocol
+from contextlib import AsyncExitStack, asynccontextmanager
+from typing import Any, Final
 
+from splitbrain.harness.faults.connections import Connection, Direction, Hook, reset
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.interfaces.product_protocol import CONNECT_S, LOOPBACK, Members, Node, is_listening
 from splitbrain.interfaces.protocols import Cluster
 
-Direction = Literal["request", "answer"]
-MESSAGE_BYTES_MAX: Final = 256 * 1024
 BACKLOG: Final = 1024
 POLL_S: Final = 0.05
 """How often the proxy checks whether a server that is down has returned."""
 RECENT_REQUESTS: Final = 50
 SUCCESSES_PER_REQUEST_MAX: Final = 10
 """If more operations succeed for each request that passes the proxy, the clients have found a way around it."""
-
-
-class Connection:
-    """A client's connection to a node, in two halves.
-
-    Attributes:
-        is_broken: Whether it has lost a message. It then delivers nothing more, in either direction.
-        awaits_response: Whether the latest message was a request.
-    """
-
-    def __init__(self, node: str, to_client: asyncio.StreamWriter, to_server: asyncio.StreamWriter) -> None:
-        self.node = node
-        self.is_broken = False
-        self.awaits_response = False
-        self._writers = (to_client, to_server)
-
-    def reset(self) -> None:
-        """End the connection, so that the client and the server both get a TCP reset."""
-        self.is_broken = True
-        for writer in self._writers:
-            _reset(writer)
-
-
-class Disturbance(Protocol):
-    """An active fault, as the proxy sees it."""
-
-    async def on_message(self, connection: Connection, direction: Direction) -> None:
-        """Called before a message is delivered. It may wait, or break the connection."""
 
 
 class ClientProxy:
@@ -75,7 +42,7 @@ class ClientProxy:
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
-        self.disturbances: list[Disturbance] = []
+        self.disturbances: list[Hook] = []
         self.connections: list[Connection] = []
         self._recent_nodes: deque[str] = deque(maxlen=RECENT_REQUESTS)
         self._request_count = 0
@@ -133,28 +100,14 @@ class ClientProxy:
             " or that a server names"
         )
 
-    async def forward(
-        self, connection: Connection, direction: Direction, source: asyncio.StreamReader, sink: asyncio.StreamWriter
-    ) -> None:
-        """Deliver the messages of one direction until it ends."""
-        try:
-            while message := await source.read(MESSAGE_BYTES_MAX):
-                if direction == "request":
-                    self._request_count += 1
-                    self._recent_nodes.append(connection.node)
-                for disturbance in list(self.disturbances):
-                    if not connection.is_broken:
-                        await disturbance.on_message(connection, direction)
-                if not connection.is_broken:
-                    connection.awaits_response = direction == "request"
-                    sink.write(message)
-                    await sink.drain()
-            if connection.is_broken:
-                connection.reset()
-            else:
-                sink.write_eof()
-        except OSError:
-            connection.reset()
+    async def on_message(self, connection: Connection, direction: Direction, message: bytes) -> None:
+        """Pass a message to the active faults."""
+        if direction == "request":
+            self._request_count += 1
+            self._recent_nodes.append(connection.node)
+        for disturbance in list(self.disturbances):
+            if not connection.is_broken:
+                await disturbance(connection, direction, message)
 
 
 class _Listener:
@@ -212,22 +165,15 @@ class _Listener:
                 from_server, to_server = await asyncio.open_connection(*self._find_address())
         except OSError:
             self._is_down.set()
-            _reset(to_client)
+            reset(to_client)
             return
         proxy = self._proxy
         connection = Connection(self._node, to_client, to_server)
         proxy.connections.append(connection)
         try:
-            await asyncio.gather(
-                proxy.forward(connection, "request", from_client, to_server),
-                proxy.forward(connection, "answer", from_server, to_client),
-            )
-        except asyncio.CancelledError:
-            connection.reset()
-            raise
+            await connection.relay(from_client, from_server, proxy.on_message)
         finally:
             proxy.connections.remove(connection)
-            to_server.close()
 
 
 class _ProxiedCluster(Cluster):
@@ -263,10 +209,3 @@ def _locate(cluster: Cluster, node: Node, port_name: str) -> Callable[[], tuple[
     if port_name == "client":
         return lambda: cluster.address(node.name)
     return lambda: (node.host, node.ports[port_name])
-
-
-def _reset(writer: asyncio.StreamWriter) -> None:
-    zero_linger = struct.pack("ii", 1, 0)
-    with suppress(OSError):  # it is closed already
-        writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, zero_linger)
-    writer.transport.abort()

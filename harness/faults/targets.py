@@ -55,6 +55,8 @@ SPARED: Final = "spared"
 ROLES: Final = (OLD_LEADER, VOTER, SPARED, LOCK_HOLDER, LEASE_HOLDER)
 FOLLOWER: Final = re.compile(r"follower-([1-9][0-9]?)")
 """The nth follower in cluster order."""
+DEPENDENCIES: Final = "dependencies"
+"""Stands for the nodes of `list_dependencies`, as the name of a service does for its nodes."""
 NAMED: Final = ("none", "one", "minority", "minority-third", "majority", "leader", "followers", "all", "random", *ROLES)
 
 
@@ -76,7 +78,14 @@ def expand_service(name: str, plan: Plan) -> list[str]:
     """Return the nodes of the service with this name. Any other name stays, as does that of a group or a node."""
     if name in NAMED or _names_one_node(name, plan.node_names()):
         return [name]
+    if name == DEPENDENCIES:
+        return list_dependencies(plan) or [name]
     return [node for node, service in plan.find_services().items() if service.name == name] or [name]
+
+
+def list_dependencies(plan: Plan) -> list[str]:
+    """Return the nodes behind an application that faults may target."""
+    return [node for node, service in plan.find_services().items() if service.is_hit and not service.is_called]
 
 
 def expand_service_targets(fault: PlannedFault, plan: Plan) -> PlannedFault:

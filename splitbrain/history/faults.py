@@ -42,6 +42,9 @@ CUT_SHORT: Final = "cut_short"
 """The field of an injection that is true if a crash point in its phase came before it was complete."""
 ONLY_BYSTANDERS: Final = "only_bystanders"
 """The field of a healing that is true if only the packets of bystanders met the fault (`faults/encounters.py`)."""
+EXCHANGES: Final = "exchanges"
+"""The field of a healing that lists the messages to dependencies that the fault disturbed, each as
+[seconds before this event, calling node, dependency, key, what happened]."""
 
 
 @dataclass(frozen=True)

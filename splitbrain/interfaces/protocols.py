@@ -385,6 +385,24 @@ class DriftsClocks(Clocks, Protocol):
         """Stop the wall clock if `on` is set, else let it run again."""
 
 
+@runtime_checkable
+class InterceptsConnections(Protocol):
+    """A network that can put a proxy between an application and one of its dependencies."""
+
+    async def intercept(self, node: str, sources: Sequence[str], settings: tuple[Any, ...]) -> int | None:
+        """Disturb the connections to a node with these `harness.faults.connections.Settings`.
+
+        Args:
+            sources: The nodes that open the connections; empty for all but the node's replicas.
+
+        Returns:
+            How many open connections it had to reset; None if the node accepts none, so that nothing was changed.
+        """
+
+    async def release(self, node: str) -> tuple[int, Sequence[tuple[float, str, str, str]]]:
+        """Remove the proxy. Returns how many messages it has disturbed, and an `Exchange` for the latest of them."""
+
+
 def list_capabilities(*interfaces: type) -> frozenset[str]:
     """Return the names in `CAPABILITIES` of the protocols that any of these classes implements."""
     names = set()
@@ -398,6 +416,7 @@ CAPABILITIES: Final[Mapping[str, type]] = {
     "shapes": ShapesLinks,
     "clogs": ClogsLinks,
     "ports": CutsPorts,
+    "connections": InterceptsConnections,
     "stops": StopsProcesses,
     "limits": LimitsProcesses,
     "freezes": FreezesMachines,

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from splitbrain.harness.campaigns.hunt.dimensions import CALM, FAST, STEADY, Choice
 from splitbrain.harness.campaigns.hunt.subject import Subject
-from splitbrain.harness.faults.schedule.scenarios import SCENARIOS
+from splitbrain.harness.faults.schedule.scenarios import BREAK_CONNECTIONS, SCENARIOS
 from splitbrain.harness.runs.default_faults import FIRST_SCENARIOS
 from splitbrain.harness.runs.guarantees import checks_sessions, find_checked
 from splitbrain.interfaces.protocols import TRACER
@@ -255,6 +255,12 @@ def _infeasible_fault(subject: Subject, choice: Choice) -> bool:
 def _unmeasured_timing(subject: Subject, choice: Choice) -> bool:
     name = choice.scenarios[-1]
     return name in SCENARIOS and name not in FIRST_SCENARIOS and not subject.served_sizes and not subject.is_simulated
+
+
+@_constraint("scenarios", "an application's connections are what only this hunt tests, so they come first")
+def _connections_untried(subject: Subject, choice: Choice) -> bool:
+    is_due = BREAK_CONNECTIONS in subject.scenarios and not subject.served_sizes and not subject.plan.scenarios
+    return is_due and choice.scenarios[0] != BREAK_CONNECTIONS
 
 
 @_constraint("scenarios", "on a single node, it adds little to a single fault with a follow-up", factor=RARE)

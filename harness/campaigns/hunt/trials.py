@@ -134,6 +134,8 @@ class Trials:
         kind = self._subject.find_fault(faults[0].kind)
         if name not in SCENARIOS and _takes_any_target(kind):
             faults = [self._sample_single_fault(name, maker, draws)]
+        elif name not in SCENARIOS and kind.effect == "disturbs clients" and self._plan.has_roles:
+            faults = [replace(faults[0], target="random")]  # the application's clients, or its dependencies
         if self._subject.plan.scenarios:
             return faults
         if len(faults) == 1:

@@ -24,6 +24,7 @@ from splitbrain.base.undo_log import Change, UndoLog
 from splitbrain.harness.environments.completed_command import CompletedCommand
 from splitbrain.harness.environments.compose import undo
 from splitbrain.harness.environments.compose.exits import LAG_S, ExitWatch
+from splitbrain.harness.environments.compose.interception import ProxyProcess
 from splitbrain.harness.environments.docker.access import has_route
 from splitbrain.harness.environments.docker.containers import run_labels
 from splitbrain.harness.environments.docker.engine import (
@@ -39,7 +40,7 @@ from splitbrain.harness.environments.docker.tunnel import Forwarding, Tunnel, op
 from splitbrain.harness.environments.linux.control import Control, ThreadedRemote
 from splitbrain.harness.environments.linux.host import ContainerOnHost
 from splitbrain.harness.environments.linux.network import IptablesNet
-from splitbrain.harness.environments.linux.node_image import PROBE_PORT, RECEIVED_PROBES_DIRECTORY
+from splitbrain.harness.environments.linux.node_image import CHAIN, PROBE_PORT, RECEIVED_PROBES_DIRECTORY
 from splitbrain.harness.environments.linux.rules import LinkFaults
 from splitbrain.history.servers import KILLED, Limit, Overrun, ServerExit
 from splitbrain.interfaces.lifecycle import Lifecycle
@@ -51,7 +52,7 @@ WAIT_UNTIL_READY: Final = f"until [ -e {RECEIVED_PROBES_DIRECTORY}/../listening 
 HELPER_START_S: Final = 30
 HELPER_EXIT_S: Final = 10
 EVERY_EXIT: Final = range(256)
-"""Where services have roles, only what clients see is checked. An application may well exit without its database."""
+"""Where services have roles, each is restarted after any exit. `health/crashes.py` decides later if it was a bug."""
 LOG_LINES: Final = 20_000
 UNUSED_ADDRESS: Final = "127.255.255.{}"
 """Stands in for the address of a stopped container, once another container has taken that."""
@@ -67,6 +68,7 @@ class UserContainer:
         address: Its IP address, which may change with a restart. Of several, it is the one in `network`.
         forwarding: Where its ports are on this machine; None if there is a route to it.
         failure: Why a tunnel to it has ended early; "" if none has.
+        proxy: The proxy of a connection fault; None if no such fault is active.
         attached_s: When the run began to use it, in Unix time by the engine's clock.
     """
 
@@ -89,6 +91,7 @@ class UserContainer:
         self._stdin: Any = None
         self.forwarding: Forwarding | None = None
         self.failure = ""
+        self.proxy: ProxyProcess | None = None
         self._tunnel_cleanup = contextlib.ExitStack()
 
     @property
@@ -179,6 +182,22 @@ class UserContainer:
         service = details["Config"]["Labels"]["com.docker.compose.service"]
         return [service, details["Name"].lstrip("/"), details["Config"]["Hostname"]]
 
+    def list_addresses(self) -> set[str]:
+        """Return its IPv4 address in each network; while it is down, the one that it had."""
+        networks = self.inspect()["NetworkSettings"]["Networks"].values()
+        return {network["IPAddress"] for network in networks if network["IPAddress"]} or {self.address}
+
+    def start_proxy(self) -> ProxyProcess:
+        """Start a proxy in its helper."""
+        self.proxy = ProxyProcess(self._client, self.node, self._helper)
+        return self.proxy
+
+    def end_proxy(self) -> None:
+        """End its proxy, if it has one."""
+        proxy, self.proxy = self.proxy, None
+        if proxy is not None:
+            proxy.close()
+
     def start_helper(self) -> bool:
         """Start a helper if the container has started since it last got one. Returns whether it did.
 
@@ -242,6 +261,7 @@ class UserContainer:
 
     def detach(self) -> None:
         """Remove our firewall rules, and end the helper. If the helper is dead, that is left to the undo log."""
+        self.end_proxy()
         if self._rules is not None and self._stdin is not None:
             with contextlib.suppress(InfrastructureError, *ENGINE_ERRORS):
                 if self.execute(undo.HELPER_COMMAND, b"", HELPER_EXIT_S).status == 0 and _is_up(self.inspect()):
@@ -271,14 +291,21 @@ def _close(stdin: Any) -> None:
 
 
 class HelperNet(IptablesNet):
-    """Injects partitions through the helpers, and reapplies them to containers that have restarted."""
+    """Injects partitions through the helpers, and reapplies them to containers that have restarted.
 
-    def __init__(self, containers: Mapping[str, UserContainer], threads: Threads, members: Members) -> None:
+    It also implements `InterceptsConnections`. A proxy ends if its dependency restarts.
+    """
+
+    def __init__(
+        self, containers: Mapping[str, UserContainer], threads: Threads, members: Members, backend_nodes: Set[str]
+    ) -> None:
         remotes = {node: ThreadedRemote(node, containers[node].execute, threads.pool) for node in containers}
         super().__init__(Control(remotes, addresses=dict.fromkeys(containers, "")))  # `refresh` finds the addresses
         self._containers = containers
         self._threads = threads
         self._members = members
+        self._backend_nodes = backend_nodes
+        self._disturbed: dict[str, dict[str, int]] = {node: {} for node in containers}  # see `Disturber`
         self._lock = asyncio.Lock()
         self._lock_holder: asyncio.Task[Any] | None = None
 
@@ -309,6 +336,37 @@ class HelperNet(IptablesNet):
         self._shapes = {}
         self._clogged = frozenset()
         await self._apply_faults(LinkFaults())
+        for node, container in self._containers.items():
+            if container.proxy is not None:
+                await self.release(node)
+
+    async def intercept(self, node: str, sources: Sequence[str], settings: tuple[Any, ...]) -> int | None:
+        await self.refresh()
+        container = self._containers[node]
+        replicas = {other for other in self._backend_nodes if 0 < self._containers[other].port == container.port}
+        addresses: dict[str, str] = {}
+        for source in sources or self._containers.keys() - {node, *replicas}:
+            addresses |= dict.fromkeys(await self._threads.run(self._containers[source].list_addresses), source)
+        request = {"chain": CHAIN, "sources": addresses, "settings": settings, "disturbed": self._disturbed[node]}
+        proxy = await self._threads.run(container.start_proxy)
+        response = await self._threads.run(proxy.call, request)
+        if not response["ports"]:
+            container.end_proxy()
+            return None
+        return int(response["reset_count"])
+
+    async def release(self, node: str) -> tuple[int, list[tuple[float, str, str, str]]]:
+        container = self._containers[node]
+        response: dict[str, Any] = {"count": 0, "exchanges": [], "disturbed": {}}
+        if container.proxy is not None:
+            with contextlib.suppress(InfrastructureError):  # without its count, the fault is unverified
+                response = await self._threads.run(container.proxy.call, {})
+        now_s = asyncio.get_running_loop().time()
+        container.end_proxy()
+        async with self._exclusively():  # a proxy that has died has left its rules
+            await self._control.check(node, ["iptables", "--wait", "5", "-t", "nat", "-F", CHAIN], repeatable=True)
+        self._disturbed[node] |= response["disturbed"]
+        return response["count"], [(now_s + at_s, *rest) for at_s, *rest in response["exchanges"]]
 
     async def _refresh(self) -> bool:
         containers = list(self._containers.values())
@@ -430,7 +488,7 @@ class ComposeCluster(Cluster):
         self.aliases = {node: container.find_aliases() for node, container in containers.items()}
         self.faulty_port = ports.get("peer", containers[self.nodes[0]].port)
         self.threads = Threads()
-        self.helpers = HelperNet(containers, self.threads, self.members)
+        self.helpers = HelperNet(containers, self.threads, self.members, backend_nodes)
         nodes_by_id = {container.container: node for node, container in containers.items()}
         normal_exits = EVERY_EXIT if backend_nodes else lifecycle.normal_exits
         self.watch = ExitWatch(client, nodes_by_id, normal_exits, self._handle_crash, self._rejoin)

@@ -134,9 +134,13 @@ class ComposeEnvironment(Environment):
 
     def find_unavailable(self, options: Mapping[str, Any]) -> Mapping[str, str]:
         selection = ServiceSelection.parse(options)
+        unavailable = {}
         if selection.called or len(set(selection.ports.values())) > 1:
-            return {"ports": "the services have no port in common; use a partition"}
-        return {}
+            unavailable["ports"] = "the services have no port in common; use a partition"
+        services = self.list_services(options) if selection.called else ()
+        if not any(service.is_hit and not service.is_called for service in services):
+            unavailable["connections"] = "name an application with --call, and its dependencies with --hit"
+        return unavailable
 
     @asynccontextmanager
     async def cluster(

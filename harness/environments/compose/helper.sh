@@ -22,6 +22,7 @@ unchain() {
 clean() {
     unchain iptables filter INPUT
     unchain iptables raw PREROUTING
+    unchain iptables nat PREROUTING
     unchain ip6tables filter INPUT
 }
 
@@ -37,6 +38,8 @@ trap clean EXIT
 chain iptables filter INPUT && chain iptables raw PREROUTING || exit 1
 # This fails on a kernel without IPv6, which needs no such chain.
 chain ip6tables filter INPUT 2>/dev/null
+# Only connection faults need this one, and they report it if it is missing.
+chain iptables nat PREROUTING 2>/dev/null
 mkdir -p /run/splitbrain/heard
 python3 -I -S /opt/splitbrain/node/probe_listener.py "$port" /run/splitbrain/heard &
 cat >/dev/null

@@ -22,7 +22,7 @@ from msgspec.structs import replace
 from splitbrain.base.errors import PlanError, suggest_name
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.fault import sample_log_uniform
-from splitbrain.harness.faults.targets import VOTER
+from splitbrain.harness.faults.targets import DEPENDENCIES, VOTER
 from splitbrain.history.profile import Profile
 from splitbrain.plan.script import CATCH_UP, SAME_NODE, START, Cue, PlannedFault, Until
 from splitbrain.randomness.streams import Random
@@ -42,6 +42,10 @@ MINOR: Final = 0.3
 """The weight of a scenario that adds little to the others."""
 LAG_WRITES: Final = 500
 """By how many writes a follower must lag to need a snapshot, if nothing is known."""
+BREAK_CONNECTIONS: Final = "break-connections"
+CONNECTION_KINDS: Final = "lost-response truncated-response held-response lost-request client-delay client-reset"
+DISTURBANCE_S: Final = (2.0, 4.0)
+"""How long a connection fault lasts. An application must reconnect, and some of its requests must time out."""
 OUTAGE_S: Final = (1.0, 4.0)
 """How long a service is away: longer than many timeouts of applications, and shorter than their retry periods."""
 RECONNECT_S: Final = (1.0, 2.0)
@@ -525,6 +529,26 @@ def _pause_services(maker: FaultMaker) -> list[PlannedFault]:
     return _hit_services(maker, "pause")
 
 
+@_scenario(BREAK_CONNECTIONS, CONNECTION_KINDS, weight=20.0, suits="services")
+def _break_connections(maker: FaultMaker) -> list[PlannedFault]:
+    """Disturb the connections to the dependencies in each way. A driver reuses a broken one, or a job is dropped."""
+    kinds = CONNECTION_KINDS.split()
+    maker.random.shuffle(kinds)
+    faults = []
+    for kind in kinds:
+        duration_s = round(maker.random.uniform(*DISTURBANCE_S), 6)
+        pause_s = round(maker.random.uniform(*RECONNECT_S), 6)
+        faults.append(maker.fault(kind, DEPENDENCIES, duration_s, cue="healed", at_s=pause_s))
+    return faults
+
+
+@_scenario("kill-services", "kill", weight=3.0, needs_disk=True, suits="services")
+def _kill_services(maker: FaultMaker) -> list[PlannedFault]:
+    """Kill one service after another, and then all. A job is lost with its worker, or with the broker."""
+    *separately, last = _hit_services(maker, "kill")
+    return [*separately, replace(last, target="all")]
+
+
 # ── sampling─────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
@@ -550,7 +574,7 @@ def find_scenario(name: str) -> Scenario:
 
     ends_process = kind.facts.crashes or (kind.holds and kind.effect != "pauses")
     loses_node = kind.changes_members or (kind.effect == "kills" and kind.damage == "permanent")
-    nodes_min = 2 if "net" in kind.needs or kind.effect == "fails over" else 1
+    nodes_min = 2 if "net" in kind.needs or (kind.effect == "fails over" and not kind.is_own) else 1
     return Scenario(
         kinds=frozenset({name}),
         build=sample_single_fault,

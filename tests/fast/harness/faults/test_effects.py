@@ -18,8 +18,8 @@ from splitbrain.harness.faults.links import is_undisturbed, links_of, matches_sh
 from splitbrain.harness.faults.membership import Membership
 from splitbrain.harness.faults.nemesis import healing_order
 from splitbrain.harness.faults.runner import FaultRunner
+from splitbrain.harness.faults.schedule.scenarios import CONNECTION_KINDS
 from splitbrain.harness.faults.targets import ClusterView, resolve
-from splitbrain.harness.runs.default_faults import CLIENT_KINDS
 from splitbrain.history.faults import fault_windows
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.interfaces.protocols import DiskRepair, LinkShape
@@ -82,7 +82,7 @@ def run_faults(
 IMPOSSIBLE = {("partition", "all"), ("reset", "all"), ("port", "all")}
 ALL_KINDS = [
     (kind, target)
-    for kind in sorted(general_faults().keys() - {"membership", *CLIENT_KINDS})
+    for kind in sorted(general_faults().keys() - {"membership", *CONNECTION_KINDS.split()})
     for target in ("n2", "all", "n1,n3")
     if (kind, target) not in IMPOSSIBLE
 ]

@@ -2,6 +2,7 @@
 
 import asyncio
 import socket
+from collections import Counter
 from contextlib import asynccontextmanager, closing, suppress
 from unittest.mock import MagicMock
 
@@ -11,6 +12,7 @@ from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.environments.running.environment import RunningCluster
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.client_proxy import ClientProxy
+from splitbrain.harness.faults.connections import Disturber, Settings
 from splitbrain.harness.faults.fault import FaultContext
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history.op import Op
@@ -79,9 +81,9 @@ async def wait_until(condition):
     ("kind", "is_received", "is_answered", "evidence"),
     [
         ("lost-request", False, False, "requests lost: 1"),
-        ("lost-response", True, False, "answers lost: 1"),
+        ("lost-response", True, False, "responses lost: 1"),
         ("client-reset", False, False, "connections reset: 1"),
-        ("client-delay", True, True, "requests and answers delayed: 1"),
+        ("client-delay", True, True, "requests and responses delayed: 1"),
     ],
 )
 def test_a_fault_affects_the_first_message_and_none_after_it_is_healed(kind, is_received, is_answered, evidence, seed):
@@ -104,6 +106,53 @@ def test_a_fault_affects_the_first_message_and_none_after_it_is_healed(kind, is_
             assert echo.lines.qsize() == 1 + is_received
 
     asyncio.run(main())
+
+
+def disturb_all(cluster, action):
+    disturber = Disturber(Settings(action, share=1.0, delay_s_max=0, seed=1, key_prefix="run-"), Counter())
+    cluster.proxy.disturbances.append(disturber.on_message)
+    return disturber
+
+
+def test_a_truncated_response_is_a_prefix_and_its_record_has_no_data():
+    async def main():
+        async with proxied_server() as (_, cluster):
+            disturber = disturb_all(cluster, "truncate")
+            return await ask(cluster.for_clients().address("n1"), line), disturber.exchanges
+
+    line = b"select hunter2 from run-k7\n"
+    response, [exchange] = asyncio.run(main())
+    assert response and line[:-1].startswith(response)
+    assert exchange.key == "k7"
+    assert exchange.text.startswith(f"the response to SELECT was truncated after {len(response)} of {len(line)} bytes")
+    assert "hunter2" not in str(exchange)
+
+
+def test_a_held_response_arrives_when_the_client_sends_again():
+    async def main():
+        async with proxied_server() as (_, cluster):
+            disturber = disturb_all(cluster, "hold")
+            reader, writer = await asyncio.open_connection(*cluster.for_clients().address("n1"))
+            with closing(writer):
+                writer.write(b"first\n")
+                reading = asyncio.create_task(reader.readline())
+                await wait_until(lambda: asyncio.sleep(0.05, disturber.count))
+                assert not reading.done()
+                writer.write(b"second\n")
+                assert await reading == b"first\n"
+
+    asyncio.run(main())
+
+
+def test_a_rare_request_is_disturbed_almost_as_often_as_a_frequent_one():
+    async def main():
+        disturber = Disturber(Settings("drop request", share=0.0, delay_s_max=0, seed=1), Counter())
+        for request in [b"select"] * 1000 + [b"commit"] * 10:
+            await disturber.on_message(MagicMock(node="n1", is_broken=False, request=request), "request", request)
+        return Counter(exchange.text.split()[0] for exchange in disturber.exchanges)
+
+    counts = asyncio.run(main())
+    assert 0 < counts["SELECT"] <= 15 * counts["COMMIT"]
 
 
 def test_a_connection_that_has_lost_a_request_delivers_no_later_one():
@@ -224,6 +273,7 @@ def test_a_hunt_leaves_them_out_if_clients_check_the_name_of_the_server(mode, ha
 def test_in_a_service_only_a_target_behind_the_application_stands_for_all_client_facing_nodes(target, count):
     context = MagicMock(target=target, random=Streams(0).stream("faults"))
     context.plan.has_roles = True
+    context.planned.cuts = None
     context.cluster.client_facing_nodes = ("n1", "n2", "n3")
     context.cluster.proxy = MagicMock(ClientProxy, client_facing_nodes=set())
     assert len(find_fault("lost-response").make(context).choose_targets()) == count

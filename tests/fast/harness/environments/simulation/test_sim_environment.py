@@ -22,7 +22,9 @@ class Product:
 def test_the_environment_lists_its_capabilities():
     environment = SimEnvironment(1)
     assert environment.name == "sim"
-    assert environment.faults == {"net", "processes", "disks", "clocks", "crash-points", *CAPABILITIES}
+    assert environment.faults == {"net", "processes", "disks", "clocks", "crash-points", *CAPABILITIES} - {
+        "connections"
+    }
     assert environment.now_ns() == 0
     assert environment.digest() == ""
     assert environment.explain_unusable({}) is None

@@ -11,12 +11,14 @@ from splitbrain.harness.faults.schedule.recording import build_exact_plan
 from splitbrain.harness.faults.schedule.scenarios import SCENARIOS, list_feasible, sample_scenarios
 from splitbrain.harness.faults.schedule.script import FaultScript
 from splitbrain.harness.faults.schedule.validation import check_lists
+from splitbrain.harness.faults.targets import with_nodes_for_services
 from splitbrain.history.faults import fault_windows
 from splitbrain.history.op import LEADER_SEEN, NEMESIS, Op
 from splitbrain.history.profile import Profile, learn_profile
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan
+from splitbrain.plan.plan import Service
 from splitbrain.plan.script import PlannedFault, Trigger
 from splitbrain.randomness.streams import Streams
 
@@ -97,7 +99,8 @@ class FakeCluster:
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_a_scenario_is_a_valid_plan_of_the_fault_types_that_it_declares(name):
     faults = draw([name], 3.0)
-    check_lists(Plan(nodes=3, faults=faults), System(), observed=False)
+    services = tuple(Service(name=name, is_called=name == "app", is_hit=True) for name in ("app", "db", "cache"))
+    check_lists(with_nodes_for_services(Plan(nodes=3, faults=faults, services=services)), System(), observed=False)
     assert {fault.kind for fault in faults} == SCENARIOS[name].kinds
 
 
@@ -109,7 +112,7 @@ def test_every_scenario_is_sampled_before_one_is_repeated():
 
 def test_a_store_without_a_disk_loses_only_a_leader_that_can_be_replaced():
     names = list_feasible([*ALL_KINDS, "restart", "crash-loop", "corrupt"], nodes=3, keeps_data=False)
-    harmless = ("partition", "pause", "clock-skew", "latency", "membership")
+    harmless = ("partition", "pause", "clock-skew", "latency", "membership", *SCENARIOS["break-connections"].kinds)
     kills = [fault for fault in draw(names) if fault.kind not in harmless]
     assert {(fault.kind, fault.target, fault.cue, fault.until) for fault in kills} == {
         ("kill", "leader", "replaced", "served")

@@ -112,6 +112,8 @@ async def main():
     system.ports = {"client": 7000}
     async with ComposeEnvironment(None).cluster(system, ("n1", "n2"), json.loads(sys.argv[1]), sys.argv[2]) as cluster:
         await cluster.net.cut([("n2", "n1")])
+        while await cluster.net.intercept("n1", ["n2"], ("reset", 1.0, 0.0, 0)) is None:
+            pass  # it does not listen yet
         await cluster.processes.pause("n1")
         await cluster.processes.kill("n2")
         print("injected", flush=True)
@@ -132,6 +134,8 @@ def test_containers_are_restored_after_the_harness_is_killed(project: Any, kills
             image, entrypoint=["iptables-save"], network_mode=network, cap_add=["NET_ADMIN"], remove=True
         )
 
+    listen = "import socket, time; server = socket.create_server(('', 7000)); time.sleep(600)"
+    client.containers.get(containers["a"]).exec_run(["python3", "-c", listen], detach=True)
     with subprocess.Popen([sys.executable, "-c", HARNESS, json.dumps(options), RUN_ID], stdout=-1) as harness:
         try:
             assert harness.stdout is not None and harness.stdout.readline()
@@ -144,6 +148,7 @@ def test_containers_are_restored_after_the_harness_is_killed(project: Any, kills
     if kills_all:
         assert states(client, containers) == ["paused", "exited"]
         assert b"-j DROP" in read_rules()
+        assert b"-j REDIRECT" in read_rules()
         assert ComposeEnvironment(None).explain_unusable(options) is None  # the next run would restore them
         remove_leftovers(RUN_ID)
     assert eventually(lambda: not any(change.run_id == RUN_ID for change in list_leftovers()))
