@@ -40,7 +40,7 @@ def list_met_requirements(result: Result) -> list[str]:
 
 def list_untested(result: Result) -> list[str]:
     """Return a sentence for each thing that the run did not test, and that a valid run need not test."""
-    sentences = [sanitize(gap.detail, limit=800) for gap in result.gaps if gap.is_tolerated]
+    sentences = [sanitize(gap.detail, limit=800) for gap in result.gaps if gap.is_tolerated and not gap.is_warning]
     return sentences + [omission.sentence for omission in _list_omissions(result)]
 
 
@@ -56,7 +56,8 @@ def list_coverage_notes(result: Result) -> list[str]:
     notes = []
     for claim in result.claims:
         for gap in claim.gaps:
-            if gap.is_tolerated and not gap.guarantees and not _is_plain_missing_failover(claim, gap):
+            is_shown_elsewhere = gap.guarantees or gap.is_warning or _is_plain_missing_failover(claim, gap)
+            if gap.is_tolerated and not is_shown_elsewhere:
                 notes.append(sanitize(gap.detail, limit=800))
         if claim.name == "servers" and "exited" in claim.shown:  # allowed, but worth knowing
             notes.append(sanitize(claim.shown, limit=800))

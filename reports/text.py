@@ -13,9 +13,6 @@ report.
 
 from __future__ import annotations
 
-import re
-from collections import Counter
-from collections.abc import Mapping
 from typing import Any, Final
 
 import msgspec
@@ -129,14 +126,3 @@ def format_others(count: int, noun: str) -> str:
     if count <= 1:
         return ""
     return f", and {format_count(count - 1, f'more {noun}')}"
-
-
-def name_services(text: str, services: Mapping[str, str]) -> str:
-    """Replace the nodes in a text by their services, which are given by node. Replicas keep their node as well.
-
-    >>> name_services("n1 | n2 n3", {"n1": "app", "n2": "app", "n3": "db"})
-    'app n1 | app n2 db'
-    """
-    sizes = Counter(services.values())
-    names = {node: service if sizes[service] == 1 else f"{service} {node}" for node, service in services.items()}
-    return re.sub(r"\bn\d+\b", lambda match: names.get(match[0], match[0]), text)

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from splitbrain.base.deadline import DeadlineExceeded, check_deadline, deadline_after
 from splitbrain.checkers.core.calls import Call
+from splitbrain.checkers.core.other_keys import find_other_keys_values
 from splitbrain.checkers.core.protocol import VERIFICATION_HARD_LIMIT, Budget, Checker
 from splitbrain.checkers.core.recheck import CheckerWrapper
 from splitbrain.history import History, Operations
@@ -34,13 +35,19 @@ def with_symptoms(history: History, verdict: Verdict, checker: Checker | None, b
     """Add symptoms to an invalid verdict. On a timeout, the verdict is returned unchanged."""
     while isinstance(checker, CheckerWrapper):
         checker = checker.checker
-    if verdict.answer != "invalid" or not isinstance(checker, FindsSymptoms):
+    if verdict.answer != "invalid" or checker is None:
         return verdict
     if history.header.order == "session":
         return verdict  # the searches need an order between the events of different clients
     try:
         with deadline_after(budget.limit_s(VERIFICATION_HARD_LIMIT)):
-            return replace(verdict, symptoms=tuple(checker.find_symptoms(history, verdict)))
+            symptoms = find_other_keys_values(history, verdict, ROWS_MAX)
+            if symptoms:
+                summary = symptoms[0].kind.describe_count(len(symptoms[0].cases))
+                return replace(verdict, symptoms=tuple(symptoms), summary=f"{summary}.")
+            if isinstance(checker, FindsSymptoms):
+                return replace(verdict, symptoms=tuple(checker.find_symptoms(history, verdict)))
+            return verdict
     except DeadlineExceeded:
         return verdict
 

@@ -38,7 +38,7 @@ from splitbrain.harness.health.replicas import check_replicas
 from splitbrain.harness.health.statistics import Statistics
 from splitbrain.history import History
 from splitbrain.history.fault_effects import assess_faults
-from splitbrain.plan import Thresholds
+from splitbrain.plan import Plan, Thresholds
 from splitbrain.verdicts.result import Result
 from splitbrain.verdicts.verdict import Verdict
 
@@ -162,7 +162,13 @@ def _check_cluster(run: RecordedRun) -> list[Verdict]:
         verdicts.append(check_replicas(run.servers, run.faults))
         verdicts.append(check_servers(run.servers, run.faults, run.upgrades.values()))
         verdicts.append(check_recovery(run))
-    return [verdict for verdict in verdicts if verdict is not None]
+    return [_name_services(verdict, run.plan) for verdict in verdicts if verdict is not None]
+
+
+def _name_services(verdict: Verdict, plan: Plan) -> Verdict:
+    rename = plan.name_services
+    anomalies = tuple(msgspec.structs.replace(each, sentence=rename(each.sentence)) for each in verdict.anomalies)
+    return msgspec.structs.replace(verdict, summary=rename(verdict.summary), anomalies=anomalies)
 
 
 def _find_masked_violations(

@@ -10,6 +10,7 @@ from splitbrain.archive.store import MISSING_LOG, NO_ACCESS_TO_LOGS, Run
 from splitbrain.base.errors import UsageError
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.guarantees.explain import RunGuarantees
+from splitbrain.harness.health.crashes import mark_unprovoked_crashes
 from splitbrain.harness.health.exits import find_allowed_exits, find_damaged_nodes
 from splitbrain.harness.health.log_pattern import PATTERN, LogPattern
 from splitbrain.harness.health.recorded_run import CoverageRequirement
@@ -76,6 +77,8 @@ def read_run_facts(run: Run, plan: Plan, system: System, history: History, failu
     servers = read_servers(history.fault_events)
     if servers is not None and failure is not None and failure.outcome == "infrastructure":
         servers = exempt_kills(servers)
+    if servers is not None:
+        servers = mark_unprovoked_crashes(servers, plan, fault_windows(history.fault_events))
     return RunFacts(
         plan=plan,
         servers=servers,

@@ -27,6 +27,7 @@ from splitbrain.base.words import format_count
 from splitbrain.checkers.core.wording import format_times
 from splitbrain.harness.health import replicas
 from splitbrain.harness.health.coverage import FIX_ERRORS, Activity
+from splitbrain.harness.health.crashes import warn_of_crashes
 from splitbrain.harness.health.exemptions import find_exit_exemption
 from splitbrain.harness.health.exits import describe_exit_status
 from splitbrain.harness.health.recorded_run import (
@@ -131,6 +132,10 @@ def _need_fitting_answers(run: RecordedRun) -> Iterator[CoverageGap]:
         "1 response did not match its request" if count == 1 else f"{count:,} responses did not match their requests"
     )
     first = next(iter(run.malformed_answers)).removeprefix(MALFORMED)
+    if any(op.http_exchange for op in run.history.events):  # the preflight check has shown that the plan is right
+        advice = "The service responded correctly before. It may return another request's result, or an error."
+        yield CoverageGap(f"{problem}. The first: {first}.", advice)
+        return
     yield CoverageGap(f"Client error: {problem}. The first: {first}.", "Fix the client.")
 
 
@@ -659,7 +664,7 @@ REQUIREMENTS: Final[Mapping[str, CoverageRequirement]] = {
     "recovery": RECOVERED,
     "replicas": CoverageRequirement((_need_equal_replicas,), _describe_audits),
     "servers": CoverageRequirement(
-        (_need_enough_time_to_stop, _need_watched_servers, _need_every_log), _describe_exits
+        (_need_enough_time_to_stop, _need_watched_servers, _need_every_log, warn_of_crashes), _describe_exits
     ),
 }
 
@@ -684,12 +689,16 @@ def check_requirements(
         )
     results = []
     for name, (needs, describe) in (*REQUIREMENTS.items(), *more):
-        gaps = tuple(_with_rule(gap, need) for need in needs for gap in need(run))
+        gaps = tuple(_with_rule(_name_services(gap, run), need) for need in needs for gap in need(run))
         if gaps:
             results.append(RequirementResult(name=name, gaps=gaps))
         elif sentence := describe(run):
-            results.append(RequirementResult(name=name, shown=sentence))
+            results.append(RequirementResult(name=name, shown=run.plan.name_services(sentence)))
     return tuple(results)
+
+
+def _name_services(gap: CoverageGap, run: RecordedRun) -> CoverageGap:
+    return replace(gap, detail=run.plan.name_services(gap.detail), caveat=run.plan.name_services(gap.caveat))
 
 
 def _with_rule(gap: CoverageGap, need: Need) -> CoverageGap:

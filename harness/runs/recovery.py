@@ -173,7 +173,8 @@ class Recovery:
                 break
             waited_s = run.now_s() - began_s
             if waited_s >= SILENT_S and not has_warned:
-                logging.getLogger("servers").warning("Waiting for %s to recover: %s.", node or "the cluster", problem)
+                warning = f"Waiting for {node or 'the cluster'} to recover: {problem}."
+                logging.getLogger("servers").warning("%s", run.test.plan.name_services(warning))
                 has_warned = True
             await asyncio.sleep(min(POLL_S_MAX, max(POLL_S_MIN, POLL_SHARE * waited_s)))
 

@@ -30,6 +30,7 @@ from splitbrain.history.upgrades import find_upgrades
 from splitbrain.plan.plan import Service
 from splitbrain.reports.counterexample.calls import ClientCall, label_call
 from splitbrain.reports.counterexample.examples import AnomalyExample, choose_example, find_missed_writes
+from splitbrain.reports.counterexample.exchanges import list_disturbed, list_http_exchanges
 from splitbrain.reports.counterexample.explanation import FindDeviations, explain_example
 from splitbrain.reports.counterexample.faults import backdate_fault_ends, find_injections_ns
 from splitbrain.reports.counterexample.groups import group_anomalies, with_counterexample
@@ -38,9 +39,9 @@ from splitbrain.reports.counterexample.links import build_links, describe_cycle,
 from splitbrain.reports.counterexample.logs import LogEvent
 from splitbrain.reports.counterexample.losses import mark_loss, narrow_loss
 from splitbrain.reports.counterexample.nodes import build_node_rows, with_fault_starts
-from splitbrain.reports.counterexample.recoveries import find_slow_recoveries
+from splitbrain.reports.counterexample.recoveries import find_outage, find_slow_recoveries
 from splitbrain.reports.counterexample.relations import Relations, find_deletion
-from splitbrain.reports.counterexample.services import with_services
+from splitbrain.reports.counterexample.services import advise, with_service_names
 from splitbrain.reports.counterexample.shards import select_shards
 from splitbrain.reports.counterexample.steps import StepBuilder, find_deleted_changes
 from splitbrain.reports.counterexample.structure import (
@@ -55,7 +56,7 @@ from splitbrain.reports.counterexample.supporting_operations import add_supporti
 from splitbrain.reports.counterexample.symptoms import regroup
 from splitbrain.reports.coverage import list_untested
 from splitbrain.reports.summary import NO_ANOMALIES
-from splitbrain.reports.text import LABEL_LIMIT, NOTE_LIMIT, SENTENCE_LIMIT, TITLE_LIMIT, sanitize
+from splitbrain.reports.text import LABEL_LIMIT, NOTE_LIMIT, PARAGRAPH_LIMIT, SENTENCE_LIMIT, TITLE_LIMIT, sanitize
 from splitbrain.verdicts.anomalies import find_kind, list_anomalies, merge_symptoms
 from splitbrain.verdicts.result import Finding, Result
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind
@@ -101,6 +102,11 @@ def build_counterexample(result: Result, sources: CounterexampleSources) -> Coun
     Raises:
         DeadlineExceeded: The caller's deadline passed while the history was searched.
     """
+    warnings = tuple(sanitize(gap.detail, PARAGRAPH_LIMIT) for gap in result.gaps if gap.is_warning)
+    return with_service_names(replace(_build(result, sources), warnings=warnings))
+
+
+def _build(result: Result, sources: CounterexampleSources) -> Counterexample:
     history = sources.history
     operations = None
     if history is not None:
@@ -145,9 +151,13 @@ def build_counterexample(result: Result, sources: CounterexampleSources) -> Coun
         if smallest.example is not example:
             relations = _relate(smallest.example, result, sources, history, nodes)
         counterexample = _describe_example(relations, smallest.text, groups[0], result, history)
-        counterexample = with_services(
-            replace(counterexample, headline=smallest.headline or counterexample.headline), relations
+        counterexample = replace(
+            counterexample,
+            headline=smallest.headline or counterexample.headline,
+            explanation=f"{counterexample.explanation} {advise(relations, groups[0].name)}".strip(),
+            exchanges=list_http_exchanges(counterexample.operations, history),
         )
+        example = relations.example
         shown = {step.fault for step in counterexample.moments}
         is_posix_only = any(fault.posix_only for fault in result.faults if fault.fault in shown)
     advice = [sanitize(verdict.advice) for verdict in result.verdicts if verdict.answer == "invalid" and verdict.advice]
@@ -159,6 +169,7 @@ def build_counterexample(result: Result, sources: CounterexampleSources) -> Coun
         tried=tuple(sanitize(sentence) for sentence in sources.tried),
         forced_kills=_list_forced_kills(result, sources),
         damage_note=POSIX_ONLY_NOTE if is_posix_only else "",
+        disturbed=() if history is None else list_disturbed(example, history),
         groups=tuple(groups),
         guarantees=list_guarantee_rows(result),
         untested=tuple(list_untested(result)),
@@ -282,6 +293,8 @@ def _choose_example(
         candidates += find_missed_writes(history, keys, missing_since=lambda _: 0)
     own_anomalies = [anomaly for anomaly in anomalies if anomaly.name == group.name]
     candidates += find_slow_recoveries(history, own_anomalies, result.faults)
+    if group.name == "no-recovery" and own_anomalies and result.plan.get("services"):
+        candidates += find_outage(history, own_anomalies[0])
 
     # The cases of a symptom take the place of the anomalies with its name.
     example = choose_example(history, kind, () if group.name in symptom_examples else anomalies, candidates)

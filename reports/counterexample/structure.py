@@ -324,6 +324,9 @@ class Counterexample(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=Tr
         tried: what experiments showed about the cause, as sentences; empty if none were made.
         forced_kills: a sentence for each kill that was no fault of the plan, such as at the end of a slow stop.
         damage_note: a fixed note if a fault that it names did damage that ext4 does not cause; else "".
+        exchanges: the HTTP request and response of each step that has them, shortened and redacted.
+        disturbed: the exchanges with dependencies that faults disturbed nearest to the example.
+        warnings: what is no violation but needs attention, such as a service that crashed during a fault.
         groups: all anomalies by type, the most serious first.
         guarantees: one result for each guarantee that was requested, checked or left out.
         untested: what never happened, in sentences.
@@ -342,6 +345,9 @@ class Counterexample(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=Tr
     tried: tuple[str, ...] = ()
     forced_kills: tuple[str, ...] = ()
     damage_note: str = ""
+    exchanges: tuple[str, ...] = ()
+    disturbed: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
     groups: tuple[AnomalyGroup, ...] = ()
     guarantees: tuple[GuaranteeRow, ...] = ()
     untested: tuple[str, ...] = ()

@@ -35,6 +35,7 @@ def format_summary(report: HuntReport, *, details: bool = False, command: str = 
         lines += _wrap_all("hunt", [f"{report.title}, seed {report.seed}, {report.describe_effort()}"])
     if details or not report.is_complete or report.outcome in ("untested", "harness"):
         lines += _wrap_all("stopped", [report.ending])
+    lines += _wrap_all("warning", report.warnings)
     groups = report.group_findings()
     for findings in groups:
         lines += _describe_run(findings, with_headline=len(groups) > 1)

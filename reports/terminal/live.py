@@ -29,7 +29,7 @@ from rich.text import Text
 
 from splitbrain.base import output
 from splitbrain.base.system_files import short_name
-from splitbrain.base.words import format_count, format_number
+from splitbrain.base.words import format_count, format_number, name_services
 from splitbrain.history.op import NEMESIS, Op, process_name
 from splitbrain.history.upgrades import UPGRADE
 from splitbrain.plan import Plan
@@ -42,7 +42,6 @@ from splitbrain.reports.text import (
     TITLE_LIMIT,
     WORD_LIMIT,
     format_duration,
-    name_services,
     sanitize,
 )
 

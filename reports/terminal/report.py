@@ -63,7 +63,6 @@ from splitbrain.reports.text import (
     LABEL_LIMIT,
     PARAGRAPH_LIMIT,
     SENTENCE_LIMIT,
-    TITLE_LIMIT,
     format_name,
     format_time,
     sanitize,
@@ -228,9 +227,9 @@ def _format_steps(counterexample: Counterexample, wrapper: _LineWrapper) -> list
         wrapped[0].stylize("dim not bold", 0, len(lead))
         lines += wrapped
     if counterexample.conclusion:
-        lines += wrapper.wrap("    ", counterexample.conclusion, _FINDING, max_lines=5)
+        lines += wrapper.wrap("    ", counterexample.conclusion, _FINDING, max_lines=12)
     if counterexample.explanation:
-        lines += wrapper.wrap("    ", counterexample.explanation, max_lines=3)
+        lines += wrapper.wrap("    ", counterexample.explanation, max_lines=5)
     return lines
 
 
@@ -248,8 +247,10 @@ def _format_log_line(counterexample: Counterexample, wrapper: _LineWrapper) -> l
 
 
 def _format_cause(counterexample: Counterexample, wrapper: _LineWrapper) -> list[Text]:
-    """Report forced kills, whether the violation is a bug or expected, and what experiments showed."""
-    lines = wrapper.label_list("killed", counterexample.forced_kills, max_lines=2)
+    """Report exchanges, forced kills, whether the violation is a bug or expected, and what experiments showed."""
+    lines = wrapper.label_list("http", counterexample.exchanges, max_lines=8)
+    lines += wrapper.label_list("disturbed", counterexample.disturbed, max_lines=3)
+    lines += wrapper.label_list("killed", counterexample.forced_kills, max_lines=2)
     if counterexample.damage_note:
         lines += wrapper.label("disk", counterexample.damage_note, max_lines=None)
     if counterexample.why is not None:
@@ -308,6 +309,8 @@ class _ReportWriter:
         head = [*self._format_head(is_final=is_final), *self._format_guarantees(), *self._format_faults()]
         if self._result.counts.operations and not counterexample.groups:
             head += wrapper.label("operations", describe_outcomes(self._result), max_lines=None)
+        for warning in counterexample.warnings:
+            head += wrapper.label("warning", warning, _INCONCLUSIVE, max_lines=None)
         tail = self._format_findings() if counterexample.groups else list(self._format_not_tested())
         tail += self._format_weakest()
         tail += _format_log_line(counterexample, wrapper)
@@ -409,8 +412,10 @@ class _ReportWriter:
         if self._lacks_evidence():
             details = " ".join(gap.detail for gap in result.gaps if not gap.is_tolerated)
             yield from self._format_reason(details)
-            errors = [sanitize(str(error), TITLE_LIMIT) for error in result.errors]
-            yield from self._wrapper.label_list("errors", errors, max_lines=2)
+            errors = [sanitize(str(error), PARAGRAPH_LIMIT) for error in result.errors]
+            for error in errors[:1]:  # the most common one
+                yield from label("errors", error, max_lines=None)
+            yield from self._wrapper.label_list("", errors[1:], max_lines=2)
             return
         if untested := summarize_untested(result):
             yield from label("not tested", untested, "yellow", max_lines=None)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import re
+from collections.abc import Mapping, Sequence
 
 
 def format_number(number: int) -> str:
@@ -38,3 +39,16 @@ def format_abridged(names: Sequence[str], limit: int) -> str:
     if len(names) > limit:
         text += f"; and {len(names) - limit} more"
     return text
+
+
+def name_services(text: str, services: Mapping[str, str]) -> str:
+    """Replace the nodes in a text by their services, which are given by node. Replicas are numbered, as in Compose.
+
+    >>> name_services("n1 | n2 n3, see n3/server.log", {"n1": "app", "n2": "app", "n3": "db"})
+    'app-1 | app-2 db, see n3/server.log'
+    """
+    names = {}
+    for node, service in services.items():
+        replicas = [other for other in services if services[other] == service]
+        names[node] = service if len(replicas) == 1 else f"{service}-{replicas.index(node) + 1}"
+    return re.sub(r"\bn\d+\b(?!/)", lambda match: names.get(match[0], match[0]), text)

@@ -17,6 +17,7 @@ import msgspec
 from splitbrain.base import passwords
 from splitbrain.base.errors import PlanError, suggest_name
 from splitbrain.base.memory import read_bounded
+from splitbrain.base.words import name_services
 from splitbrain.plan.script import PlannedFault, PlannedOp
 
 Setting = str | int | float | bool
@@ -204,6 +205,10 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     def find_services(self) -> dict[str, Service]:
         """Return the service of each node, by the node's name; {} if the nodes have no roles."""
         return dict(zip(self.node_names(), self.services or (), strict=False))
+
+    def name_services(self, text: str) -> str:
+        """Replace the nodes in a text by the names of their services, if they have any."""
+        return name_services(text, {node: service.name for node, service in self.find_services().items()})
 
     @property
     def has_roles(self) -> bool:

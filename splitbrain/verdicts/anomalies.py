@@ -168,6 +168,8 @@ def merge_symptoms(result: Result) -> list[Finding]:
     merged_names = set()
     # A result that was never given its findings has no `symptoms`, so the lengths may differ.
     for (_, symptom), finding in zip(list_symptoms(result.verdicts), result.symptoms, strict=False):
+        if symptom.relation == "explains" and finding.guaranteed is not False:
+            remaining = {name: other for name, other in remaining.items() if other.checker != finding.checker}
         if symptom.kind.name in merged_names:
             continue  # another checker has found it too
         same = remaining.get(symptom.anomaly or symptom.kind.name)

@@ -161,6 +161,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
         blind_spots: The classes of bugs that it could not detect, and how to change that, as sentences.
         not_tested: The main `blind_spots`, in a few words each.
         common_gaps: The coverage gaps that every valid run had, as sentences.
+        warnings: The first warning of each type in any run, such as a service that crashed during a fault.
         problems: Why runs reached no verdict.
         repeated: How many simulated runs ran twice, to check that they are deterministic.
         time_use: The seconds of each part of its runs, added up over the runs; empty in the simulation.
@@ -191,6 +192,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
     blind_spots: tuple[str, ...]
     not_tested: tuple[str, ...] = ()
     common_gaps: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
     problems: tuple[HuntProblem, ...]
     repeated: int
     time_use: dict[str, float] = {}

@@ -101,6 +101,7 @@ class CoverageGap(msgspec.Struct, frozen=True, omit_defaults=True):
         caveat: For a tolerated gap that belongs in the headline, a clause such as "no change of leader was tested".
         guarantees: The guarantees that it leaves untested, if it concerns only some.
         rule: The name of the rule that found it, such as "final_reads". It is the same in every run.
+        is_warning: Whether every report shows it, even beside a violation or in a hunt.
     """
 
     detail: str
@@ -109,6 +110,7 @@ class CoverageGap(msgspec.Struct, frozen=True, omit_defaults=True):
     caveat: str = ""
     guarantees: tuple[str, ...] = ()
     rule: str = ""
+    is_warning: bool = False
 
 
 class RequirementResult(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -202,7 +202,8 @@ class Symptom(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     Attributes:
         kind: What its cases have in common.
         relation: To the anomalies that `anomaly` names. "adds": they stay, and come after it. "splits": each case is
-            one of them. "replaces": it stands for all of them; without cases, it only renames them.
+            one of them. "replaces": it stands for all of them; without cases, it only renames them. "explains":
+            its cases cause anomalies of many types, so it stands for all that its checker has found.
         anomaly: The name of those anomalies; "" if it adds.
         cases: Every case that was found.
         guarantee: If it adds, the guarantee that it violates.
@@ -215,7 +216,7 @@ class Symptom(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     """
 
     kind: AnomalyKind
-    relation: Literal["adds", "splits", "replaces"] = "adds"
+    relation: Literal["adds", "splits", "replaces", "explains"] = "adds"
     anomaly: str = ""
     cases: tuple[SymptomCase, ...] = ()
     guarantee: str = ""

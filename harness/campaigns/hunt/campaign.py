@@ -193,6 +193,7 @@ class Hunt(Campaign):
         self._time_use: defaultdict[str, float] = defaultdict(float)
         self._problems: dict[Problem, HuntProblem] = {}
         self._common_gaps: Mapping[str, str] | None = None  # by `CoverageGap.rule`; None until a run is valid
+        self._warnings: dict[str, str] = {}  # by `CoverageGap.rule` too
         self._sampled: Counter[str] = Counter()
         self._values: dict[Column, HuntValue] = {}
         self._cells: dict[tuple[str, Column | None], HuntCell] = {}  # by (fault, column); None is the row's total
@@ -373,6 +374,8 @@ class Hunt(Campaign):
             self._add_problem(planned_run, result, problem)
         if outcome == "valid":
             self._keep_common_gaps(facts.limits)
+        for rule, warning in facts.warnings.items():
+            self._warnings.setdefault(rule, f"Run {planned_run.number}: {warning}")
         new_findings = self._add_findings(planned_run, result, facts, seconds)
 
         self.is_over = self._has_failed_too_often() or self._ends_at_finding()
@@ -525,6 +528,7 @@ class Hunt(Campaign):
             blind_spots=tuple(self.swarm.describe_undetectable_bugs()),
             not_tested=tuple(self.swarm.space.list_not_tested()),
             common_gaps=tuple((self._common_gaps or {}).values()),
+            warnings=tuple(self._warnings.values()),
             problems=tuple(sorted(self._problems.values(), key=lambda problem: problem.outcome != NOT_RECOVERED)),
             repeated=self._repeated,
             time_use={part: round(part_s, 1) for part, part_s in self._time_use.items()},

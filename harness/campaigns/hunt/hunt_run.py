@@ -39,8 +39,9 @@ from splitbrain.history.profile import Profile, learn_profile
 from splitbrain.plan import Plan
 from splitbrain.plan.script import FileOperation, PlannedFault
 from splitbrain.reports.counterexample.stored import EXPERIMENTS_FILE, ExperimentResults
+from splitbrain.verdicts.anomalies import list_symptoms
 from splitbrain.verdicts.hunt import NOT_GUARANTEED, NOT_RECOVERED, Column
-from splitbrain.verdicts.result import CoverageGap, Result
+from splitbrain.verdicts.result import CoverageGap, Finding, Result
 from splitbrain.verdicts.verdict import FAILED, Anomaly, name_finding
 
 PROBLEMS_MAX: Final = 10
@@ -149,7 +150,7 @@ class HuntRunFacts:
         crashes: Descriptions of the crashes that took effect.
         states: The states that it reached (`states.py`).
         features: The input for measuring novelty (`novelty.py`).
-        limits: Its tolerated coverage gaps: a sentence for each `CoverageGap.rule`.
+        limits, warnings: Its tolerated coverage gaps and its warnings: a sentence for each `CoverageGap.rule`.
         has_served: Whether any operation succeeded.
         rejects_size: Whether no operation succeeded with a number of nodes that the hunt had chosen.
         operations, faults: How many operations clients sent, and how many faults count (`count_faults`).
@@ -170,6 +171,7 @@ class HuntRunFacts:
     states: frozenset[str] = frozenset()
     features: frozenset[str] = frozenset()
     limits: Mapping[str, str] = field(default_factory=dict)
+    warnings: Mapping[str, str] = field(default_factory=dict)
     has_served: bool = False
     rejects_size: bool = False
     operations: int = 0
@@ -279,7 +281,8 @@ class HuntRun(PlannedRun[HuntRunFacts]):
             crashes=describe_effective_crashes(self.plan, events),
             states=find_states(finished),
             features=find_features(finished),
-            limits={gap.rule: gap.detail for gap in finished.result.gaps if gap.is_tolerated},
+            limits={gap.rule: gap.detail for gap in finished.result.gaps if gap.is_tolerated and not gap.is_warning},
+            warnings={gap.rule: gap.detail for gap in finished.result.gaps if gap.is_warning},
             has_served=finished.result.counts.ok > 0,
             operations=finished.result.counts.operations,
             faults=count_faults(events),
@@ -419,9 +422,7 @@ def _find_violated_guarantees(finished: FinishedRun) -> tuple[ViolatedGuarantee,
     for anomaly in finished.anomalies():
         smallest.setdefault(anomaly.identity, anomaly)
     violations = []
-    for finding in finished.result.findings:
-        if finding.guaranteed is False:  # without a guarantee table, the anomaly counts
-            continue
+    for finding in _list_main_findings(finished.result):
         for anomaly in smallest.values():
             if anomaly.name == finding.kind.name:
                 guarantee = ViolatedGuarantee(
@@ -437,6 +438,13 @@ def _find_violated_guarantees(finished: FinishedRun) -> tuple[ViolatedGuarantee,
         headline = finished.result.headline
         violations.append(ViolatedGuarantee(anomaly="violation", guarantee="", headline=headline, sentence=headline))
     return tuple(violations)
+
+
+def _list_main_findings(result: Result) -> list[Finding]:
+    """List the findings that count. Where a symptom explains a checker's anomalies, apparent losses are left out."""
+    counting = [finding for finding in result.findings if finding.guaranteed is not False]  # None without a table
+    explained = {verdict.checker for verdict, each in list_symptoms(result.verdicts) if each.relation == "explains"}
+    return [each for each in counting if each.checker not in explained or each.kind.cause == "corruption"] or counting
 
 
 def _describe_difference(first: FinishedRun, context: WorkerContext) -> str:

@@ -56,6 +56,7 @@ REQUESTS: Final = (
     "# Instead of http_append, you can declare http_write, http_cas, http_increment or http_add.",
     """http_append = 'POST /lists/{key} {"item": {value}}'""",
     'http_read = "GET /lists/{key} -> items"',
+    "# recovery_limit = 30  # the seconds within which your service must work again after a fault",
 )
 
 

@@ -10,6 +10,7 @@ from msgspec import structs
 from splitbrain.archive.store import Run
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.harness.analysis.run_facts import find_log_checkers
+from splitbrain.harness.health.crashes import warn_of_crashes
 from splitbrain.harness.health.evidence import REQUIREMENTS
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.health.upgrade import UPGRADED
@@ -268,7 +269,8 @@ def test_the_undamaged_run_meets_every_requirement(valid_run, tmp_path):
 def list_needs():
     cases = []
     for name, (needs, _) in [*REQUIREMENTS.items(), ("upgrade", UPGRADED)]:
-        cases += [pytest.param(name, need, id=need.__name__) for need in needs]
+        # A warning is no missing evidence: see test_crashes.py.
+        cases += [pytest.param(name, need, id=need.__name__) for need in needs if need is not warn_of_crashes]
     return cases
 
 

@@ -1,0 +1,75 @@
+"""Quotes the HTTP exchanges of a counterexample, and the exchanges with dependencies that faults disturbed."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from msgspec import ValidationError, convert
+
+from splitbrain.history import History
+from splitbrain.history.faults import EXCHANGES
+from splitbrain.reports.counterexample.calls import ClientCall
+from splitbrain.reports.counterexample.examples import AnomalyExample
+from splitbrain.reports.counterexample.structure import CounterexampleOperation
+from splitbrain.reports.text import PARAGRAPH_LIMIT, format_time, sanitize
+
+DISTURBED_MAX: Final = 3
+SKEW_NS: Final = 20_000_000
+"""How much later than it happened a disturbance may be dated."""
+
+
+class _Disturbed(NamedTuple):
+    time_ns: int
+    key_words: Sequence[str]
+    text: str
+
+
+def list_http_exchanges(operations: Sequence[CounterexampleOperation], history: History) -> tuple[str, ...]:
+    """Return the request and the response of each operation that has a step."""
+    lines = []
+    for operation in sorted(operations, key=lambda operation: operation.moment):
+        exchange = None if operation.stop_event is None else history.events[operation.stop_event].http_exchange
+        if exchange and operation.moment:
+            lines.append(f"step {operation.moment}: {sanitize(exchange, PARAGRAPH_LIMIT)}")
+    return tuple(lines)
+
+
+def list_disturbed(example: AnomalyExample | None, history: History) -> tuple[str, ...]:
+    """Describe the disturbed exchanges that most likely belong to an example. Without one, take the last."""
+    disturbed = sorted(_read_disturbed(history), reverse=True)
+    if example is not None and example.fault:
+        example = None  # a slow recovery has no particular operation as its cause
+    if example is not None:
+        write = example.missed or example.repeated or next((call for call in example.calls if not call.is_read), None)
+        calls = example.calls if write is None else [write]
+        end_ns = (example.decisive.stop_ns or history.last_ns or 0) + SKEW_NS
+        begin_ns = 0 if write is None or write is example.decisive else write.start_ns or 0
+        disturbed = [each for each in disturbed if begin_ns <= each.time_ns <= end_ns]
+        disturbed.sort(key=lambda each: _rank(each, calls, write or example.decisive))
+        disturbed = [each for each in disturbed if _names_value(each, calls)] or disturbed
+    return tuple(f"{format_time(each.time_ns)}, {each.text}" for each in sorted(disturbed[:DISTURBED_MAX]))
+
+
+def _names_value(disturbed: _Disturbed, calls: Sequence[ClientCall]) -> bool:
+    """The ID of a job often has its key and its value."""
+    return any(disturbed.key_words == [call.key, str(call.argument)] for call in calls)
+
+
+def _rank(disturbed: _Disturbed, calls: Sequence[ClientCall], nearest: ClientCall) -> tuple[bool, int]:
+    is_of_other_key = bool(disturbed.key_words) and all(call.key != disturbed.key_words[0] for call in calls)
+    return is_of_other_key, abs(disturbed.time_ns - (nearest.start_ns or 0))
+
+
+def _read_disturbed(history: History) -> Iterator[_Disturbed]:
+    for event in history.fault_events:
+        if not isinstance(event.value, dict) or event.time is None:
+            continue
+        with suppress(ValidationError, OverflowError):  # a stored history is not trusted
+            rows = convert(event.value.get(EXCHANGES, []), list[tuple[float, str, str, str, str]])
+            for ago_s, source, dependency, key, text in rows:
+                link = f"{source} → {dependency}{f' ({key})' if key else ''}"
+                words = re.findall("[A-Za-z0-9]+", key)
+                yield _Disturbed(event.time - round(ago_s * 1e9), words, sanitize(f"{link}: {text}"))
