@@ -1,0 +1,40 @@
+"""`examples/service` runs as documented, with a fault on the connections to its database."""
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from splitbrain.harness.environments.docker.engine import connect
+from splitbrain.harness.environments.docker.images import LOCAL_BASE
+
+pytestmark = pytest.mark.docker
+EXAMPLE = Path(__file__).parents[5] / "examples" / "service"
+COMPOSE = ["docker-compose"] if shutil.which("docker-compose") else ["docker", "compose"]
+FAULTS = ["--nemesis", "lost-response", "--target", "db", "--interval", "1", "--fault-duration", "3"]
+
+
+@pytest.mark.parametrize(("mistake", "code"), [("", 0), ("retry", 1)])
+def test_only_a_retry_without_its_key_duplicates_an_item(tmp_path, mistake, code):
+    variables = {"MISTAKE": mistake, "COMPOSE_PROJECT_NAME": f"example-{os.getpid()}"}
+    with connect() as client:
+        variables["BASE"] = LOCAL_BASE if client.images.list(LOCAL_BASE) else ""
+    run = partial(subprocess.run, cwd=EXAMPLE, env=os.environ | variables, timeout=600, check=True)
+    command = [sys.executable, "-m", "splitbrain", "run", "plan.toml", *FAULTS, "--time-limit", "15", "--seed", "1"]
+    try:
+        run([*COMPOSE, "up", "--detach", "--build"])
+        assert run([*command, "--store", str(tmp_path)], check=False).returncode == code
+    finally:
+        run([*COMPOSE, "down", "--timeout", "0"])
+
+    faults = json.loads((tmp_path / "latest" / "verdict.json").read_text())["faults"]
+    assert any(fault["nodes"] == ["n2"] and fault["proven"] for fault in faults)
+    if mistake:
+        counterexample = json.loads((tmp_path / "latest" / "counterexample.json").read_text())
+        assert counterexample["groups"][0]["name"] == "duplicate-element"
+        assert "app → db" in counterexample["disturbed"][0]
