@@ -28,12 +28,15 @@ from splitbrain.interfaces.protocols import Cluster
 
 EMPTY: Final[Mapping[str, Any]] = {"write": None, "append": [], "increment": 0, "add": [], "transfer": {}}
 """What a read of a new key returns, by the operation that changes it."""
+LIST_CHANGES: Final = ("append", "add")
 MARGIN_S: Final = 0.1
 """The client gives up this long before the interpreter does, so that a read can still be `fail`."""
 ERROR_MAX: Final = 500
 RETRY_PAUSES_S: Final = (0.02, 0.1)
 EXCHANGES_MAX: Final = 3
 """How many of an operation's requests the history keeps."""
+EMPTY_PAGES_MAX: Final = 10
+"""A service that filters may return empty pages before further elements. Others always announce a next page."""
 PAGINATED: Final = "paginated"
 STALE_ETAG: Final = "conflict: the ETag is out of date"
 
@@ -44,6 +47,11 @@ class _Target(NamedTuple):
     request: Request
     values: Mapping[str, str]
     link: str = ""
+
+    @property
+    def cursor(self) -> str:
+        """The link or the cursor with which the service has announced this page; "" if it has not."""
+        return self.link or self.values.get("next", "")
 
 
 class HttpClient:
@@ -103,7 +111,7 @@ class HttpClient:
             return await self._write_with_retries(op, values)
         if self._change == "transfer":
             return await self._read_balances(values, names)
-        if EMPTY[self._change] == []:
+        if self._change in LIST_CHANGES:
             return await self._read_list(values)
         return await self._read_value(op.key, values)
 
@@ -196,13 +204,14 @@ class HttpClient:
 
     async def _read(self, target: _Target) -> tuple[Any, Response]:
         """Return the value in one response, and that response."""
+        read = self._api.reads[self._change]  # its expression and its envelopes apply to every page
         response = await self._send(target)
         value = None
         if response.status not in self._api.absent:
             self._require_status(response, needs_body=True)
-            value = self._api.reads[self._change].find_field(response.body)
+            value = read.find_field(response.body)
         known = self._service.envelopes
-        self._check_envelope(target.request, response, known.allow_value if value else known.allow_absence)
+        self._check_envelope(read, response, known.allow_value if value else known.allow_absence)
         return copy.copy(EMPTY[self._change]) if value is None else self._api.decode(value), response
 
     async def _read_value(self, key: str, values: Mapping[str, str]) -> Any:
@@ -218,13 +227,15 @@ class HttpClient:
         return value
 
     async def _read_balances(self, values: Mapping[str, str], names: Mapping[str, str]) -> dict[str, Any]:
-        rows, response = await self._read(_Target(self._api.reads[self._change], values))
+        read = self._api.reads[self._change]
+        rows, response = await self._read(_Target(read, values))
         try:
             balances = {str(name): self._api.decode(balance) for name, balance in dict(rows).items()}
         except (TypeError, ValueError):
-            raise ResponseShapeError("the value is neither balances by account, nor such pairs") from None
+            raise ResponseShapeError("expected an object of balances, or [account, balance] pairs") from None
         unused = None if self._api.create else OPENING_BALANCE
         if any(names[account] not in balances for account in self._service.accounts):
+            self._check_envelope(read, response, self._service.envelopes.allow_absence)
             self._reject_first_page(response, len(balances), "request all accounts at once")
         return {account: balances.get(names[account], unused) for account in self._service.accounts}
 
@@ -240,22 +251,29 @@ class HttpClient:
                 return [element for _, elements in pages for element in elements]
 
     async def _read_pages(self, values: Mapping[str, str]) -> list[tuple[_Target, list[Any]]]:
+        """Return each page with its elements, up to the last one that has any."""
+        read = self._api.reads[self._change]
         pages: list[tuple[_Target, list[Any]]] = []
-        target: _Target | None = _Target(self._api.reads[self._change], values)
-        while target is not None:
+        target: _Target | None = _Target(read, values)
+        offset = empty_count = 0
+        while target is not None and empty_count < EMPTY_PAGES_MAX:
             elements, response = await self._read(target)
-            was_announced = bool(pages) and bool(target.link or target.request.uses("next"))
-            if was_announced and response.status in self._api.absent:
+            if target.cursor and response.status in self._api.absent:
                 raise RequestError(f"{PAGINATED}: the next page got {self._describe(response)}")
-            if not _require(list, "a list", elements):
-                break
-            if pages and elements == pages[0][1]:
+            if _require(list, "a list", elements) and pages and elements == pages[0][1]:
                 raise RequestError(f"{PAGINATED}: the next page repeats the first")
             pages.append((target, elements))
-            position = {"page": str(len(pages) + 1), "offset": str(sum(len(page) for _, page in pages))}
-            target = self._find_next_page(response, {**values, **position})
-            if target is None and len(pages) == 1 and self._api.next_page is None:
-                self._reject_first_page(response, len(elements), "declare --http-next-page")
+            row_count = read.count_rows(response.body)
+            offset += row_count
+            empty_count = 0 if row_count else empty_count + 1
+            following = self._find_next_page(response, {**values, "page": str(len(pages) + 1), "offset": str(offset)})
+            if following is None and len(pages) == 1 and self._api.next_page is None:
+                self._reject_first_page(response, row_count, "declare --http-next-page")
+            if following is not None and not row_count and following.cursor == target.cursor:
+                break
+            target = following
+        while pages and not pages[-1][1]:
+            pages.pop()
         return pages
 
     def _find_next_page(self, response: Response, values: Mapping[str, str]) -> _Target | None:
@@ -263,7 +281,9 @@ class HttpClient:
         if request is None:
             link = response.next_link
             return _Target(self._api.reads[self._change], values, _resolve_link(response, link)) if link else None
-        cursor = request.find_field(response.body) if request.place else True
+        if not request.place:
+            return _Target(request, values)
+        cursor = request.find_field(response.body)
         if not cursor:
             return None
         if request.path == "{next}":

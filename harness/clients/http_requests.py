@@ -14,6 +14,7 @@ import os
 import re
 import uuid  # noqa: TID251 - with ids from the seed, a repeated run would look like a retry of the first one
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property, partial
 from typing import Any, Final
@@ -142,6 +143,15 @@ class Request:
             return jmespath.search(self._expression, body)
         except JMESPathTypeError:  # as with length(null)
             return None
+
+    def count_rows(self, body: Any) -> int:
+        """Return the length of the list in a response, before its expression filters it."""
+        rows = self.find_field(body)
+        unfiltered, has_filter, _ = self._expression.partition("[?")
+        if has_filter:
+            with suppress(JMESPathError):  # the filter is within a function
+                rows = jmespath.search(unfiltered or "@", body)
+        return len(rows) if isinstance(rows, list) else 0
 
     def describe(self, values: Mapping[str, str]) -> str:
         """Format it for a report, without the values of variables, and without headers that may be credentials."""

@@ -20,14 +20,15 @@ from typing import Any, Final, NamedTuple
 from splitbrain.harness.clients.http import Response
 
 # These match the names of fields in lower case, without punctuation.
-ERROR_FIELD: Final = re.compile(r"err|errors?|err(or)?(code|msg|message|s?description)|exception|fault|failure")
-CODE_FIELD: Final = re.compile(r"ok|success|(status|result|ret)?code")
+ERROR_FIELD: Final = re.compile(r"err|error|\w*errors|err(or)?(code|msg|message|s?description)|exception|fault|failure")
+CODE_FIELD: Final = re.compile(r"(status|result|ret)?code")
 MESSAGE_FIELD: Final = re.compile(r"message|msg|detail|reason|title|status")
 NEXT_PAGE_FIELD: Final = re.compile(
     r"(has)?more|hasnext(page)?|(is)?truncated|(odata)?next(page)?(cursor|token|url|link|offset)?|continu(e|ationtoken)"
 )
 TOTAL_FIELD: Final = re.compile(r"count|total(count|items|elements|results|rows)?")
 FAILURE: Final = re.compile(r"err|error|fail(ed|ure)?", re.IGNORECASE)
+CODE_LENGTH_MAX: Final = 5
 DEPTH_MAX: Final = 3
 WORDS_MAX: Final = 50
 
@@ -58,10 +59,12 @@ class Envelope(NamedTuple):
             plain_name = _to_plain(name)
             if name in data_fields:
                 continue
-            if ERROR_FIELD.fullmatch(plain_name) and value:
-                (codes if depth == 1 else messages).add((name, _generalize(str(value))))
-            elif depth == 1 and _is_code(plain_name, value):
-                codes.add((name, str(value) if isinstance(value, int) else _generalize(str(value))))
+            if _is_error(plain_name, value):
+                (codes if depth == 1 else messages).add((name, _format_code(value)))
+            elif depth == 1 and (
+                CODE_FIELD.fullmatch(plain_name) or (plain_name == "status" and isinstance(value, int))
+            ):
+                codes.add((name, _format_code(value)))
             elif depth == 1 and MESSAGE_FIELD.fullmatch(plain_name) and value:
                 messages.add((name, _generalize(str(value))))
         texts = frozenset((name, text) for name, text in messages if text)
@@ -80,22 +83,22 @@ class Envelopes:
 
     def allow_value(self, option: str, envelope: Envelope) -> bool:
         """Whether a response that contains a value reports no error. The value may still be wrong."""
-        if alike := self._list_with_status(option, envelope):
-            return any(known.content_type == envelope.content_type and envelope.codes <= known.codes for known in alike)
-        return not self._known[option] or any(envelope.codes <= known.codes for known in self._known[option])
+        known = self._list_comparable(option, envelope)
+        return any(each.content_type == envelope.content_type and envelope.codes <= each.codes for each in known)
 
     def allow_absence(self, option: str, envelope: Envelope) -> bool:
-        """Whether a response without a value means that there is none. Errors have none either, so all must match."""
+        """Whether a response without a value means absence. Errors lack a value too, so the envelope must match."""
         return not self._known[option] or envelope in self._known[option]
 
     def allow_acknowledgement(self, option: str, envelope: Envelope) -> bool:
         """Whether the response to a write without a success condition is like those of writes that took effect."""
-        alike = self._list_with_status(option, envelope)
-        matches = any(envelope.messages <= known.messages and envelope.fields >= known.fields for known in alike)
-        return self.allow_value(option, envelope) and (matches or not alike)
+        known = self._list_comparable(option, envelope)
+        matches = any(envelope.messages <= each.messages and envelope.fields >= each.fields for each in known)
+        return matches and self.allow_value(option, envelope)
 
-    def _list_with_status(self, option: str, envelope: Envelope) -> list[Envelope]:
-        return [known for known in self._known[option] if known.status == envelope.status]
+    def _list_comparable(self, option: str, envelope: Envelope) -> Collection[Envelope]:
+        known = self._known[option] or {envelope}
+        return [each for each in known if each.status == envelope.status] or known
 
 
 def find_page_markers(body: Any, length: int) -> set[str]:
@@ -113,10 +116,18 @@ def find_page_markers(body: Any, length: int) -> set[str]:
     return markers
 
 
-def _is_code(plain_name: str, value: Any) -> bool:
-    if plain_name == "status":  # often the state of a record
-        return isinstance(value, int) or bool(FAILURE.fullmatch(str(value)))
-    return bool(CODE_FIELD.fullmatch(plain_name))
+def _is_error(plain_name: str, value: Any) -> bool:
+    if plain_name in ("ok", "success"):
+        return not value
+    if plain_name in ("status", "state", "result"):
+        return isinstance(value, str) and bool(FAILURE.fullmatch(value))
+    return bool(value and ERROR_FIELD.fullmatch(plain_name))
+
+
+def _format_code(value: Any) -> str:
+    """Keep a code such as "E503" as it is. A longer text may contain a key or an ID."""
+    text = str(value)
+    return text if isinstance(value, int) or len(text) <= CODE_LENGTH_MAX else _generalize(text)
 
 
 def _list_fields(part: Any, depth: int = 1, *, enters_lists: bool = True) -> Iterator[tuple[int, str, Any]]:

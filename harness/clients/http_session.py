@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import re
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
 QUOTE_MAX: Final = 120
 REDACTED_MAX: Final = 4096
 """This much of a text is searched for secrets before it is shortened, so that no secret is cut in two."""
+CREDENTIAL_HINT: Final = re.compile("pass|pwd|token|secret|key|auth|cred|bearer|session|cookie|@", re.IGNORECASE)
 SECRET_COOKIE_LENGTH: Final = 12
 COOKIE_ORIGIN: Final = "https://service.test"
 """All nodes share their cookies, as they do behind a load balancer that terminates TLS."""
@@ -99,11 +101,13 @@ class HttpSession:
 
     def quote(self, text: str, limit: int = QUOTE_MAX) -> str:
         """Shorten a text to one line without secrets. A response may echo the request's credentials."""
-        text = passwords.mask(redaction.redact(text[:REDACTED_MAX]))
+        text = redaction.redact(text[:REDACTED_MAX])
         for cookie in self._cookies:
             if cookie.value and len(cookie.value) >= SECRET_COOKIE_LENGTH:
                 text = text.replace(cookie.value, passwords.MASK)
-        text = " ".join(text.split())
+        text = " ".join(text.split())[: 2 * limit]
+        if CREDENTIAL_HINT.search(text):  # the full search takes longer than a request
+            text = passwords.mask(text)
         return text if len(text) <= limit else f"{text[:limit]}…"
 
     def close(self) -> None:

@@ -16,7 +16,7 @@ from itertools import cycle
 from typing import Any, Final
 
 from splitbrain.base.errors import SetupError
-from splitbrain.harness.clients.http_client import EMPTY, PAGINATED, STALE_ETAG, HttpClient
+from splitbrain.harness.clients.http_client import EMPTY, LIST_CHANGES, PAGINATED, STALE_ETAG, HttpClient
 from splitbrain.harness.clients.http_requests import Request
 from splitbrain.harness.clients.http_responses import Envelope
 from splitbrain.harness.clients.http_service import HttpService
@@ -95,7 +95,7 @@ class Trial:
             if change == "write" and "delete" in self._service.api.changes:
                 await self._learn(partial(self._try_delete, tries_cas=tries_cas))
             self._client.is_learning = False
-            if EMPTY[change] == []:
+            if change in LIST_CHANGES:
                 await self._repeat(self._try_long_list)
 
     async def _learn(self, attempt: Callable[[str], Awaitable[None]]) -> None:
@@ -134,7 +134,10 @@ class Trial:
 
     async def _try_missing_object(self, key: str) -> None:
         """Read an object that was never created, to recognize one that is lost later."""
-        self._service.created[key] = self._service.choose_names(key)
+        *_, names = self._service.created.values()
+        real_id = names["key"]  # the service may reject an ID of another form
+        unused_id = str(int(real_id) + 10**9) if real_id.isdecimal() else f"{real_id[:-8]}09090909"
+        self._service.created[key] = {**names, "key": unused_id}
         await self._send("read", key)
 
     async def _try_transfer(self, key: str) -> None:

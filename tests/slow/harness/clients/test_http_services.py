@@ -72,6 +72,13 @@ class LinkedPages(Shop):
 class CursorPages(LinkedPages):
     plan = LinkedPages.plan | {"http_next_page": "GET /lists/{key}?from={next} -> next"}
 
+    def respond(self, request):
+        """The second page is empty, and sometimes an error."""
+        status, body = super().respond(request)
+        if request.query.get("from") == "3":
+            return 200, {"items": [], "next": "03"} if self.count % 7 else {"errors": ["timeout"]}
+        return status, body
+
 
 class NumberedPages(LinkedPages):
     plan = LinkedPages.plan | {"http_next_page": "GET /lists/{key}?page={page}"}
@@ -95,6 +102,8 @@ class ErrorsInBody(Shop):
         (200, {"code": 500, "items": []}),
         (200, "<h1>Maintenance</h1>"),
         (404, {"detail": "Not Found"}),
+        (201, {"message": "the database is down"}),
+        (200, {"rows": 0, "data": {"userErrors": ["timeout"]}}),
     )
 
     def respond(self, request):
