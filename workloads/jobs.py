@@ -29,7 +29,7 @@ from splitbrain.workloads.read_back import read_from_every_node
 REDELIVERY_TIME: Final = Option(
     "redelivery_time",
     0.0,
-    "the longest time until the queue hands the job of a dead worker to another; required",
+    "the longest time until the job of a dead worker is redelivered and finished; must be set",
     minimum=0,
     maximum=3600,
     metavar="TIME",
@@ -48,6 +48,7 @@ class AwaitJobs:
 
     Attributes:
         current, due_ns: The operations of this round, and when it begins.
+        submit_until_ns: Until when it tries to submit a job for `LAST`; 0 once one is accepted.
         last_reads: Those of a last round, after the redelivery time, which shows jobs that were done again.
     """
 
@@ -55,6 +56,7 @@ class AwaitJobs:
     backlog: Backlog
     current: Generator
     next_job: int
+    submit_until_ns: int
     end_ns: int
     last_reads: Sequence[Op]
     due_ns: int = 0
@@ -65,22 +67,30 @@ class AwaitJobs:
         step = next_op(self.current, ctx)
         if step is not None:
             return step[0], replace(self, current=step[1])
+        next_round = self._plan_round(ctx.time_ns)
+        return None if next_round is None else replace(next_round, next_job=self.next_job + 1).op(ctx)
 
+    def update(self, ctx: Context, event: Op) -> Generator:
+        after = replace(self, current=apply_event(self.current, ctx, event), backlog=self.backlog.observe(event))
+        return replace(after, submit_until_ns=0) if event.type == "ok" and event.key == LAST else after
+
+    def _plan_round(self, now_ns: int) -> AwaitJobs | None:
         backlog = self.backlog
+        if now_ns < self.submit_until_ns:
+            return replace(self, current=phases(Op(f="add", key=LAST, value=self.next_job)), due_ns=now_ns + POLL_NS)
         if not backlog.missing and self.last_reads:
-            due_ns = ctx.time_ns + round(backlog.redelivery_s * 1e9)
-            reads = read_from_every_node(self.plan, self.last_reads)
-            return replace(self, current=reads, due_ns=due_ns, last_reads=()).op(ctx)
-        if not backlog.missing or backlog.classify(self.due_ns) != "late" or ctx.time_ns >= self.end_ns:
+            due_ns = now_ns + round(backlog.redelivery_s * 1e9)
+            return replace(self, current=read_from_every_node(self.plan, self.last_reads), due_ns=due_ns, last_reads=())
+        is_decided = backlog.classify(self.due_ns) != "late"  # no read of the past round began before `due_ns`
+        if not backlog.missing or is_decided or now_ns >= self.end_ns:
             return None
         keys = sorted({key for key, _ in backlog.missing} | ({FRESH} if backlog.fresh else set()))
         current = read_from_every_node(self.plan, [Op(f="read", key=key) for key in keys])
-        if backlog.needs_fresh_job(ctx.time_ns):
+        if backlog.needs_fresh_job(now_ns):
+            if now_ns >= backlog.progress_ns + (backlog.redelivery_s + backlog.stuck_s) * 1e9:
+                return None  # the service accepts no job, which the probe of writes reports
             current = phases(Op(f="add", key=FRESH, value=self.next_job), current)
-        return replace(self, current=current, due_ns=ctx.time_ns + POLL_NS, next_job=self.next_job + 1).op(ctx)
-
-    def update(self, ctx: Context, event: Op) -> Generator:
-        return replace(self, current=apply_event(self.current, ctx, event), backlog=self.backlog.observe(event))
+        return replace(self, current=current, due_ns=now_ns + POLL_NS)
 
 
 class JobsWorkload(Workload):
@@ -96,8 +106,8 @@ class JobsWorkload(Workload):
     def check_plan(self, plan: Plan) -> None:
         if not plan.options.get(REDELIVERY_TIME.name):
             raise PlanError(
-                "The jobs workload needs --redelivery-time: how long your queue may take to hand the job of a dead"
-                " worker to another. Until then, a job is late and not lost."
+                "The jobs workload needs --redelivery-time: how long your queue may take to redeliver and finish"
+                " the job of a dead worker. Until then, a job is late and not lost."
             )
 
     def header(self, plan: Plan) -> Header:
@@ -120,6 +130,7 @@ class JobsWorkload(Workload):
             backlog=backlog,
             current=phases(Op(f="add", key=LAST, value=last_job), read_from_every_node(plan, reads)),
             next_job=last_job + 1,
+            submit_until_ns=backlog.progress_ns + round(checker.stuck_s * 1e9),
             end_ns=backlog.progress_ns + round(self.limit_waiting_s(plan) * 1e9),
             last_reads=reads if checker.at_most_once else (),
         )

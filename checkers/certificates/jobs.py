@@ -57,7 +57,7 @@ class _Queue:
             jobs = read.result or ()
             has_duplicate = len(set(json_of_each(jobs))) < len(jobs)
             if (at_most_once and has_duplicate) or any(self._is_invented(read, job) for job in jobs):
-                return f"the read {read.invoke} has a job too many."
+                return f"the read {read.invoke} shows a duplicate or unsubmitted job."
         return "an accepted job was not done." if self.undone else ""
 
     def check_anomaly(self, anomaly: Anomaly) -> str:

@@ -1,7 +1,7 @@
 """Checks that every accepted background job is eventually done, and optionally that none is done twice.
 
 `add` submits a job, and `read` lists the finished jobs of a key. The final reads are repeated while jobs are missing.
-Once none was done for the queue's redelivery time, a fresh job shows what became of the others:
+If no job finishes within the queue's redelivery time, a fresh job shows what became of the others:
 
     lost     the fresh job is done, and they are still missing a little later
     stuck    the fresh job is not done either, within the limit
@@ -9,7 +9,8 @@ Once none was done for the queue's redelivery time, a fresh job shows what becam
 
 Cost: one pass over the history.
 
-Limitations: a queue that is busy with other users' jobs for longer than the limit looks stuck.
+Limitations: a queue that is busy with other users' jobs for longer than the limit looks stuck. A finished job that
+expires from its list before the final reads looks lost.
 """
 
 from __future__ import annotations
@@ -73,7 +74,7 @@ KINDS: Final = (
         severity=90,
         counted="duplicated",
         breaks=EXACTLY_ONCE,
-        cause="lost write",
+        cause="lost write",  # of the job's acknowledgement
     ),
 )
 
@@ -129,7 +130,7 @@ class Jobs:
     """Checks that every accepted job is done.
 
     Attributes:
-        redelivery_s: How long the queue may take to hand a job to another worker.
+        redelivery_s: How long the queue may take to redeliver a job, and a worker to finish it.
         stuck_s: How long a fresh job may take.
         at_most_once: Whether a read may show each job only once.
     """
@@ -170,18 +171,29 @@ class Jobs:
         names = Counter(anomaly.name for anomaly in anomalies)
         accepted = sum(add.ok and add.key != FRESH for add in adds.values())
         counts = {"lost": names["lost-job"], "stuck": names["stuck-job"], "duplicated": names["duplicate-job"]}
-        reason = "" if accepted else "no job was accepted"
-        if missing:
-            reason = f"the run ended with {format_count(len(missing), 'late job')}; if the queue is slow, lower --rate"
+        reason = self._find_missing_evidence(history, start, backlog, calls)
         summary = f"All {accepted:,} accepted jobs were done{' exactly once' if self.at_most_once else ''}."
         findings = " ".join(f"{kind.describe_count(names[kind.name])}." for kind in KINDS if names[kind.name])
         verdict = build_verdict("jobs", anomalies, {"accepted": accepted, **counts}, summary, reason, findings)
         return msgspec.structs.replace(verdict, advice=self._explain(names))
 
+    def _find_missing_evidence(self, history: History, start: int, backlog: Backlog, calls: Sequence[Call]) -> str:
+        if backlog.missing:
+            late = format_count(len(backlog.missing), "late job")
+            return f"the run ended with {late}; if the queue is slow, lower --rate"
+        accepted = [call for call in calls if call.f == "add" and call.ok and call.key != FRESH]
+        if all(add.invoke < start for add in accepted):
+            return "no job was accepted after the faults, so the queue may be stuck"
+        due_ns = backlog.progress_ns + self.redelivery_s * 1e9
+        read_keys = {call.key for call in calls if call.ok and (history.events[call.invoke].time or 0) >= due_ns}
+        if self.at_most_once and any(add.key not in read_keys for add in accepted if add.invoke < start):
+            return "not every job was read after the redelivery time, so some may have been done again"
+        return ""
+
     def _explain(self, names: Counter[str]) -> str:
         waited = f"No job was done for {self.redelivery_s:g} s (--redelivery-time)."
         if names["lost-job"]:
-            return f"{waited} Then a fresh job was done, so the workers run."
+            return f"{waited} Then a fresh job was done, so the workers are running."
         if names["stuck-job"]:
             return f"{waited} A fresh job was not done within {self.stuck_s:g} s (--recovery-limit) either."
         return ""
@@ -212,7 +224,8 @@ def _find_undone(
     states = {key: backlog.classify(history.events[read.invoke].time or 0) for key, read in last_reads.items()}
     for add in missing:
         state = states.get(add.key)
-        if state == "lost" or state == states.get(FRESH) == "stuck":
+        is_stuck = state == "stuck" and states.get(FRESH) == "stuck"  # the fresh job must have been read late, too
+        if state == "lost" or is_stuck:
             fresh = "although a later job was" if state == "lost" else "and neither was a later job"
             sentence = f"The job {format_value(add.argument)} was accepted but not done, {fresh}."
             rule = f"{AT_LEAST_ONCE}:{state}"

@@ -17,7 +17,7 @@ from splitbrain.workloads.jobs import WORKLOAD
 REDELIVERY_S = 5.0
 
 
-def drain(done_s, *, is_stuck=False, check=("at-least-once",), random=None):
+def drain(done_s, *, is_stuck=False, check=("at-least-once",), random=None, fails=lambda op: False):
     """Run the final operations on a queue that finishes job i at each of the times `done_s[i]`, and check them."""
     plan = Plan(nodes=1, check=check, options={"redelivery_time": REDELIVERY_S, "recovery_limit": 4.0})
     jobs = {(f"k{job % 2}", job): times for job, times in enumerate(done_s, 1)}
@@ -27,6 +27,8 @@ def drain(done_s, *, is_stuck=False, check=("at-least-once",), random=None):
 
     def complete(op):
         now_s = op.time / 1e9
+        if fails(op):
+            return op.fail("http-503"), 1_000_000
         if op.f == "add":
             jobs[op.key, op.value] = [] if is_stuck else [now_s + 0.2]
             return op.info("timeout") if random and random.random() < 0.3 else op.ok(), 1_000_000
@@ -64,6 +66,18 @@ def test_exactly_the_jobs_that_are_never_done_are_lost(seed):
 def test_a_queue_without_a_backlog_is_stuck_if_it_does_no_new_job():
     _, _, verdict = drain([[0]], is_stuck=True)
     assert list_anomalies(verdict) == {("stuck-job", 2)}
+
+
+@pytest.mark.parametrize(("outage_s", "answer"), [(1, "invalid"), (math.inf, "unknown")])
+def test_rejected_submissions_do_not_hide_a_stuck_queue(outage_s, answer):
+    _, _, verdict = drain([[0]], is_stuck=True, fails=lambda op: op.f == "add" and op.time < outage_s * 1e9)
+    assert verdict.answer == answer
+
+
+@pytest.mark.parametrize(("outage_from_s", "answer"), [(4, "unknown"), (math.inf, "valid")])
+def test_exactly_once_needs_reads_after_the_redelivery_time(outage_from_s, answer):
+    _, _, verdict = drain([[0]], check=("exactly-once",), fails=lambda op: op.time > outage_from_s * 1e9)
+    assert verdict.answer == answer
 
 
 def test_a_backlog_that_outlasts_the_run_is_inconclusive():
