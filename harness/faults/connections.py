@@ -246,8 +246,9 @@ def name_command(request: bytes) -> str:
     >>> name_command(b"*2\r\n$4\r\nauth\r\n$6\r\nsecret\r\n"), name_command(b"Q\0\0\0\x0bcommit\0")
     ('AUTH', 'COMMIT')
     """
-    if request.startswith(b"*"):
-        return b" ".join(REDIS_COMMAND.findall(request)[:2]).decode().upper()  # the first may only be MULTI
+    if first := REDIS_COMMAND.match(request):
+        second = REDIS_COMMAND.match(request, first.end())  # only after a command without arguments, such as MULTI
+        return b" ".join(each[1] for each in (first, second) if each).decode().upper()
     # In PostgreSQL's protocol, the length before a statement may look like a letter.
     match = COMMAND.match(request[5:]) or COMMAND.search(request)
     return match[0].decode().upper() if match else ""

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
+import re
 from collections.abc import AsyncIterator, Mapping, Sequence, Set
 from datetime import datetime
 from itertools import compress
@@ -41,7 +42,7 @@ from splitbrain.harness.environments.linux.control import Control, ThreadedRemot
 from splitbrain.harness.environments.linux.host import ContainerOnHost
 from splitbrain.harness.environments.linux.network import IptablesNet
 from splitbrain.harness.environments.linux.node_image import CHAIN, PROBE_PORT, RECEIVED_PROBES_DIRECTORY
-from splitbrain.harness.environments.linux.rules import LinkFaults
+from splitbrain.harness.environments.linux.rules import SAVE, LinkFaults
 from splitbrain.history.servers import KILLED, Limit, Overrun, ServerExit
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.interfaces.product_protocol import Members, members_at
@@ -364,7 +365,8 @@ class HelperNet(IptablesNet):
         now_s = asyncio.get_running_loop().time()
         container.end_proxy()
         async with self._exclusively():  # a proxy that has died has left its rules
-            await self._control.check(node, ["iptables", "--wait", "5", "-t", "nat", "-F", CHAIN], repeatable=True)
+            if re.search(f"-A {CHAIN} .* REDIRECT", await self._control.check(node, SAVE, repeatable=True)):
+                await self._control.check(node, ["iptables", "--wait", "5", "-t", "nat", "-F", CHAIN], repeatable=True)
         self._disturbed[node] |= response["disturbed"]
         return response["count"], [(now_s + at_s, *rest) for at_s, *rest in response["exchanges"]]
 
