@@ -6,7 +6,7 @@
     dequeue fail :exhausted  fail with the error "empty"
     dequeue ok [1, 2]        rejected, unless lists were enqueued
 
-A value that repeats the argument, or that was enqueued, is always data. So is a wrong element of the usual type.
+A value that repeats the argument, or that was enqueued, is always data. So is any other element of the usual type.
 """
 
 from __future__ import annotations
@@ -35,6 +35,7 @@ _EMPTY: Final = re.compile(
 _BLANK: Final = re.compile(r"|false|nil|null|none|nothing|notfound")
 _REFUSED: Final = re.compile(
     r"false|no|fail(ed)?|rejected|refused|denied|busy|(queue)?full|already(held|locked)|not(acquired|held|holder|owner)"
+    r"|(held|locked)by(an)?other\w*"
 )
 _UNKNOWN: Final = re.compile(r"timed?out|unknown|error")
 
@@ -104,6 +105,8 @@ class OutcomeReader:
         is_written_value = event.f == "write" and invocation.value is msgspec.UNSET
         if is_echo or is_written_value:
             return event
+        if event.f in _LOCKS and isinstance(value, dict) and any(field is False for field in value.values()):
+            raise AmbiguousResultError("which may mean that it failed; record only true or false")
         if _matches(value, _REFUSED, _UNKNOWN):
             # The error is not "held", because a try-lock may also give up on a lock that is free.
             is_definite = event.f in _LOCKS and _matches(value, _REFUSED)
