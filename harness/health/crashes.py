@@ -44,7 +44,7 @@ def mark_unprovoked_crashes(servers: Servers, plan: Plan, faults: Sequence[Fault
 
 
 def warn_of_crashes(run: RecordedRun) -> Iterator[CoverageGap]:
-    """Yield a warning for each service with exits that are no violation."""
+    """Yield a warning for each service with tolerated exits."""
     for node in run.plan.node_names() if run.plan.has_roles else ():
         exits = [each for each in run.exits if each.node == node and each.is_normal and not each.was_stopping]
         if not exits:

@@ -390,7 +390,7 @@ def _find_session() -> Hashable:
     """Return the session of the current task or thread.
 
     It is kept in the context, because thread ids are reused, and so are the threads of `asyncio.to_thread`. A new task
-    inherits a copy of its parent's context, which the owner reveals.
+    inherits a copy of its parent's context, so the owner is stored to detect that.
     """
     try:
         caller: object = asyncio.current_task()

@@ -11,14 +11,13 @@ from msgspec import ValidationError, convert
 
 from splitbrain.history import History
 from splitbrain.history.faults import EXCHANGES
-from splitbrain.reports.counterexample.calls import ClientCall
 from splitbrain.reports.counterexample.examples import AnomalyExample
 from splitbrain.reports.counterexample.structure import CounterexampleOperation
 from splitbrain.reports.text import PARAGRAPH_LIMIT, format_time, sanitize
 
 DISTURBED_MAX: Final = 3
 SKEW_NS: Final = 20_000_000
-"""How much later than it happened a disturbance may be dated."""
+"""The largest error of a disturbance's timestamp."""
 
 
 class _Disturbed(NamedTuple):
@@ -40,27 +39,24 @@ def list_http_exchanges(operations: Sequence[CounterexampleOperation], history: 
 def list_disturbed(example: AnomalyExample | None, history: History) -> tuple[str, ...]:
     """Describe the disturbed exchanges that most likely belong to an example. Without one, take the last."""
     disturbed = sorted(_read_disturbed(history), reverse=True)
-    if example is not None and example.fault:
-        example = None  # a slow recovery has no particular operation as its cause
-    if example is not None:
-        write = example.missed or example.repeated or next((call for call in example.calls if not call.is_read), None)
-        calls = example.calls if write is None else [write]
-        end_ns = (example.decisive.stop_ns or history.last_ns or 0) + SKEW_NS
-        begin_ns = 0 if write is None or write is example.decisive else write.start_ns or 0
-        disturbed = [each for each in disturbed if begin_ns <= each.time_ns <= end_ns]
-        disturbed.sort(key=lambda each: _rank(each, calls, write or example.decisive))
-        disturbed = [each for each in disturbed if _names_value(each, calls)] or disturbed
+    if example is not None and not example.fault:  # a slow recovery has no particular operation as its cause
+        disturbed = _find_related(disturbed, example, example.decisive.stop_ns or history.last_ns or 0)
     return tuple(f"{format_time(each.time_ns)}, {each.text}" for each in sorted(disturbed[:DISTURBED_MAX]))
 
 
-def _names_value(disturbed: _Disturbed, calls: Sequence[ClientCall]) -> bool:
-    """The ID of a job often has its key and its value."""
-    return any(disturbed.key_words == [call.key, str(call.argument)] for call in calls)
+def _find_related(disturbed: Sequence[_Disturbed], example: AnomalyExample, end_ns: int) -> list[_Disturbed]:
+    """Return those from the example's write until its end, the most likely cause first."""
+    writes = [call for call in example.calls if not call.is_read]
+    origin = example.missed or example.repeated or (writes[0] if writes else example.decisive)
+    begin_ns = 0 if origin is example.decisive else origin.start_ns or 0
+    candidates = [each for each in disturbed if begin_ns <= each.time_ns <= end_ns + SKEW_NS]
+    exact = [each for each in candidates if each.key_words == [origin.key, str(origin.argument)]]  # as in a job's ID
 
+    def rank(each: _Disturbed) -> tuple[bool, int]:
+        is_of_other_key = origin is not example.decisive and each.key_words[:1] not in ([], [origin.key])
+        return is_of_other_key, abs(each.time_ns - (origin.start_ns or 0))
 
-def _rank(disturbed: _Disturbed, calls: Sequence[ClientCall], nearest: ClientCall) -> tuple[bool, int]:
-    is_of_other_key = bool(disturbed.key_words) and all(call.key != disturbed.key_words[0] for call in calls)
-    return is_of_other_key, abs(disturbed.time_ns - (nearest.start_ns or 0))
+    return sorted(exact or candidates, key=rank)
 
 
 def _read_disturbed(history: History) -> Iterator[_Disturbed]:
