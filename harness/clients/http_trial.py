@@ -118,7 +118,7 @@ class Trial:
         """The plan has been tried already, so any error is the service's, and a wrong value is for the checkers."""
         read = await self._send("read", key)
         if read.type != "ok":
-            raise _NotServedError(f"a read at {self._node} got `{read.error}`")
+            raise _NotServedError(f"a read got `{read.error}`")
 
     async def _try_absent(self, key: str) -> None:
         advice = "If that means an absent key, list the status in --http-absent."

@@ -370,13 +370,17 @@ class _ReportWriter:
         wrapper = self._wrapper
         rows = self._counterexample.guarantees
         name_width = max((len(row.guarantee) for row in rows), default=0)
+        first_with_detail: dict[str, str] = {}
         for row in rows:
+            first = first_with_detail.setdefault(row.detail, row.guarantee)
+            is_repeated = first != row.guarantee and len(row.detail) > wrapper.width
+            detail = f"See {first}." if is_repeated else row.detail
             sign = f" {ROW_GLYPHS[row.outcome].choose(unicode=wrapper.unicode)} "
             if 2 * name_width + len(sign) < wrapper.width:
                 lead = wrapper.make_encodable(f"{sign}{row.guarantee.ljust(name_width)}  ")
-                lines = wrapper.wrap(lead, row.detail, max_lines=None)
+                lines = wrapper.wrap(lead, detail, max_lines=None)
             else:
-                lines = wrapper.wrap(sign, f"{row.guarantee}  {row.detail}", max_lines=None)
+                lines = wrapper.wrap(sign, f"{row.guarantee}  {detail}", max_lines=None)
             lines[0].stylize(_ROW_STYLES[row.outcome], 0, len(sign) + len(row.guarantee))
             yield from lines
 
