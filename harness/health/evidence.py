@@ -63,6 +63,7 @@ RECOVERIES_MIN: Final = 3
 """It may be down for longer if it recovered this many times, and served `SUCCESSES_MIN` operations each time."""
 DOWN_LAST_SHARE_MAX: Final = 0.5
 """The largest fraction of that time for an outage that lasts until the end and exceeds `OUTAGE_S_MAX`."""
+TIMEOUT_SHARE_NOTED: Final = 0.2
 UNVERIFIED_SHARE_MAX: Final = 0.1
 """The fraction of faults that may lack evidence: overlapping faults can hide each other's."""
 ADVICE_MILDER_FAULTS: Final = "Try a shorter --fault-duration, a longer --interval, or another --target."
@@ -137,6 +138,13 @@ def _need_fitting_answers(run: RecordedRun) -> Iterator[CoverageGap]:
         yield CoverageGap(f"{problem}. The first: {first}.", advice)
         return
     yield CoverageGap(f"Client error: {problem}. The first: {first}.", "Fix the client.")
+
+
+def _note_overload(run: RecordedRun) -> Iterator[CoverageGap]:
+    if run.early_timeout_share >= TIMEOUT_SHARE_NOTED:
+        detail = f"{run.early_timeout_share:.0%} of the operations timed out before any fault."
+        advice = "If the system is overloaded, lower --rate or raise --op-timeout."
+        yield CoverageGap(f"{detail} {advice}", is_tolerated=True, is_warning=True)
 
 
 def _need_service(run: RecordedRun) -> Iterator[CoverageGap]:
@@ -639,7 +647,7 @@ def _note_checker_caveats(run: RecordedRun) -> Iterator[CoverageGap]:
 
 REQUIREMENTS: Final[Mapping[str, CoverageRequirement]] = {
     "operations": CoverageRequirement(
-        (_need_every_kind_of_operation, _need_enough_successes, _need_fitting_answers, _need_service),
+        (_need_every_kind_of_operation, _need_enough_successes, _need_fitting_answers, _need_service, _note_overload),
         _describe_operations,
     ),
     "faults": CoverageRequirement(

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from functools import cached_property
-from itertools import pairwise
+from itertools import islice, pairwise
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -33,6 +33,8 @@ from splitbrain.history.upgrades import NodeUpgrade, find_upgrades
 from splitbrain.plan import Plan
 from splitbrain.verdicts.result import CoverageGap
 
+EARLY_TIMEOUTS_MIN: Final = 10
+OVERLOAD_SHARE: Final = 0.85
 OUTAGE_S_MAX: Final = 10.0
 """How long an outage may last at the end of a run, or during faults that spare a majority."""
 FINAL_READ_FUNCTIONS: Final = ("read", "txn", "contains", "drain")
@@ -98,6 +100,19 @@ class RecordedRun:
     @cached_property
     def faults(self) -> list[FaultWindow]:
         return assess_faults(self.history, self.exits)
+
+    @cached_property
+    def early_timeout_share(self) -> float:
+        """The fraction of the operations before the first fault that timed out; 0 if only a few did."""
+        end = self.faults[0].start_index if self.faults else len(self.history.events)
+        errors = [op.error for op in islice(self.history.events, end) if op.is_client() and op.type != "invoke"]
+        timeouts = errors.count("timeout")
+        return timeouts / len(errors) if timeouts >= EARLY_TIMEOUTS_MIN else 0.0
+
+    @property
+    def was_overloaded(self) -> bool:
+        """Whether the system hardly served even before the first fault. Its backlog may then outlast any limit."""
+        return bool(self.faults) and self.early_timeout_share >= OVERLOAD_SHARE
 
     @cached_property
     def may_stay_down(self) -> set[str]:

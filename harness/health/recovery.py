@@ -4,6 +4,7 @@ One table, `_classify_probe`, applies to every required probe that never passed:
 
     an exemption makes it expected                                     a note
     an exemption makes it unclear, or it was abandoned early           a gap: the run is untested
+    it needs operations, and these timed out before any fault          a gap
     the server is in a crash loop, and no peer is still starting       an anomaly
     a declared limit was exceeded                                      an anomaly
     one node of a product is still down long after our estimate        an anomaly
@@ -88,7 +89,7 @@ def _classify_probe(result: ProbeResult, run: RecordedRun) -> ProbeStatus:
     assert run.servers is not None
     if exemption := _find_exemption(result.probe, result.node, run):
         return "note" if exemption.effect == "expected" else "gap"
-    if result.ending == "abandoned":
+    if result.ending == "abandoned" or (result.probe in ACCESSES and run.was_overloaded):
         return "gap"
     # A server may exit for as long as it cannot reach a peer.
     is_a_peer_starting = any(other.probe == LISTENS and other.ending == "timed out" for other in run.probes)
@@ -143,7 +144,7 @@ def check_recovery(run: RecordedRun) -> Verdict | None:
     # A cluster that misses a server need not recover, and that server is reported already.
     if not anomalies and not _find_crashed(run):
         anomalies = [_report_overrun(NO_RECOVERY, _describe_failure(result), limit, result.node) for result in failed]
-        if not anomalies and limit.kind == "set":
+        if not anomalies and limit.kind == "set" and not run.was_overloaded:
             anomalies = list(_find_late_recoveries(run, limit))
     if not anomalies:
         return None

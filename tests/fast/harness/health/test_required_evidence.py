@@ -13,6 +13,7 @@ from splitbrain.harness.analysis.run_facts import find_log_checkers
 from splitbrain.harness.health.crashes import warn_of_crashes
 from splitbrain.harness.health.evidence import REQUIREMENTS
 from splitbrain.harness.health.recorded_run import RecordedRun
+from splitbrain.harness.health.recovery import check_recovery
 from splitbrain.harness.health.upgrade import UPGRADED
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.guarantees import find_checked, find_untested_guarantees
@@ -214,6 +215,11 @@ def never_accept_writes_again(copy):
     copy.observation("writes").update(ending="timed out", problem="all writes failed")
 
 
+def time_out_before_the_faults(copy):
+    first_fault = next(event["index"] for event in copy.events if event["f"].startswith("start-"))
+    change_all([each for each in copy.answers() if each["index"] < first_fault], type="fail", error="timeout")
+
+
 def lose_track_of_a_server(copy):
     copy.servers["exits"] = [{"node": "n2", "code": None, "last_lines": "", "started_s": 0, "noticed_s": 1}]
 
@@ -242,6 +248,7 @@ DAMAGES = {
     "_note_skipped_faults": remove_the_kill,
     "_note_an_unchanged_leader": lambda copy: copy.servers.update(leaders=[]),
     "_need_several_nodes": let_one_node_answer,
+    "_note_overload": time_out_before_the_faults,
     "_need_hops": let_one_node_answer,
     "_need_the_whole_history": lambda copy: copy.servers.update(events=len(copy.events) + 1),
     "_need_final_reads": lambda copy: reject(copy.answers(final=True)),
@@ -264,6 +271,17 @@ def test_the_undamaged_run_meets_every_requirement(valid_run, tmp_path):
     assert result.gaps == []
     assert result.claims == valid_run.result.claims
     assert {claim.name for claim in result.claims if claim.shown} == REQUIREMENTS.keys() - {"plan", "sessions"}
+
+
+@pytest.mark.parametrize("is_overloaded", [False, True])
+def test_a_system_that_never_kept_up_does_not_violate_its_recovery_limit(valid_run, tmp_path, is_overloaded):
+    copy = RunCopy(valid_run, tmp_path / "run")
+    copy.servers["recovery"].update(kind="set")
+    never_accept_writes_again(copy)
+    if is_overloaded:
+        time_out_before_the_faults(copy)
+    copy.save()
+    assert (check_recovery(copy.evidence()) is None) == is_overloaded
 
 
 def list_needs():
