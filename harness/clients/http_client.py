@@ -283,7 +283,7 @@ class HttpClient:
             return _Target(self._api.reads[self._change], values, _resolve_link(response, link)) if link else None
         if not request.place:
             return _Target(request, values)
-        cursor = request.find_field(response.body)
+        cursor = request.find_field(response.body) or response.headers.get(request.place)
         if not cursor:
             return None
         if request.path == "{next}":

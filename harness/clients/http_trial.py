@@ -177,7 +177,7 @@ class Trial:
             raise SetupError(
                 f"{self._name('read')} returned only {read_count} of {count + extra_count} elements,"
                 " and there was no fault yet."
-                " If the response has pages, declare --http-next-page, or request all elements, as in `?limit=1000`."
+                " If it has pages, set or correct --http-next-page, or request all elements, as in `?limit=1000`."
             )
 
     async def _insert(self, key: str, elements: range) -> int:
