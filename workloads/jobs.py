@@ -84,7 +84,9 @@ class AwaitJobs:
         is_decided = backlog.classify(self.due_ns) != "late"  # no read of the past round began before `due_ns`
         if not backlog.missing or is_decided or now_ns >= self.end_ns:
             return None
-        keys = sorted({key for key, _ in backlog.missing} | ({FRESH} if backlog.fresh else set()))
+        keys = sorted(
+            {key for key, _ in backlog.missing | backlog.indeterminate} | ({FRESH} if backlog.fresh else set())
+        )
         current = read_from_every_node(self.plan, [Op(f="read", key=key) for key in keys])
         if backlog.needs_fresh_job(now_ns):
             if now_ns >= backlog.progress_ns + (backlog.redelivery_s + backlog.stuck_s) * 1e9:

@@ -85,7 +85,8 @@ class Backlog:
 
     Attributes:
         missing: The key and the token of each accepted job that no final read has shown, apart from fresh jobs.
-        progress_ns: When that last changed.
+        indeterminate: The same for the jobs that may have been accepted. They can keep the workers busy.
+        progress_ns: When either last changed.
         fresh: The acknowledgement of the first fresh job after the redelivery time had passed since then.
         fresh_done_ns: When a read showed that job.
     """
@@ -93,6 +94,7 @@ class Backlog:
     redelivery_s: float
     stuck_s: float
     missing: frozenset[tuple[Any, Hashable]]
+    indeterminate: frozenset[tuple[Any, Hashable]]
     progress_ns: int
     fresh: Op | None = None
     fresh_done_ns: int | None = None
@@ -103,11 +105,10 @@ class Backlog:
             return self
         now_ns = event.time or 0
         if event.key != FRESH:
-            if event.f == "add":
-                missing = self.missing | {(event.key, to_token(event.value))}
-            else:
-                missing = self.missing - {(event.key, to_token(job)) for job in event.value or ()}
-            return self if missing == self.missing else Backlog(self.redelivery_s, self.stuck_s, missing, now_ns)
+            done = {(event.key, to_token(job)) for job in event.value or ()} if event.f == "read" else set()
+            accepted = {(event.key, to_token(event.value))} if event.f == "add" else set()
+            after = replace(self, missing=(self.missing | accepted) - done, indeterminate=self.indeterminate - done)
+            return self if after == self else replace(after, progress_ns=now_ns, fresh=None, fresh_done_ns=None)
         if event.f == "add":
             return replace(self, fresh=event) if self.needs_fresh_job(now_ns) else self
         is_done = self.fresh is not None and self.fresh.value in (event.value or ())
@@ -152,8 +153,14 @@ class Jobs:
 
     def begin_backlog(self, events: Sequence[Op]) -> Backlog:
         """Return the backlog at the start of the final reads, given the events until then."""
-        accepted = frozenset((op.key, to_token(op.value)) for op in events if op.type == "ok" and op.f == "add")
-        return Backlog(self.redelivery_s, self.stuck_s, accepted, (events[-1].time or 0) if events else 0)
+        adds = [op for op in events if op.f == "add"]
+        return Backlog(
+            redelivery_s=self.redelivery_s,
+            stuck_s=self.stuck_s,
+            missing=frozenset((op.key, to_token(op.value)) for op in adds if op.type == "ok"),
+            indeterminate=frozenset((op.key, to_token(op.value)) for op in adds if op.type == "info"),
+            progress_ns=(events[-1].time or 0) if events else 0,
+        )
 
     def check(self, history: History, budget: Budget) -> Verdict:
         events = history.events
@@ -175,6 +182,8 @@ class Jobs:
         summary = f"All {accepted:,} accepted jobs were done{' exactly once' if self.at_most_once else ''}."
         findings = " ".join(f"{kind.describe_count(names[kind.name])}." for kind in KINDS if names[kind.name])
         verdict = build_verdict("jobs", anomalies, {"accepted": accepted, **counts}, summary, reason, findings)
+        if names.keys() - {"duplicate-job"}:
+            verdict = msgspec.structs.replace(verdict, guarantees=dict.fromkeys(self.info.checked, "invalid"))
         return msgspec.structs.replace(verdict, advice=self._explain(names))
 
     def _find_missing_evidence(self, history: History, start: int, backlog: Backlog, calls: Sequence[Call]) -> str:
@@ -184,7 +193,7 @@ class Jobs:
         accepted = [call for call in calls if call.f == "add" and call.ok and call.key != FRESH]
         if all(add.invoke < start for add in accepted):
             return "no job was accepted after the faults, so the queue may be stuck"
-        due_ns = backlog.progress_ns + self.redelivery_s * 1e9
+        due_ns = (history.events[start - 1].time or 0) + self.redelivery_s * 1e9
         read_keys = {call.key for call in calls if call.ok and (history.events[call.invoke].time or 0) >= due_ns}
         if self.at_most_once and any(add.key not in read_keys for add in accepted if add.invoke < start):
             return "not every job was read after the redelivery time, so some may have been done again"

@@ -17,12 +17,12 @@ from splitbrain.workloads.jobs import WORKLOAD
 REDELIVERY_S = 5.0
 
 
-def drain(done_s, *, is_stuck=False, check=("at-least-once",), random=None, fails=lambda op: False):
+def drain(done_s, *, is_stuck=False, check=("at-least-once",), random=None, fails=lambda op: False, timeouts=0):
     """Run the final operations on a queue that finishes job i at each of the times `done_s[i]`, and check them."""
     plan = Plan(nodes=1, check=check, options={"redelivery_time": REDELIVERY_S, "recovery_limit": 4.0})
     jobs = {(f"k{job % 2}", job): times for job, times in enumerate(done_s, 1)}
     adds = [Op(process=0, time=0, f="add", key=key, value=job) for key, job in jobs]
-    events = [event for add in adds for event in (add, add.ok())]
+    events = [event for add in adds for event in (add, add.info("timeout") if add.value <= timeouts else add.ok())]
     events.append(Op(process=NEMESIS, time=0, type="info", f=FINAL_READS))
 
     def complete(op):
@@ -78,6 +78,11 @@ def test_rejected_submissions_do_not_hide_a_stuck_queue(outage_s, answer):
 def test_exactly_once_needs_reads_after_the_redelivery_time(outage_from_s, answer):
     _, _, verdict = drain([[0]], check=("exactly-once",), fails=lambda op: op.time > outage_from_s * 1e9)
     assert verdict.answer == answer
+
+
+def test_indeterminate_jobs_count_as_progress():
+    _, _, verdict = drain([[3.0 * job] for job in range(8)], timeouts=7)
+    assert verdict.answer == "valid"
 
 
 def test_a_backlog_that_outlasts_the_run_is_inconclusive():
