@@ -38,7 +38,8 @@ def mark_unprovoked_crashes(servers: Servers, plan: Plan, faults: Sequence[Fault
         # It may also exit while a dependency is still restarting. A bystander's exits explain nothing.
         earlier = [other for other in exits if other.node in tested and other.code != 0]
         follows_exit = any(each.noticed_s - other.noticed_s <= AFTERMATH_S for other in earlier)
-        is_explained = follows_exit or each.code in REQUESTED_EXITS or _find_fault(each, faults) is not None
+        was_requested = each.code in REQUESTED_EXITS and not each.out_of_memory
+        is_explained = follows_exit or was_requested or _find_fault(each, faults) is not None
         exits.append(replace(each, is_normal=is_explained or each.node not in tested))
     return replace(servers, exits=tuple(exits))
 

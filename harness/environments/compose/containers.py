@@ -25,7 +25,7 @@ from splitbrain.base.undo_log import Change, UndoLog
 from splitbrain.harness.environments.completed_command import CompletedCommand
 from splitbrain.harness.environments.compose import undo
 from splitbrain.harness.environments.compose.exits import LAG_S, ExitWatch
-from splitbrain.harness.environments.compose.interception import ProxyProcess
+from splitbrain.harness.environments.compose.interception import ProxyProcess, ProxyReport
 from splitbrain.harness.environments.docker.access import has_route
 from splitbrain.harness.environments.docker.containers import run_labels
 from splitbrain.harness.environments.docker.engine import (
@@ -70,6 +70,7 @@ class UserContainer:
         forwarding: Where its ports are on this machine; None if there is a route to it.
         failure: Why a tunnel to it has ended early; "" if none has.
         proxy: The proxy of a connection fault; None if no such fault is active.
+        proxy_report: What the latest proxy has done.
         attached_s: When the run began to use it, in Unix time by the engine's clock.
     """
 
@@ -93,6 +94,7 @@ class UserContainer:
         self.forwarding: Forwarding | None = None
         self.failure = ""
         self.proxy: ProxyProcess | None = None
+        self.proxy_report = ProxyReport()
         self._tunnel_cleanup = contextlib.ExitStack()
 
     @property
@@ -190,14 +192,16 @@ class UserContainer:
 
     def start_proxy(self) -> ProxyProcess:
         """Start a proxy in its helper."""
+        self.proxy_report = ProxyReport()
         self.proxy = ProxyProcess(self._client, self.node, self._helper)
         return self.proxy
 
     def end_proxy(self) -> None:
-        """End its proxy, if it has one."""
+        """End its proxy, if it has one, and keep its report. Without that, the fault is unverified."""
         proxy, self.proxy = self.proxy, None
         if proxy is not None:
-            proxy.close()
+            with contextlib.closing(proxy), contextlib.suppress(InfrastructureError):
+                self.proxy_report = proxy.finish()
 
     def start_helper(self) -> bool:
         """Start a helper if the container has started since it last got one. Returns whether it did.
@@ -271,6 +275,7 @@ class UserContainer:
 
     def _end_helper(self) -> None:
         """Close the helper's stdin, so that it removes its rules and exits."""
+        self.end_proxy()
         self._tunnel_cleanup.close()
         if self._stdin is None:
             return
@@ -352,23 +357,19 @@ class HelperNet(IptablesNet):
         proxy = await self._threads.run(container.start_proxy)
         response = await self._threads.run(proxy.call, request)
         if not response["ports"]:
-            container.end_proxy()
+            await self._threads.run(container.end_proxy)
             return None
         return int(response["reset_count"])
 
-    async def release(self, node: str) -> tuple[int, list[tuple[float, str, str, str]]]:
+    async def release(self, node: str) -> tuple[int, Sequence[tuple[float, str, str, str]]]:
         container = self._containers[node]
-        response: dict[str, Any] = {"count": 0, "exchanges": [], "disturbed": {}}
-        if container.proxy is not None:
-            with contextlib.suppress(InfrastructureError):  # without its count, the fault is unverified
-                response = await self._threads.run(container.proxy.call, {})
-        now_s = asyncio.get_running_loop().time()
-        container.end_proxy()
-        async with self._exclusively():  # a proxy that has died has left its rules
+        async with self._exclusively():
+            await self._threads.run(container.end_proxy)
+            # A proxy that has died has left its rules.
             if re.search(f"-A {CHAIN} .* REDIRECT", await self._control.check(node, SAVE, repeatable=True)):
                 await self._control.check(node, ["iptables", "--wait", "5", "-t", "nat", "-F", CHAIN], repeatable=True)
-        self._disturbed[node] |= response["disturbed"]
-        return response["count"], [(now_s + at_s, *rest) for at_s, *rest in response["exchanges"]]
+        self._disturbed[node] |= container.proxy_report.disturbed
+        return container.proxy_report.count, container.proxy_report.exchanges
 
     async def _refresh(self) -> bool:
         containers = list(self._containers.values())

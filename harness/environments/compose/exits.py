@@ -17,7 +17,7 @@ from docker import DockerClient
 
 from splitbrain.harness.environments.docker.engine import ENGINE_ERRORS, format_error
 from splitbrain.history.exit_reasons import SEARCHED_LINES, find_exit_reason
-from splitbrain.history.servers import CRASHED, ServerExit, quote_log
+from splitbrain.history.servers import CRASHED, KILLED, ServerExit, quote_log
 
 LAG_S: Final = 0.5
 """How long the event may take to arrive after the engine reports a container as stopped."""
@@ -52,12 +52,13 @@ class ExitWatch:
         self._normal_exits = normal_exits
         self._on_crash = on_crash
         self._signalled: set[str] = set()
+        self._out_of_memory: set[str] = set()
         self._on_return = on_return
         self._is_closed = False
         self._loop = asyncio.get_running_loop()
         self._expected = Counter[str]()
         self._started_s = dict.fromkeys(nodes.values(), self._loop.time())
-        wanted = {"container": list(nodes), "event": ["start", "kill", "die"]}
+        wanted = {"container": list(nodes), "event": ["start", "kill", "oom", "die"]}
         self._events = client.api.events(filters=wanted, decode=True)
         self._thread = threading.Thread(target=self._follow, name="compose-exits", daemon=True)
         self._thread.start()
@@ -95,7 +96,11 @@ class ExitWatch:
             if event["Actor"]["Attributes"].get("signal") in STOP_SIGNALS:
                 self._signalled.add(node)
             return
+        if event["Action"] == "oom":
+            self._out_of_memory.add(node)
+            return
         if event["Action"] == "start":
+            self._out_of_memory.discard(node)
             self._signalled.discard(node)
             self._started_s[node] = now_s
             for server_exit in self.exits:
@@ -115,6 +120,7 @@ class ExitWatch:
             last_lines=quote_log(log),
             reason=find_exit_reason(log, code),
             is_normal=code in self._normal_exits,
+            out_of_memory=code == KILLED and node in self._out_of_memory,
             was_stopping=was_stopping,
             started_s=self._started_s[node],
             noticed_s=now_s,

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
 from docker import DockerClient
 from docker.utils.socket import STDOUT, frames_iter
 
+from splitbrain.base import clock
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.compose import dependency_proxy
 from splitbrain.harness.environments.docker.engine import ENGINE_ERRORS, TIMEOUT_S, format_error
@@ -26,6 +28,15 @@ exec(library, vars(sys.modules[name]))
 exec(program)
 """
 """Runs a program that imports one module of ours. Both are given as text."""
+
+
+@dataclass(frozen=True)
+class ProxyReport:
+    """What a proxy has done, as in `connections.Disturber`."""
+
+    count: int = 0
+    exchanges: Sequence[connections.Exchange] = ()
+    disturbed: Mapping[str, int] = field(default_factory=dict)
 
 
 class ProxyProcess:
@@ -56,6 +67,13 @@ class ProxyProcess:
             errors = format_error(error).encode()
         lines = errors.decode(errors="replace").strip().splitlines() or ["its container has stopped"]
         raise InfrastructureError(f"{self._node}: its proxy has ended: {lines[-1]}")
+
+    def finish(self) -> ProxyReport:
+        """End the fault. The proxy's clock may be another machine's, so it sends times relative to its response."""
+        response = self.call({})
+        now_s = clock.monotonic_ns() / 1e9
+        exchanges = [connections.Exchange(now_s + offset_s, *rest) for offset_s, *rest in response["exchanges"]]
+        return ProxyReport(response["count"], exchanges, response["disturbed"])
 
     def close(self) -> None:
         """Close its input. It then removes its rules, and exits."""
