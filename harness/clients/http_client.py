@@ -23,7 +23,7 @@ from splitbrain.harness.clients.http_service import HttpService
 from splitbrain.harness.clients.http_session import HttpSession, RequestError
 from splitbrain.history.functions import OPENING_BALANCE
 from splitbrain.history.op import MISMATCH, Op
-from splitbrain.history.responses import MALFORMED
+from splitbrain.history.responses import MALFORMED, UNEXPECTED
 from splitbrain.interfaces.protocols import Cluster
 
 EMPTY: Final[Mapping[str, Any]] = {"write": None, "append": [], "increment": 0, "add": [], "transfer": {}}
@@ -314,7 +314,7 @@ class HttpClient:
         envelope = Envelope.of(response, self._api.data_fields)
         self.envelopes.append((request.option, envelope))
         if not self.is_learning and not allows(request.option, envelope):
-            raise RequestError(f"unexpected-response: {self._describe(response)}")
+            raise RequestError(UNEXPECTED + self._describe(response))
 
     def _describe(self, response: Response) -> str:
         text = self._session.quote(response.text, ERROR_MAX)

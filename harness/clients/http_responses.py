@@ -22,7 +22,7 @@ from splitbrain.harness.clients.http import Response
 # These match the names of fields in lower case, without punctuation.
 ERROR_FIELD: Final = re.compile(r"err|error|\w*errors|err(or)?(code|msg|message|s?description)|exception|fault|failure")
 CODE_FIELD: Final = re.compile(r"(status|result|ret)?code")
-MESSAGE_FIELD: Final = re.compile(r"message|msg|detail|reason|title|status")
+MESSAGE_FIELD: Final = re.compile(r"message|msg|detail|reason")
 NEXT_PAGE_FIELD: Final = re.compile(
     r"(has)?more|hasnext(page)?|(is)?truncated|(odata)?next(page)?(cursor|token|url|link|offset)?|continu(e|ationtoken)"
 )
@@ -40,6 +40,7 @@ class Envelope(NamedTuple):
         codes: Its top-level error fields and result codes, as (name, text).
         messages: Its other texts that may describe an error, as (name, text).
         fields: The paths of its fields, outside lists.
+        false_fields: The names of those that are false, such as `saved`.
     """
 
     status: int
@@ -47,28 +48,40 @@ class Envelope(NamedTuple):
     codes: frozenset[tuple[str, str]]
     messages: frozenset[tuple[str, str]]
     fields: frozenset[str]
+    false_fields: frozenset[str]
 
     @classmethod
     def of(cls, response: Response, data_fields: Collection[str]) -> Envelope:
         """`data_fields` are the names that the plan uses for its data, which may be `code` or `title` too."""
         codes: set[tuple[str, str]] = set()
-        messages = set()
-        if isinstance(response.body, str):
-            messages.add(("", _generalize(response.body)))
+        messages = {("", _generalize(response.body))} if isinstance(response.body, str) else set()
+        false_fields = set()
         for depth, name, value in _list_fields(response.body):
+            if name not in data_fields and _is_error(_to_plain(name), value):
+                (codes if depth == 1 else messages).add((name, _format_code(value)))
+        for depth, name, value in _list_fields(response.body, enters_lists=False):
             plain_name = _to_plain(name)
             if name in data_fields:
                 continue
-            if _is_error(plain_name, value):
+            if value is False:
+                false_fields.add(name)
+            elif CODE_FIELD.fullmatch(plain_name) or (plain_name == "status" and isinstance(value, int)):
                 (codes if depth == 1 else messages).add((name, _format_code(value)))
-            elif depth == 1 and (
-                CODE_FIELD.fullmatch(plain_name) or (plain_name == "status" and isinstance(value, int))
-            ):
-                codes.add((name, _format_code(value)))
-            elif depth == 1 and MESSAGE_FIELD.fullmatch(plain_name) and value:
+            elif value and (MESSAGE_FIELD.fullmatch(plain_name) or (depth == 1 and plain_name in ("status", "title"))):
                 messages.add((name, _generalize(str(value))))
-        texts = frozenset((name, text) for name, text in messages if text)
-        return cls(response.status, response.content_type, frozenset(codes), texts, _list_paths(response.body))
+        return cls(
+            status=response.status,
+            content_type=response.content_type,
+            codes=frozenset(codes),
+            messages=frozenset((name, text) for name, text in messages if text),
+            fields=_list_paths(response.body),
+            false_fields=frozenset(false_fields),
+        )
+
+    def is_like_acknowledgement(self, known: Envelope) -> bool:
+        """Whether it has all fields of a known response, and nothing new that may deny success."""
+        has_denial = self.messages - known.messages or self.false_fields - known.false_fields
+        return self.fields >= known.fields and not has_denial
 
 
 class Envelopes:
@@ -88,13 +101,13 @@ class Envelopes:
 
     def allow_absence(self, option: str, envelope: Envelope) -> bool:
         """Whether a response without a value means absence. Errors lack a value too, so the envelope must match."""
-        return not self._known[option] or envelope in self._known[option]
+        known = self._list_comparable(option, envelope)
+        return any(each._replace(false_fields=envelope.false_fields) == envelope for each in known)  # `cached` may vary
 
     def allow_acknowledgement(self, option: str, envelope: Envelope) -> bool:
         """Whether the response to a write without a success condition is like those of writes that took effect."""
         known = self._list_comparable(option, envelope)
-        matches = any(envelope.messages <= each.messages and envelope.fields >= each.fields for each in known)
-        return matches and self.allow_value(option, envelope)
+        return any(map(envelope.is_like_acknowledgement, known)) and self.allow_value(option, envelope)
 
     def _list_comparable(self, option: str, envelope: Envelope) -> Collection[Envelope]:
         known = self._known[option] or {envelope}

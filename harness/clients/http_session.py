@@ -8,7 +8,7 @@ import re
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from http.cookiejar import CookieJar, DefaultCookiePolicy
+from http.cookiejar import Cookie, CookieJar, DefaultCookiePolicy
 from typing import TYPE_CHECKING, Any, Final, cast
 from urllib.parse import quote, urlsplit
 from urllib.request import Request as CookieRequest
@@ -69,6 +69,7 @@ class HttpSession:
         self._cluster = cluster
         self._timeout_s = timeout_s
         self._cookies = CookieJar(_AnyDomain())
+        self._sent_cookies: list[Cookie] = []  # a response may echo one that it replaces
         self._pools: dict[tuple[str, int, str | None], HTTPConnectionPool] = {}
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="http-client")
 
@@ -102,7 +103,7 @@ class HttpSession:
     def quote(self, text: str, limit: int = QUOTE_MAX) -> str:
         """Shorten a text to one line without secrets. A response may echo the request's credentials."""
         text = redaction.redact(text[:REDACTED_MAX])
-        for cookie in self._cookies:
+        for cookie in (*self._cookies, *self._sent_cookies):
             if cookie.value and len(cookie.value) >= SECRET_COOKIE_LENGTH:
                 text = text.replace(cookie.value, passwords.MASK)
         text = " ".join(text.split())[: 2 * limit]
@@ -120,6 +121,7 @@ class HttpSession:
     async def _send(self, node: str, method: str, path: str, body: bytes | None, headers: dict[str, str]) -> Response:
         headers = self._build_headers(node) | headers
         cookie_request = CookieRequest(COOKIE_ORIGIN + path)  # noqa: S310 - it is never opened
+        self._sent_cookies = list(self._cookies)
         self._cookies.add_cookie_header(cookie_request)
         if cookies := cookie_request.get_header("Cookie"):
             headers["Cookie"] = "; ".join(filter(None, [headers.get("Cookie"), cookies]))

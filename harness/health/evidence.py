@@ -46,7 +46,7 @@ from splitbrain.history.faults import WITHOUT_PROOF, FaultWindow
 from splitbrain.history.op import LEADER_SEEN
 from splitbrain.history.operations import OK
 from splitbrain.history.profile import INFERRED, learn_profile
-from splitbrain.history.responses import MALFORMED
+from splitbrain.history.responses import MALFORMED, UNEXPECTED
 from splitbrain.verdicts.fault_facts import name_fault
 from splitbrain.verdicts.guarantees import OF_SESSIONS, TRANSACTIONS
 from splitbrain.verdicts.result import CoverageGap, RequirementResult
@@ -138,6 +138,17 @@ def _need_fitting_answers(run: RecordedRun) -> Iterator[CoverageGap]:
         yield CoverageGap(f"{problem}. The first: {first}.", advice)
         return
     yield CoverageGap(f"Client error: {problem}. The first: {first}.", "Fix the client.")
+
+
+def _note_unexpected_responses(run: RecordedRun) -> Iterator[CoverageGap]:
+    """Such a response counts as an error, but may be a wrong result in an unusual form."""
+    unexpected = [op for op in run.history.events if op.error and op.error.startswith(UNEXPECTED)]
+    unexplained = [op for op in unexpected if not any(fault.overlaps(op.index, op.index) for fault in run.faults)]
+    if unexplained:
+        count = format_count(len(unexplained), "unexpected response")
+        first = unexplained[0].http_exchange or unexplained[0].error
+        detail = f"{count} outside the faults counted as errors, and may hide an anomaly. The first: {first}"
+        yield CoverageGap(detail, is_tolerated=True, is_warning=True)
 
 
 def _note_overload(run: RecordedRun) -> Iterator[CoverageGap]:
@@ -647,7 +658,14 @@ def _note_checker_caveats(run: RecordedRun) -> Iterator[CoverageGap]:
 
 REQUIREMENTS: Final[Mapping[str, CoverageRequirement]] = {
     "operations": CoverageRequirement(
-        (_need_every_kind_of_operation, _need_enough_successes, _need_fitting_answers, _need_service, _note_overload),
+        (
+            _need_every_kind_of_operation,
+            _need_enough_successes,
+            _need_fitting_answers,
+            _need_service,
+            _note_overload,
+            _note_unexpected_responses,
+        ),
         _describe_operations,
     ),
     "faults": CoverageRequirement(

@@ -20,6 +20,8 @@ from splitbrain.history.shapes import fits
 from splitbrain.history.validate import MODELS, EventCheck, quote_value
 
 MALFORMED: Final = "malformed-answer: "
+UNEXPECTED: Final = "unexpected-response: "
+"""Begins the error of an HTTP response whose envelope is unknown."""
 WITH_MICRO_OPS: Final = ("txn", "send", "poll")
 WRITING_MICRO_OPS: Final = ("w", "write", "append", "put", "send")
 POLL: Final = encode_canonical(["poll"])

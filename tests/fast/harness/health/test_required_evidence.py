@@ -249,6 +249,7 @@ DAMAGES = {
     "_note_an_unchanged_leader": lambda copy: copy.servers.update(leaders=[]),
     "_need_several_nodes": let_one_node_answer,
     "_note_overload": time_out_before_the_faults,
+    "_note_unexpected_responses": lambda copy: copy.answers()[0].update(type="fail", error="unexpected-response: {}"),
     "_need_hops": let_one_node_answer,
     "_need_the_whole_history": lambda copy: copy.servers.update(events=len(copy.events) + 1),
     "_need_final_reads": lambda copy: reject(copy.answers(final=True)),

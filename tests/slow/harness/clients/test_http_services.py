@@ -102,6 +102,8 @@ class ErrorsInBody(Shop):
         (200, {"code": 500, "items": []}),
         (200, "<h1>Maintenance</h1>"),
         (404, {"detail": "Not Found"}),
+        (200, {"rows": 0, "saved": False}),
+        (200, {"rows": 0, "meta": {"code": 503}}),
         (201, {"message": "the database is down"}),
         (200, {"rows": 0, "data": {"userErrors": ["timeout"]}}),
     )
