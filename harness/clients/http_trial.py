@@ -168,17 +168,28 @@ class Trial:
 
     async def _try_long_list(self, key: str) -> None:
         """Reject a read that stops growing. Errors and single losses are for the run to check."""
+        if await self._has_slow_queue(f"{key}-short"):
+            return
         count = await self._insert(key, range(1, LONG_LIST_LENGTH + 1))
         read_count = await self._wait_for_length(key, count, SETTLE_S)
         if not 0 < read_count < count:
             return
         extra_count = await self._insert(key, range(LONG_LIST_LENGTH + 1, LONG_LIST_LENGTH + 1 + EXTRA_ELEMENTS))
-        if extra_count == EXTRA_ELEMENTS and await self._wait_for_length(key, read_count + 1, CATCH_UP_S) == read_count:
+        last_count = await self._wait_for_length(key, count + extra_count, CATCH_UP_S)
+        if extra_count == EXTRA_ELEMENTS and last_count == read_count:
             raise SetupError(
                 f"{self._name('read')} returned only {read_count} of {count + extra_count} elements,"
                 " and there was no fault yet."
                 " If it has pages, set or correct --http-next-page, or request all elements, as in `?limit=1000`."
             )
+
+    async def _has_slow_queue(self, key: str) -> bool:
+        """Whether elements show so slowly that a long list would take minutes."""
+        loop = asyncio.get_running_loop()
+        count = await self._insert(key, range(1, EXTRA_ELEMENTS + 1))
+        began_s = loop.time()
+        is_complete = await self._wait_for_length(key, count, CATCH_UP_S) >= count
+        return is_complete and loop.time() - began_s > TRIAL_S / 2
 
     async def _insert(self, key: str, elements: range) -> int:
         """Return how many elements were acknowledged. Concurrent clients send what one does not manage in time."""
@@ -199,14 +210,18 @@ class Trial:
         return count
 
     async def _wait_for_length(self, key: str, length: int, timeout_s: float) -> int:
-        """Read until a list has this length, or the wait times out. Return its last length; 0 if no read succeeded."""
+        """Read until a list has this length, or has not grown for `timeout_s`. Return its greatest length.
+
+        A backlog that we left behind would delay the run's own writes, which would then look lost.
+        """
         loop = asyncio.get_running_loop()
         end_s = loop.time() + timeout_s
         read_count = 0
         while True:
             read = await self._send("read", key)
-            if read.type == "ok":
+            if read.type == "ok" and len(read.value) > read_count:
                 read_count = len(read.value)
+                end_s = loop.time() + timeout_s
             if (read.error or "").startswith(PAGINATED) and loop.time() >= end_s:
                 raise SetupError(f"{self._name('read')} cannot read a list of {length} elements: {read.error}.")
             if read_count >= length or loop.time() >= end_s:

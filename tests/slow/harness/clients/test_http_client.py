@@ -179,6 +179,24 @@ def test_a_loss_in_the_long_list_is_left_to_the_run(store: Store, monkeypatch: p
     assert send(store, LIST, Op(f="read", key="k"))[0].type == "ok"
 
 
+def test_the_trial_leaves_no_backlog(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    backlog = []
+
+    def answer(method: str, key: str, body: Any) -> tuple[int, Any]:
+        done = store.values.setdefault(key, [])
+        if method == "POST":
+            backlog.append(body)
+        elif backlog:
+            done.append(backlog.pop(0))
+        return 200, {"ok": True, "value": done}
+
+    monkeypatch.setattr(store, "answer", answer)
+    monkeypatch.setattr(http_trial, "POLL_S", 0.01)
+    monkeypatch.setattr(http_trial, "SETTLE_S", 0.1)
+    send(store, LIST)
+    assert not backlog
+
+
 def test_a_delete_removes_a_key_and_reports_an_absent_one(store: Store) -> None:
     store.values["k"] = 1
     ops = [Op(f="delete", key=key) for key in ("k", "k", "status-500")]
