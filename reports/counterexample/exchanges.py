@@ -49,7 +49,8 @@ def _find_related(disturbed: Sequence[_Disturbed], example: AnomalyExample, end_
     writes = [call for call in example.calls if not call.is_read]
     origin = example.missed or example.repeated or (writes[0] if writes else example.decisive)
     begin_ns = 0 if origin is example.decisive else origin.start_ns or 0
-    candidates = [each for each in disturbed if begin_ns <= each.time_ns <= end_ns + SKEW_NS]
+    earlier = [each for each in disturbed if each.time_ns <= end_ns + SKEW_NS]
+    candidates = [each for each in earlier if each.time_ns >= begin_ns] or earlier  # a connection may stay broken
     exact = [each for each in candidates if each.key_words == [origin.key, str(origin.argument)]]  # as in a job's ID
 
     def rank(each: _Disturbed) -> tuple[bool, int]:
