@@ -23,6 +23,7 @@ OTHER_KEY: Final = AnomalyKind(
     many="reads returned another key's value",
     severity=100,
 )
+NEARBY_CALLS: Final = 200
 MODELS: Final = ("register", "cas-register", "kv", "session", "list", "set")
 
 
@@ -37,7 +38,7 @@ def find_other_keys_values(history: History, verdict: Verdict, rows_max: int) ->
             writes.setdefault(to_token(call.argument[1] if call.f == "cas" else call.argument), []).append(call)
 
     cases = []
-    for read in with_deadline_checks(calls):
+    for position, read in enumerate(with_deadline_checks(calls)):
         if read.f != "read" or not read.ok or not read.result:
             continue
         elements = read.result if isinstance(read.result, list | tuple) else [read.result]
@@ -45,6 +46,9 @@ def find_other_keys_values(history: History, verdict: Verdict, rows_max: int) ->
         if len(last_writes) != 1 or last_writes[0].key == read.key or last_writes[0].invoke > read.response:
             continue
         [last] = last_writes
+        nearby = calls[max(0, position - NEARBY_CALLS) : position + NEARBY_CALLS]
+        if len(elements) == 1 and all(call.key != last.key for call in nearby):
+            continue  # a corrupted number is likely to equal some old value
         if all([write.key for write in writes.get(to_token(element), ())] == [last.key] for element in elements):
             cases.append(SymptomCase(culprit=read.invoke, earlier=last.invoke, key=last.key))
     if not cases:

@@ -257,7 +257,7 @@ def _unmeasured_timing(subject: Subject, choice: Choice) -> bool:
     return name in SCENARIOS and name not in FIRST_SCENARIOS and not subject.served_sizes and not subject.is_simulated
 
 
-@_constraint("scenarios", "an application's connections are what only this hunt tests, so they come first")
+@_constraint("scenarios", "an application's first run tests its drivers and pools")
 def _connections_untried(subject: Subject, choice: Choice) -> bool:
     is_due = BREAK_CONNECTIONS in subject.scenarios and not subject.served_sizes and not subject.plan.scenarios
     return is_due and choice.scenarios[0] != BREAK_CONNECTIONS
