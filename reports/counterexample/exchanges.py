@@ -39,9 +39,13 @@ def list_http_exchanges(operations: Sequence[CounterexampleOperation], history: 
 def list_disturbed(example: AnomalyExample | None, history: History) -> tuple[str, ...]:
     """Describe the disturbed exchanges that most likely belong to an example. Without one, take the last."""
     disturbed = sorted(_read_disturbed(history), reverse=True)
+    total = len(disturbed)
     if example is not None and not example.fault:  # a slow recovery has no particular operation as its cause
         disturbed = _find_related(disturbed, example, example.decisive.stop_ns or history.last_ns or 0)
-    return tuple(f"{format_time(each.time_ns)}, {each.text}" for each in sorted(disturbed[:DISTURBED_MAX]))
+    lines = [f"{format_time(each.time_ns)}, {each.text}" for each in sorted(disturbed[:DISTURBED_MAX])]
+    if 0 < len(lines) < total:
+        lines.append(f"and {total - len(lines):,} more in the history, of which any may be the cause")
+    return tuple(lines)
 
 
 def _find_related(disturbed: Sequence[_Disturbed], example: AnomalyExample, end_ns: int) -> list[_Disturbed]:

@@ -16,7 +16,7 @@ from splitbrain.reports.counterexample.relations import Relations
 from splitbrain.reports.counterexample.structure import AnomalyGroup, Counterexample
 
 ADVICE: Final = {
-    "other-keys-value": "Look for a connection that is reused with an unread response, as after a timeout.",
+    "other-keys-value": "Look for a driver whose responses are out of step after a timeout or a reconnect.",
     "lost-job": "Look for a job that leaves the queue before its worker has recorded or finished it.",
     "stuck-job": "Look for a worker that does not reconnect, or waits on a dead connection.",
     "duplicate-job": "Look for a job that is not idempotent, and is delivered again after a lost acknowledgement.",
