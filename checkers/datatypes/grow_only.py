@@ -323,6 +323,8 @@ class GrowOnlyObject:
         read_starts = [read.call.invoke for read in reads]
         for token, proof in self._find_first_proofs().items():
             check_deadline()
+            if token not in self.inserts:
+                continue  # what was never inserted is unexpected, and cannot be lost
             first_later_read = bisect_left(read_starts, proof.response)
             for index in range(first_later_read, len(reads)):
                 if token not in reads[index].positions:
