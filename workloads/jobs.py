@@ -38,6 +38,8 @@ READ_FRACTION: Final = 0.2
 KEYS: Final = 2
 OPS_PER_KEY: Final = 50
 POLL_NS: Final = 500_000_000
+PAUSE_NS_MAX: Final = 60_000_000_000
+"""A campaign takes a run that is silent for minutes to be hung."""
 LAST: Final = "last0"
 """The key of the job that follows the faults. Without it, a queue with no backlog could be stuck unnoticed."""
 
@@ -79,8 +81,11 @@ class AwaitJobs:
         if now_ns < self.submit_until_ns:
             return replace(self, current=phases(Op(f="add", key=LAST, value=self.next_job)), due_ns=now_ns + POLL_NS)
         if not backlog.missing and self.last_reads:
-            due_ns = now_ns + round(backlog.redelivery_s * 1e9)
-            return replace(self, current=read_from_every_node(self.plan, self.last_reads), due_ns=due_ns, last_reads=())
+            current = read_from_every_node(self.plan, self.last_reads)
+            due_ns = backlog.progress_ns + round(backlog.redelivery_s * 1e9)
+            if due_ns > now_ns + PAUSE_NS_MAX:
+                return replace(self, current=current, due_ns=now_ns + PAUSE_NS_MAX)
+            return replace(self, current=current, due_ns=due_ns, last_reads=())
         is_decided = backlog.classify(self.due_ns) != "late"  # no read of the past round began before `due_ns`
         if not backlog.missing or is_decided or now_ns >= self.end_ns:
             return None
