@@ -164,7 +164,7 @@ class HttpClient:
             if op.f == "cas":
                 raise RequestError(self._describe(response), is_definite=True)
             return False
-        self._require_success(request, response)
+        self._require_success(request, response, is_condition=op.f != "increment")
         if not request.place:
             return None if op.f == "increment" else op.value
 
@@ -181,10 +181,11 @@ class HttpClient:
             raise self._reject_cas(op)
         raise RequestError(f"unconfirmed: {self._session.quote(response.text, ERROR_MAX)}")
 
-    def _require_success(self, request: Request, response: Response) -> None:
+    def _require_success(self, request: Request, response: Response, *, is_condition: bool = False) -> None:
         self._require_status(response, needs_body=bool(request.place))
         known = self._service.envelopes
-        self._check_envelope(request, response, known.allow_value if request.place else known.allow_acknowledgement)
+        allows_field = known.allow_condition if is_condition else known.allow_value
+        self._check_envelope(request, response, allows_field if request.place else known.allow_acknowledgement)
 
     async def _find_etag(self, op: Op, values: Mapping[str, str]) -> str:
         """Return an ETag with which a read returned the old value. The service must notice if it is out of date."""
@@ -266,7 +267,8 @@ class HttpClient:
             row_count = read.count_rows(response.body)
             offset += row_count
             empty_count = 0 if row_count else empty_count + 1
-            following = self._find_next_page(response, {**values, "page": str(len(pages) + 1), "offset": str(offset)})
+            position = {"page": str(len(pages) + 1), "page_index": str(len(pages)), "offset": str(offset)}
+            following = self._find_next_page(response, {**values, **position})
             if following is None and len(pages) == 1 and self._api.next_page is None:
                 self._reject_first_page(response, row_count, "declare --http-next-page")
             if following is not None and not row_count and following.cursor == target.cursor:
@@ -311,7 +313,7 @@ class HttpClient:
             raise RequestError("cut-off: the response has no Content-Length, and ended before its value")
 
     def _check_envelope(self, request: Request, response: Response, allows: Callable[[str, Envelope], bool]) -> None:
-        envelope = Envelope.of(response, self._api.data_fields)
+        envelope = Envelope.of(response, self._api.data_fields, has_other_rows="[?" in request.place)
         self.envelopes.append((request.option, envelope))
         if not self.is_learning and not allows(request.option, envelope):
             raise RequestError(UNEXPECTED + self._describe(response))

@@ -90,7 +90,7 @@ PLACEHOLDERS: Final = {
     "http_increment": ("", "key value"),
     "http_transfer": ("from to amount", "key"),
     "http_create": ("", "key account balance"),
-    "http_next_page": ("next|page|offset", "key"),
+    "http_next_page": ("next|page|page_index|offset", "key"),
 }
 """The required and the optional placeholders of each request. Any other request needs {key}."""
 HEADER: Final = re.compile(r"(?P<name>[\w-]+): *(?P<value>.*)")

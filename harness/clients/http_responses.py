@@ -21,7 +21,8 @@ from splitbrain.harness.clients.http import Response
 
 # These match the names of fields in lower case, without punctuation.
 ERROR_FIELD: Final = re.compile(r"err|error|\w*errors|err(or)?(code|msg|message|s?description)|exception|fault|failure")
-CODE_FIELD: Final = re.compile(r"(status|result|ret)?code")
+CODE_FIELD: Final = re.compile(r"(status|result|ret)?code|typename")
+PARTIAL_FIELD: Final = re.compile(r"timedout|failures|incompleteresults|(is)?partial")
 MESSAGE_FIELD: Final = re.compile(r"message|msg|detail|reason")
 NEXT_PAGE_FIELD: Final = re.compile(
     r"(has)?more|hasnext(page)?|(is)?truncated|(odata)?next(page)?(cursor|token|url|link|offset)?|continu(e|ationtoken)"
@@ -51,12 +52,17 @@ class Envelope(NamedTuple):
     false_fields: frozenset[str]
 
     @classmethod
-    def of(cls, response: Response, data_fields: Collection[str]) -> Envelope:
-        """`data_fields` are the names that the plan uses for its data, which may be `code` or `title` too."""
+    def of(cls, response: Response, data_fields: Collection[str], *, has_other_rows: bool) -> Envelope:
+        """Leave the data out of a response.
+
+        Args:
+            data_fields: The names that the plan uses for its data, which may be `code` or `title` too.
+            has_other_rows: Whether the plan filters a list, in which an error is then that of a record.
+        """
         codes: set[tuple[str, str]] = set()
         messages = {("", _generalize(response.body))} if isinstance(response.body, str) else set()
-        false_fields = set()
-        for depth, name, value in _list_fields(response.body):
+        false_fields = {""} if response.body is False else set()
+        for depth, name, value in _list_fields(response.body, enters_lists=not has_other_rows):
             if name not in data_fields and _is_error(_to_plain(name), value):
                 (codes if depth == 1 else messages).add((name, _format_code(value)))
         for depth, name, value in _list_fields(response.body, enters_lists=False):
@@ -65,8 +71,11 @@ class Envelope(NamedTuple):
                 continue
             if value is False:
                 false_fields.add(name)
+            elif value and PARTIAL_FIELD.fullmatch(plain_name):
+                codes.add((name, ""))
             elif CODE_FIELD.fullmatch(plain_name) or (plain_name == "status" and isinstance(value, int)):
-                (codes if depth == 1 else messages).add((name, _format_code(value)))
+                is_number = str(value).lstrip("-").isdecimal()  # a text may be data, such as a booking code
+                (codes if depth == 1 and is_number else messages).add((name, _format_code(value)))
             elif value and (MESSAGE_FIELD.fullmatch(plain_name) or (depth == 1 and plain_name in ("status", "title"))):
                 messages.add((name, _generalize(str(value))))
         return cls(
@@ -74,7 +83,7 @@ class Envelope(NamedTuple):
             content_type=response.content_type,
             codes=frozenset(codes),
             messages=frozenset((name, text) for name, text in messages if text),
-            fields=_list_paths(response.body),
+            fields=frozenset(_list_paths(response.body)),
             false_fields=frozenset(false_fields),
         )
 
@@ -98,6 +107,10 @@ class Envelopes:
         """Whether a response that contains a value reports no error. The value may still be wrong."""
         known = self._list_comparable(option, envelope)
         return any(each.content_type == envelope.content_type and envelope.codes <= each.codes for each in known)
+
+    def allow_condition(self, option: str, envelope: Envelope) -> bool:
+        """Whether the plan's success condition can be applied to a response. It then decides alone."""
+        return any(each.content_type == envelope.content_type for each in self._list_comparable(option, envelope))
 
     def allow_absence(self, option: str, envelope: Envelope) -> bool:
         """Whether a response without a value means absence. Errors lack a value too, so the envelope must match."""
@@ -157,13 +170,11 @@ def _list_fields(part: Any, depth: int = 1, *, enters_lists: bool = True) -> Ite
                 yield from _list_fields(element, depth + 1)
 
 
-def _list_paths(body: Any) -> frozenset[str]:
-    paths = set()
-    for name, value in body.items() if isinstance(body, dict) else ():
-        paths.add(_generalize(name))
-        if isinstance(value, dict):
-            paths.update(f"{_generalize(name)}.{_generalize(inner)}" for inner in value)
-    return frozenset(paths)
+def _list_paths(part: Any, depth: int = 1) -> Iterator[str]:
+    for name, value in part.items() if isinstance(part, dict) and depth <= DEPTH_MAX else ():
+        step = _generalize(name)
+        yield step
+        yield from (f"{step}.{path}" for path in _list_paths(value, depth + 1))
 
 
 def _to_plain(name: str) -> str:

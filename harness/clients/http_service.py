@@ -19,6 +19,7 @@ class HttpService:
         change: The operation that changes the keys of the plan's workload, such as "append".
         issues_ids: Whether the results of increments are IDs, which need not be numbers.
         accounts: Those of the bank workload.
+        lag_s: How long the plan allows a job to take; 0 for other workloads.
         accepts_null: Whether a compare-and-set from null creates a key.
         false_page_markers: The fields that suggest a next page even in a complete list.
         created: By key, the names that `http_create` has given it; see `choose_names`.
@@ -31,6 +32,7 @@ class HttpService:
     change: str
     issues_ids: bool
     accounts: Sequence[str]
+    lag_s: float
     accepts_null: bool = field(default=True, init=False)
     envelopes: Envelopes = field(default_factory=Envelopes, init=False)
     false_page_markers: set[str] = field(default_factory=set, init=False)

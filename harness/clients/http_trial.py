@@ -40,6 +40,7 @@ LONG_LIST_LENGTH: Final = 101
 """The trial makes a list this long, if `TRIAL_S` allows: pages rarely hold more than 100 elements."""
 EXTRA_ELEMENTS: Final = 10
 """A read is paginated if it returns none of this many additional elements."""
+PAGE_LENGTH_MIN: Final = 5
 SETTLE_S: Final = 2.0
 """How long a read may miss elements of the long list before the extra ones are sent."""
 WRITERS: Final = 8
@@ -58,6 +59,7 @@ class Trial:
     def __init__(self, service: HttpService, cluster: Cluster, key_prefix: str, deadline_s: float) -> None:
         self._service = service
         self._key_prefix = key_prefix
+        self._catch_up_s = CATCH_UP_S + 2 * service.lag_s  # it submits two jobs at once
         self._open_client = partial(
             HttpClient, service, cluster, cluster.client_facing_nodes[0], TRIAL_S, service.change
         )
@@ -172,15 +174,26 @@ class Trial:
             return
         count = await self._insert(key, range(1, LONG_LIST_LENGTH + 1))
         read_count = await self._wait_for_length(key, count, SETTLE_S)
+        await self._check_order(key)
         if not 0 < read_count < count:
             return
         extra_count = await self._insert(key, range(LONG_LIST_LENGTH + 1, LONG_LIST_LENGTH + 1 + EXTRA_ELEMENTS))
-        last_count = await self._wait_for_length(key, count + extra_count, CATCH_UP_S)
-        if extra_count == EXTRA_ELEMENTS and last_count == read_count:
+        last_count = await self._wait_for_length(key, count + extra_count, self._catch_up_s)
+        has_stopped = extra_count == EXTRA_ELEMENTS and last_count == read_count
+        skips_page = self._service.api.next_page is not None and count + extra_count - last_count >= PAGE_LENGTH_MIN
+        if has_stopped or skips_page:
             raise SetupError(
-                f"{self._name('read')} returned only {read_count} of {count + extra_count} elements,"
+                f"{self._name('read')} returned only {last_count} of {count + extra_count} elements,"
                 " and there was no fault yet."
                 " If it has pages, set or correct --http-next-page, or request all elements, as in `?limit=1000`."
+            )
+
+    async def _check_order(self, key: str) -> None:
+        read = await self._send("read", key)
+        if self._service.change == "append" and read.type == "ok" and 1 in read.value and read.value[0] != 1:
+            raise SetupError(
+                f"{self._name('read')} must return the oldest element of a long list first, across all its pages."
+                " Request that order, or declare the write as --http-add, which ignores the order."
             )
 
     async def _has_slow_queue(self, key: str) -> bool:
@@ -188,7 +201,7 @@ class Trial:
         loop = asyncio.get_running_loop()
         count = await self._insert(key, range(1, EXTRA_ELEMENTS + 1))
         began_s = loop.time()
-        is_complete = await self._wait_for_length(key, count, CATCH_UP_S) >= count
+        is_complete = await self._wait_for_length(key, count, self._catch_up_s) >= count
         return is_complete and loop.time() - began_s > TRIAL_S / 2
 
     async def _insert(self, key: str, elements: range) -> int:
@@ -219,8 +232,8 @@ class Trial:
         read_count = 0
         while True:
             read = await self._send("read", key)
-            if read.type == "ok" and len(read.value) > read_count:
-                read_count = len(read.value)
+            if read.type == "ok" and len(elements := set(map(str, read.value))) > read_count:
+                read_count = len(elements)
                 end_s = loop.time() + timeout_s
             if (read.error or "").startswith(PAGINATED) and loop.time() >= end_s:
                 raise SetupError(f"{self._name('read')} cannot read a list of {length} elements: {read.error}.")
@@ -277,18 +290,18 @@ class Trial:
 
     async def _wait_for(self, key: str, expected: Any, *, after: str) -> None:
         loop = asyncio.get_running_loop()
-        deadline_s = loop.time() + CATCH_UP_S
+        deadline_s = loop.time() + self._catch_up_s
         earlier_count = len(self._envelopes)
         while True:
             del self._envelopes[earlier_count:]  # a read with another value may have been an error
             read = await self._require_success("read", key)
             value = read.value
-            is_unordered = after == "add"
-            if (sorted(value, key=str) if is_unordered else value) == expected:
+            is_equal_set = after == "add" and set(map(str, value)) == set(map(str, expected))
+            if value == expected or is_equal_set:
                 return
             if loop.time() >= deadline_s:
                 raise SetupError(
-                    f"{CATCH_UP_S:g} s after {self._name(after)}, {self._name('read')} returned"
+                    f"{self._catch_up_s:g} s after {self._name(after)}, {self._name('read')} returned"
                     f" {value!r:.{QUOTE_MAX}}, not {expected!r}. There was no fault yet, so check the field after `->`,"
                     f" and that both requests mean the same object (docs/reference/http.md): {read.http_exchange}"
                 )

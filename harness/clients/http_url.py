@@ -64,7 +64,9 @@ class HttpByUrl(UrlClients):
         self.compares_by_reading = api.compares_etags
         self._has_cas = "cas" in self.operations & workload.operations
         accounts = tuple(workload.header(plan).initial) if change == "transfer" else ()
-        self._service = HttpService(self, api, change, issues_ids="read" not in workload.operations, accounts=accounts)
+        issues_ids = "read" not in workload.operations
+        lag_s = float(plan.options.get("redelivery_time", 0))
+        self._service = HttpService(self, api, change, issues_ids, accounts, lag_s)
 
     def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> HttpClient:
         service = self._service

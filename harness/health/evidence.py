@@ -143,11 +143,17 @@ def _need_fitting_answers(run: RecordedRun) -> Iterator[CoverageGap]:
 def _note_unexpected_responses(run: RecordedRun) -> Iterator[CoverageGap]:
     """Such a response counts as an error, but may be a wrong result in an unusual form."""
     unexpected = [op for op in run.history.events if op.error and op.error.startswith(UNEXPECTED)]
-    unexplained = [op for op in unexpected if not any(fault.overlaps(op.index, op.index) for fault in run.faults)]
-    if unexplained:
-        count = format_count(len(unexplained), "unexpected response")
-        first = unexplained[0].http_exchange or unexplained[0].error
-        detail = f"{count} outside the faults counted as errors, and may hide an anomaly. The first: {first}"
+    doubtful = [
+        op
+        for op in unexpected
+        if str(op.error).startswith(f"{UNEXPECTED}http-2")
+        or not any(fault.overlaps(op.index, op.index) for fault in run.faults)
+    ]
+    if doubtful:
+        detail = (
+            f"{format_count(len(doubtful), 'unexpected response')} counted as errors, which may hide an anomaly."
+            f" If they acknowledge writes, declare a success condition. The first: {doubtful[0].http_exchange}"
+        )
         yield CoverageGap(detail, is_tolerated=True, is_warning=True)
 
 

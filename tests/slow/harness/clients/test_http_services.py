@@ -8,6 +8,7 @@ from urllib.parse import parse_qsl, urlsplit
 import pytest
 
 from splitbrain.harness.cli import main
+from splitbrain.harness.clients import http_trial
 
 PAGE = 20
 VALUE = {"http_write": "PUT /values/{key} {value}", "http_read": "GET /values/{key} -> value"}
@@ -223,6 +224,16 @@ def test_a_broken_service_is_a_violation_with_its_requests(shop, tmp_path):
     assert any(" → 200 " in line for line in counterexample["exchanges"])
 
 
-def test_undeclared_pages_are_rejected(tmp_path, capsys):
-    assert run(CursorPages(is_broken=False), LIST, tmp_path) == 255
-    assert "--http-next-page" in capsys.readouterr().out
+@pytest.mark.parametrize(
+    ("mistake", "advice"),
+    [
+        ({}, "--http-next-page"),
+        ({"http_next_page": "GET /lists/{key}?from={next} -> next && sum([next, `5`])"}, "--http-next-page"),
+        (CursorPages.plan | {"http_read": "GET /lists/{key} -> next && reverse(items) || items"}, "--http-add"),
+    ],
+)
+def test_pages_that_are_undeclared_skipped_or_out_of_order_are_rejected(tmp_path, capsys, monkeypatch, mistake, advice):
+    monkeypatch.setattr(http_trial, "CATCH_UP_S", 0.0)
+    monkeypatch.setattr(http_trial, "TRIAL_S", 60.0)
+    assert run(CursorPages(is_broken=False), LIST | mistake, tmp_path) == 255
+    assert advice in capsys.readouterr().out
