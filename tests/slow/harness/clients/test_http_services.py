@@ -65,6 +65,7 @@ class LinkedPages(Shop):
         size = 3 if self.count else PAGE
         start = int(request.query.get("from", size * (int(request.query.get("page", 1)) - 1)))
         more = start + size if start + size < len(body["items"]) else None
+        request.extra["Next-Page"] = f"?from={more}" if more else ""
         if more and type(self) is LinkedPages:
             request.extra["Link"] = f'<http://elsewhere.invalid{request.key}?from={more}>; rel="next"'
         return status, {"items": body["items"][start + (self.has_bug and start > 0) : start + size], "next": more}
@@ -83,6 +84,10 @@ class CursorPages(LinkedPages):
 
 class NumberedPages(LinkedPages):
     plan = LinkedPages.plan | {"http_next_page": "GET /lists/{key}?page={page}"}
+
+
+class HeaderPages(LinkedPages):
+    plan = LinkedPages.plan | {"http_next_page": "GET {next} -> Next-Page"}
 
 
 class ETags(Shop):
@@ -206,7 +211,7 @@ def run(shop, plan, store):
             server.shutdown()
 
 
-SHOPS = [Cookies, LinkedPages, CursorPages, NumberedPages, ETags, ErrorsInBody, Idempotency, Bank]
+SHOPS = [Cookies, LinkedPages, CursorPages, NumberedPages, HeaderPages, ETags, ErrorsInBody, Idempotency, Bank]
 
 
 @pytest.mark.parametrize("shop", SHOPS)
