@@ -53,7 +53,7 @@ class OutcomeReader:
         self._model = header.model
         self._element_types: set[str | None] = set()
         self._element_words: set[str] = set()  # only those that look like outcomes, so that memory stays bounded
-        self._acquire_flags: set[bool] = set()
+        self._acquire_flags: set[str] = set()
         for element in header.initial if isinstance(header.initial, list) else ():
             self._add_element(element)
 
@@ -113,8 +113,8 @@ class OutcomeReader:
             error = event.error or f"returned {str(value).lower()}"
             return replace(event, type="fail" if is_definite else "info", value=invocation.value, error=error)
         if event.f == "acquire" and self._model == "mutex" and value in (None, 0, 1):
-            self._acquire_flags.add(bool(value))
-            if len(self._acquire_flags) > 1:
+            self._acquire_flags.add(str(value))
+            if self._acquire_flags >= {"None", "True"} or self._acquire_flags >= {"0", "1"}:
                 raise AmbiguousResultError("unlike an earlier one; record true if it got the lock, and false if not")
         return event
 
