@@ -199,7 +199,9 @@ def _check_faults(environment: Environment, options: Mapping[str, Any]) -> Itera
 
     for kind, needs in needs_by_kind.items():
         is_possible = needs - {"membership"} <= environment.faults  # membership is up to the system
-        if is_simulated or (name != "docker" and needs <= docker_faults):
+        if "connections" in needs:
+            alternative = "use --on compose, with an application"
+        elif is_simulated or (name != "docker" and needs <= docker_faults):
             alternative = "use --on docker"
         else:
             alternative = "use --on sim, where it is simulated"

@@ -19,9 +19,10 @@ from splitbrain.harness.environments.docker.images import DEFAULT_BASE, LOCAL_BA
 from splitbrain.harness.faults.catalogue import find_unavailable_kinds, general_faults
 
 
-def lacking_with_loop() -> dict[str, str]:
+def lacking_with_loop() -> set[str]:
     """The faults that this machine cannot inject even with loop devices."""
-    return find_unavailable_kinds(DockerEnvironment(None).find_unavailable({"disk": "loop"}))
+    compose_only = {"held-response", "truncated-response"}
+    return compose_only.union(find_unavailable_kinds(DockerEnvironment(None).find_unavailable({"disk": "loop"})))
 
 
 class FakeEngine:
@@ -121,7 +122,7 @@ def test_a_good_machine_can_do_all_that_the_environment_offers(monkeypatch: pyte
     assert findings["base image"].detail == f"{LOCAL_BASE} is on this machine"
     lacking = lacking_with_loop()
     assert findings.keys() >= general_faults().keys()
-    assert {capability for capability, finding in findings.items() if not finding.available} == set(lacking)
+    assert {capability for capability, finding in findings.items() if not finding.available} == lacking
 
 
 def test_every_missing_capability_has_a_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
