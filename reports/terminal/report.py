@@ -373,7 +373,7 @@ class _ReportWriter:
         first_with_detail: dict[str, str] = {}
         for row in rows:
             first = first_with_detail.setdefault(row.detail, row.guarantee)
-            is_repeated = first != row.guarantee and len(row.detail) > wrapper.width
+            is_repeated = row.outcome == "inconclusive" and first != row.guarantee and len(row.detail) > wrapper.width
             detail = f"See {first}." if is_repeated else row.detail
             sign = f" {ROW_GLYPHS[row.outcome].choose(unicode=wrapper.unicode)} "
             if 2 * name_width + len(sign) < wrapper.width:
