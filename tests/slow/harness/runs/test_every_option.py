@@ -108,7 +108,8 @@ def test_every_option_of_the_system_has_an_effect_or_a_warning():
     assert find_mismatches(FAULTY, list_option_changes(options)) == []
 
 
-@pytest.mark.parametrize("workload", find_workloads("leader-follower"))
+# The only option of `jobs` is required, and matters only if a job is late: see tests/fast/workloads/test_jobs.py.
+@pytest.mark.parametrize("workload", [name for name in find_workloads("leader-follower") if name != "jobs"])
 def test_every_option_of_a_workload_has_an_effect_or_a_warning(workload):
     options = registry.load("workloads", workload).options
     assert find_mismatches(SHORT | {"workload": workload}, list_option_changes(options)) == []

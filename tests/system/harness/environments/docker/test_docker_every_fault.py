@@ -16,7 +16,7 @@ from splitbrain.harness.environments.docker.cluster import DockerCluster
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.server import BOOT_ID
 from splitbrain.harness.faults.catalogue import general_faults
-from splitbrain.harness.runs.default_faults import CLIENT_KINDS
+from splitbrain.harness.faults.schedule.scenarios import CONNECTION_KINDS
 from splitbrain.history.op import Op
 from splitbrain.interfaces.protocols import BreaksDisks, DriftsClocks, LimitsProcesses, LinkShape, ShapesLinks
 from splitbrain.plan import Plan
@@ -27,7 +27,7 @@ from tests.support.oracle.single_faults import SingleFaults
 pytestmark = [pytest.mark.docker, pytest.mark.loop]
 
 TRACED = {"disk-error", "disk-lying-fsync", "disk-failed-write", "disk-failed-sync"}
-KINDS = sorted(general_faults().keys() - {"membership", "corrupt", "freeze", *CLIENT_KINDS} - TRACED)
+KINDS = sorted(general_faults().keys() - {"membership", "corrupt", "freeze", *CONNECTION_KINDS.split()} - TRACED)
 """Membership is the store's (test_docker_store_faults.py); a damaged counter does not start again, and syncs only when
 it starts (see test_faults_take_effect.py)."""
 DATA = "/var/lib/splitbrain/disk/data"
