@@ -85,7 +85,7 @@ def expand_service(name: str, plan: Plan) -> list[str]:
 
 def list_dependencies(plan: Plan) -> list[str]:
     """Return the nodes behind an application that faults may target."""
-    return [node for node, service in plan.find_services().items() if service.is_hit and not service.is_called]
+    return [node for node, service in plan.find_services().items() if service.is_targeted_dependency]
 
 
 def expand_service_targets(fault: PlannedFault, plan: Plan) -> PlannedFault:

@@ -70,6 +70,11 @@ class Service(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=T
     is_called: bool
     is_hit: bool
 
+    @property
+    def is_targeted_dependency(self) -> bool:
+        """Whether faults target it, and clients do not call it."""
+        return self.is_hit and not self.is_called
+
 
 class CustomFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True, omit_defaults=True):
     """A fault type that shell commands inject and heal (`runs/custom_faults.py`).

@@ -138,7 +138,7 @@ class ComposeEnvironment(Environment):
         if selection.called or len(set(selection.ports.values())) > 1:
             unavailable["ports"] = "the services have no port in common; use a partition"
         services = self.list_services(options) if selection.called else ()
-        if not any(service.is_hit and not service.is_called for service in services):
+        if not any(service.is_targeted_dependency for service in services):
             unavailable["connections"] = "name an application with --call, and its dependencies with --hit"
         return unavailable
 
