@@ -33,8 +33,6 @@ from itertools import cycle
 from pathlib import Path
 from typing import Any
 
-from renamed_cases import rename
-
 from splitbrain.base import registry
 from splitbrain.harness import cli
 from splitbrain.harness.runs.default_faults import CLIENT_KINDS
@@ -103,7 +101,7 @@ def list_commands() -> Iterator[str]:
     for table, directory in (("corpus/manifest.csv", "corpus"), ("cases/cases.csv", "cases/histories")):
         if (SHARED / table).exists():
             for row in csv.DictReader((SHARED / table).read_text().splitlines()):
-                yield f"check {directory}/{row['file']} {rename(row.get('arguments', ''))}".strip()
+                yield f"check {directory}/{row['file']} {row.get('arguments', '')}".strip()
 
 
 def summarize(verdict: dict[str, Any]) -> list[Any]:

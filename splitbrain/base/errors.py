@@ -113,7 +113,7 @@ def suggest_name(name: str, known: Iterable[str]) -> str:
 def find_closest_name(name: str, known: Iterable[str]) -> str | None:
     """Return the known name that `name` abbreviates or misspells; None if none is close.
 
-    >>> find_closest_name("--time", ["--twice", "--time-limit"]), find_closest_name("my_store", ["postgres"])
+    >>> find_closest_name("--time", ["--target", "--time-limit"]), find_closest_name("my_store", ["postgres"])
     ('--time-limit', None)
     """
 

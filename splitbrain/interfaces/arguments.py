@@ -23,28 +23,8 @@ if TYPE_CHECKING:
 
 JOBS_MAX: Final = 256
 UNITS_S: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "min": 60.0, "h": 3600.0}
-RENAMED_FLAGS: Final = {
-    "--again": "--rebuild",
-    "--budget": "--check-timeout",
-    "--check-budget": "--check-timeout",
-    "--checkers": "--check",
-    "--consistency-models": "--check",
-    "--details": "--format",
-    "--dry": "--dry-run",
-    "--duration": "--fault-duration",
-    "--everything": "--all",
-    "--faults": "--nemesis",
-    "--level": "--check",
-    "--promises": "--check",
-    "--round-time": "--run-time",
-    "--rounds": "--runs",
-    "--test-count": "--runs",
-}
-"""Former flags and Jepsen's, for "Did you mean". They are not aliases."""
-REMOVED_FLAGS: Final = {
-    "--system": "Pass the system as a positional argument, as in `splitbrain run etcd`.",
-    "--twice": "`splitbrain replay` reruns a simulated run and checks that it is identical.",
-}
+JEPSEN_FLAGS: Final = {"--consistency-models": "--check", "--test-count": "--runs"}
+"""Our equivalents of Jepsen's and Elle's flags, for "Did you mean". They are not aliases."""
 _JUST_BELOW_ZERO: Final = -1e-12
 """As an exclusive lower bound, it allows 0."""
 _NONE_WITH_NAMES: Final = "cannot combine none with other names"
@@ -176,10 +156,8 @@ class Parser(argparse.ArgumentParser):
         advice = self.advise(typed)
         if advice:
             return advice
-        if typed in REMOVED_FLAGS:
-            return f"unknown option {typed}. {REMOVED_FLAGS[typed]}"
         flags = [*self.list_flags(), *self.other_flags]
-        closest = RENAMED_FLAGS[typed] if RENAMED_FLAGS.get(typed) in flags else find_closest_name(typed, flags)
+        closest = JEPSEN_FLAGS[typed] if JEPSEN_FLAGS.get(typed) in flags else find_closest_name(typed, flags)
         hint = f"Did you mean {closest!r}?" if closest else "See --help."
         return f"unknown option {typed}. {hint}"
 

@@ -30,16 +30,8 @@ TABLES: Final = ("options", "thresholds", "world")
 MOVE_FIELD: Final = "It is a field of the plan: move its line above [options]."
 COMPOSE_FILES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 """The names that Compose looks for, in its order. The first is our default."""
-FAULT_ALIASES: Final = {"clock": "clock-skew", "lost-answer": "lost-response"}
-"""Earlier names of fault types that plans and the command line still accept."""
-RENAMED_FIELDS: Final = {
-    "check_budget_s": "check_timeout_s",
-    "checkers": "check",
-    "episodes": "scenarios",
-    "own_faults": "custom_faults",
-    "promises": "check",
-}
-"""Former fields, for "Did you mean". They are not aliases."""
+FAULT_ALIASES: Final = {"clock": "clock-skew"}
+"""Jepsen's names of fault types, which plans and the command line also accept."""
 UPGRADE_OPTIONS: Final = ("upgrade_to", "upgrade_server", "upgrade_image")
 """The options that request a rolling upgrade."""
 
@@ -285,7 +277,7 @@ def build_plan(fields: Fields) -> Plan:
 
 
 def replace_fault_aliases(plan: Plan) -> Plan:
-    """Return the plan with the current name of each fault type."""
+    """Return the plan with our name for each fault type."""
     nemesis = tuple(FAULT_ALIASES.get(kind, kind) for kind in plan.nemesis)
     faults = plan.faults
     if faults:
@@ -382,8 +374,6 @@ def _describe_error(error: str) -> str:
     unknown_field = re.fullmatch(r"Object contains unknown field `(.+?)`(?: - at `\$\.(thresholds)`)?", error)
     if unknown_field is not None:
         field, is_in_thresholds = unknown_field.groups()
-        if field in RENAMED_FIELDS and not is_in_thresholds:
-            return f"there is no field {field!r}. Did you mean {RENAMED_FIELDS[field]!r}?"
         struct = Thresholds if is_in_thresholds else Plan
         return f"there is no field {field!r}.{suggest_name(field, struct.__struct_fields__)}"
     return f"this is not a plan: {error}."

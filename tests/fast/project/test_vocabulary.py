@@ -24,7 +24,7 @@ INSTEAD = {
     r"plug-ins?": "plugin",
     r"fail-overs?": "failover",
     r"folders?": "directory",
-    r'episodes?(?!":)': "fault scenario",  # but not the retired plan key in RENAMED_FIELDS
+    r"episodes?": "fault scenario",
     r"story|stories": "counterexample",
     r"judge[sd]?|judging|judge?ments?": "check (a history), or analyze (a run)",
     r"practice stores?": "leader-follower",
