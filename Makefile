@@ -27,12 +27,16 @@ FOR_FAST_TESTS := clingo hypothesis pytest pytest-xdist
 unexport PYTHONDONTWRITEBYTECODE
 
 # The order of a set of strings is the same in every process, so that all of them collect the same tests.
-PYTEST := env PYTHONHASHSEED=0 $(BIN)/python -m pytest --no-fold-skipped
+# Each target prints its slowest tests, and records the duration of every test.
+PYTEST = env PYTHONHASHSEED=0 $(BIN)/python -m pytest --no-fold-skipped --durations 5 --junit-xml build/durations/$@.xml
+
+# The arguments of pytest that select some tiers: all their tests, or with CORE=1 those in tests/core.txt.
+select = $(if $(CORE),$(shell grep $(addprefix -e ^,$(1)) tests/core.txt),-o testpaths="$(1)")
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
 .PHONY: help setup demo lint format type bench torture docs reference pictures dist lock clean develop
-.PHONY: test test-all test-slow test-system test-real-time test-simulations
+.PHONY: test test-core test-all test-slow test-system test-containers test-browser test-real-time test-simulations
 .PHONY: slow-beside-system simulations-beside-real-time
 
 # Targets run one after another, even with -j. The exceptions are those that IN_PARALLEL starts.
@@ -57,8 +61,11 @@ demo: setup ## run two simulated tests: one is valid, one finds a violation
 test: $(VENV)/.testing ## the fast tests and the doctests, on all cores: about two minutes on two
 	$(PYTEST) -o testpaths=tests/fast -n auto --dist worksteal $(ARGS)
 
+test-core: develop ## the slow and system tests that tests/core.txt lists
+	@$(MAKE) --no-print-directory --keep-going slow-beside-system test-real-time CORE=1 SIMULATIONS=
+
 # make runs a target only once, so `make test test-all` repeats no test.
-test-all: test lint type slow-beside-system simulations-beside-real-time ## the fast tests, and the next five targets: about 40 minutes on two cores
+test-all: test lint type slow-beside-system simulations-beside-real-time ## the fast tests, and the next five targets: 40 to 55 minutes on two cores
 
 lint: develop ## ruff: rules and layout; import-linter: who may import whom
 	$(BIN)/ruff check .
@@ -69,15 +76,20 @@ type: develop ## mypy --strict over all packages
 	$(BIN)/mypy
 
 test-slow: develop ## tests with processes, sockets or many cases
-	nice $(PYTEST) -o testpaths=tests/slow -m "not real_time" -n auto --dist worksteal $(LEFT_FOR_LATER) $(ARGS)
+	nice $(PYTEST) $(call select,tests/slow) -m "not real_time" -n auto --dist worksteal $(LEFT_FOR_LATER) $(ARGS)
 
 # The tests of a file share a cluster, and two clusters at a time are enough for two cores. The browser comes after them.
 test-system: develop ## tests with containers or a browser; skipped by name where there are none
-	$(PYTEST) -o testpaths=tests/system -m "not real_time and not browser" -n 2 --dist loadfile $(ARGS); code=$$?; \
-	$(PYTEST) -o testpaths=tests/system -m "not real_time and browser" $(ARGS) && exit $$code
+	@$(MAKE) --no-print-directory --keep-going test-containers test-browser SIDE_BY_SIDE=
+
+test-containers: develop
+	$(PYTEST) $(call select,tests/system) -m "not real_time and not browser" -n 2 --dist loadfile $(ARGS)
+
+test-browser: develop
+	$(PYTEST) $(call select,tests/system) -m "not real_time and browser" $(ARGS)
 
 test-real-time: develop ## the slow and system tests that depend on real time, one by one
-	$(PYTEST) -o testpaths="tests/slow tests/system" -m real_time $(ARGS)
+	$(PYTEST) $(call select,tests/slow tests/system) -m real_time $(ARGS)
 
 # System tests mostly wait, so the slow tests use the CPU meanwhile, at a low priority.
 slow-beside-system: develop

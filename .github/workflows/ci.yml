@@ -1,4 +1,4 @@
-# The full checks of .ci/run; the tests without Docker on every supported Python; the fast tier on macOS and ARM.
+# The checks of .ci/run; the core tests without Docker on every supported Python; the fast tier on macOS and ARM.
 name: ci
 
 on:
@@ -8,7 +8,7 @@ on:
   workflow_dispatch:
     inputs:
       products:
-        description: products to test in containers, such as kafka,redis
+        description: run all tests, with these products in containers, such as kafka,redis
         default: all
 
 permissions:
@@ -20,7 +20,7 @@ concurrency:
 
 jobs:
   gate:
-    name: everything, with Docker and a browser
+    name: the core tests, with Docker and a browser
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
@@ -32,9 +32,9 @@ jobs:
           python-version: "3.11"
       - run: .github/actions/install-micromamba.sh
       # Root, because the base image is made by mmdebstrap and packages may be missing.
-      - run: sudo env "PATH=$PATH" PYTHON=python3 "SPLITBRAIN_PRODUCTS=$PRODUCTS" bash .ci/run
+      - run: sudo env "PATH=$PATH" PYTHON=python3 "SPLITBRAIN_PRODUCTS=$PRODUCTS" bash .ci/run ${PRODUCTS:+--all}
         env:
-          PRODUCTS: ${{ inputs.products }} # empty for a push or a pull request: the few that .ci/run always tests
+          PRODUCTS: ${{ inputs.products }} # empty for a push or a pull request
       - name: What a failed test left behind
         if: failure()
         run: sudo chown -R "$(id -u)" . && .venv/bin/splitbrain cleanup
@@ -57,7 +57,7 @@ jobs:
         with:
           python-version: ${{ matrix.python }}
       - run: make demo
-      - run: make test test-all
+      - run: make test test-core
       - name: Keep the demonstration's report
         if: always()
         uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2

@@ -147,7 +147,7 @@ jobs:
           accept: "0"
 
   products:
-    name: the gate, with every product
+    name: all tests, with every product
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     steps:
@@ -158,7 +158,7 @@ jobs:
         with:
           python-version: "3.11"
       - run: .github/actions/install-micromamba.sh
-      - run: sudo env "PATH=$PATH" PYTHON=python3 SPLITBRAIN_PRODUCTS=all bash .ci/run
+      - run: sudo env "PATH=$PATH" PYTHON=python3 SPLITBRAIN_PRODUCTS=all bash .ci/run --all
       # The long tests with containers, which the job `torture` cannot run.
       - run: sudo env "PATH=$PATH" make torture ARGS=tests/system
 

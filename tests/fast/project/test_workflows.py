@@ -137,5 +137,5 @@ def test_the_nightly_summary_waits_for_every_job_and_each_names_its_exit_codes()
 
 def test_every_product_is_tested_in_a_nightly_run() -> None:
     job = read_jobs(ROOT / ".github" / "workflows" / "nightly.yml")["products"]
-    assert "SPLITBRAIN_PRODUCTS=all bash .ci/run" in job["steps"][-2]["run"]
+    assert "SPLITBRAIN_PRODUCTS=all bash .ci/run --all" in job["steps"][-2]["run"]
     assert "make torture ARGS=tests/system" in job["steps"][-1]["run"]

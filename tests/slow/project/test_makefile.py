@@ -25,7 +25,8 @@ def make(*words: str) -> str:
 
 def test_help_names_every_target_that_people_use() -> None:
     shown = set(re.findall(r"^make ([a-z-]+)", make("help"), re.MULTILINE))
-    assert shown == TARGETS - {"develop", "slow-beside-system", "simulations-beside-real-time", "test-simulations"}
+    parts = {"test-containers", "test-browser", "test-simulations"}
+    assert shown == TARGETS - {"develop", "slow-beside-system", "simulations-beside-real-time", *parts}
 
 
 def test_every_target_is_phony() -> None:
