@@ -34,6 +34,7 @@ import pytest
 
 from splitbrain.base import clock, deadline, redaction, shutdown
 from tests.support import PACKAGES, ROOT, torture
+from tests.support.bare_host import HOST
 
 pytest.register_assert_rewrite("tests.support.ground_truth")
 
@@ -45,6 +46,8 @@ TORTURE = os.environ.get("SPLITBRAIN_TORTURE") == "1"
 NO_SKIPS = os.environ.get("SPLITBRAIN_NO_SKIPS") == "1"
 WORKERS_MAX = 8
 """Every worker collects all tests again, so more of them save little time and cost much memory."""
+OBJECTS_PER_COLLECTION = 50_000
+"""With Python's default of 700, the garbage collector scans the same modules and histories again and again."""
 BROWSERS = ("chromium", "chromium-browser", "google-chrome")
 
 
@@ -155,6 +158,11 @@ def faketime_missing() -> str | None:
     return None if find_libfaketime() else "libfaketime is not installed; .ci/run installs it"
 
 
+def go_missing() -> str | None:
+    """Why Go programs cannot be built, or None."""
+    return None if shutil.which("go") else "Go is not installed; the benchmarks need 1.25 or newer"
+
+
 def etcd_missing() -> str | None:
     """Why etcd cannot run as a process of this machine, or None."""
     is_installed = shutil.which("etcd") and shutil.which("etcdctl")
@@ -219,6 +227,7 @@ MISSING: dict[str, Callable[[], str | None]] = {
     "user_namespaces": user_namespaces_missing,
     "actionlint": actionlint_missing,
     "etcd": etcd_missing,
+    "go": go_missing,
     "registry": registry_missing,
     "faketime": faketime_missing,
     "strace": strace_missing,
@@ -233,6 +242,7 @@ LEFT_OUT: collections.Counter[str] = collections.Counter()
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    gc.set_threshold(OBJECTS_PER_COLLECTION)
     config.pluginmanager.register(torture, "torture")
     config.pluginmanager.register(torture.SHARES, "torture-shares")
 
@@ -340,6 +350,13 @@ def tickets(tmp_path_factory: pytest.TempPathFactory) -> Path:
     )
     shutil.copy(source / "tickets.py", directory / "tickets.py")
     return directory
+
+
+@pytest.fixture(scope="module")
+def bare_host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Hide the machine's programs, user and environment variables from the tests of a file."""
+    with HOST.activate(home=tmp_path_factory.mktemp("home")):
+        yield
 
 
 @pytest.fixture(autouse=True)

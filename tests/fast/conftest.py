@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 import urllib3  # noqa: F401 - it binds a socket when it is first imported, to see whether IPv6 works
 
-from tests.support.bare_host import HOST_EVENTS, BareHost
+from tests.support.bare_host import HOST, HOST_EVENTS
 
 STARTS_A_PROCESS = {"subprocess.Popen", "os.fork", "os.forkpty", "os.posix_spawn", "os.system", "os.exec"}
 """Python's audit events."""
@@ -64,7 +64,6 @@ class Guard:
 
 
 GUARD = Guard()
-HOST = BareHost()
 
 
 def audit(event: str, arguments: tuple[Any, ...]) -> None:
@@ -79,9 +78,8 @@ sys.addaudithook(audit)
 
 
 @pytest.fixture(scope="module", autouse=True)
-def bare_host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    with HOST.activate(home=tmp_path_factory.mktemp("home")):
-        yield
+def _always_on_a_bare_host(bare_host: None) -> None:
+    pass
 
 
 @pytest.fixture(autouse=True)

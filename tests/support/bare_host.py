@@ -34,7 +34,7 @@ HOST_EVENTS = {"open": 0, "os.listdir": 0, "os.scandir": 0, "os.mkdir": 0, "sock
 
 
 class BareHost:
-    """Hides the machine inside `activate`. An audit hook must pass HOST_EVENTS to `audit`."""
+    """Hides the machine inside `activate`. To block `open` too, an audit hook passes HOST_EVENTS to `audit`."""
 
     def __init__(self) -> None:
         self.is_active = False
@@ -107,6 +107,9 @@ class BareHost:
         _, (fields, named_fields) = status.__reduce__()
         mode, inode, device, links, _uid, *rest = fields
         return os.stat_result((mode, inode, device, links, NOBODY_UID, *rest), named_fields)
+
+
+HOST = BareHost()
 
 
 def _clear_host_caches() -> None:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator
+from collections.abc import Generator
+from functools import cache
 from typing import Any
 
 from splitbrain.checkers.linearizability.register import RegisterSteps, build_columns
@@ -21,15 +22,18 @@ def registers(history, model):
     return (columns.register(columns.rows(number)) for number in range(columns.register_count))
 
 
-def cases(rejections: Any) -> Iterator[Case]:
-    """Registers, and whether brute force finds a linearization."""
+@cache
+def cases(rejections: Any) -> list[Case]:
+    """Registers, and whether brute force finds a linearization. The tests of all engines share them."""
     header = Header(splitbrain=1, model="cas-register", fail_cas=rejections)
+    decided = []
     for seed in SEEDS:
         random = Random(seed)
         parts = [random_events(random, random_shape(random, True, rejections), None) for _ in range(KEYS)]
         history = History(header, interleaved(random, parts))
         for register in registers(history, "cas-register"):
-            yield register, linearizable(parts[register.key], None, rejections)
+            decided.append((register, linearizable(parts[register.key], None, rejections)))
+    return decided
 
 
 def run_to_end(turns: Generator[None, None, Any]) -> Any:

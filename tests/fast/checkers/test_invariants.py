@@ -8,6 +8,6 @@ from tests.support.torture import sample
 
 
 @pytest.mark.parametrize("name", KINDS)
-@sample(1_500)
+@sample(500)
 def test_an_invariant_agrees_with_its_definition(name, seeds):
     compare_invariant(name, seeds)

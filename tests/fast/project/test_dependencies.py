@@ -6,6 +6,7 @@ import ast
 import re
 import sys
 import tomllib
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -48,6 +49,14 @@ def test_every_dependency_has_its_reason(heading: str, declared: set[str]) -> No
     assert all(len(reason) > 10 for reason in reasons.values())
 
 
+def walk_statements(parent: ast.AST) -> Iterator[ast.AST]:
+    """Like `ast.walk`, without the expressions, which are most of the nodes."""
+    for node in ast.iter_child_nodes(parent):
+        if not isinstance(node, ast.expr):
+            yield node
+            yield from walk_statements(node)
+
+
 def find_imported_modules() -> set[str]:
     """Return the top-level modules that our packages import anywhere."""
     paths: list[Path] = []
@@ -56,7 +65,7 @@ def find_imported_modules() -> set[str]:
 
     modules: set[str] = set()
     for path in paths:
-        for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
+        for node in walk_statements(ast.parse(path.read_text(encoding="utf-8"))):
             if isinstance(node, ast.Import):
                 modules |= {alias.name.partition(".")[0] for alias in node.names}
             elif isinstance(node, ast.ImportFrom) and node.module and not node.level:

@@ -41,6 +41,8 @@ DIRECTORIES = (*PACKAGES, "tests", "benchmarks", "examples")
 
 def find_skips(text: str) -> Iterator[str]:
     """Yield each place where a file skips a test or expects it to fail."""
+    if not re.search(r"skip|xfail|unittest|from\s+pytest", text):  # parsing is slow
+        return
     for node in ast.walk(ast.parse(text)):
         if isinstance(node, ast.Attribute):
             name = ast.unparse(node)

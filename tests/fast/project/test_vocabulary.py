@@ -39,7 +39,8 @@ INSTEAD = {
     r"strangers?": "untrusted",
 }
 """Old words, and what to write for them."""
-OLD = re.compile(r"(?<![\w-])(?:" + "|".join(f"({words})" for words in INSTEAD) + r")(?![\w-])", re.IGNORECASE)
+OLD = re.compile(r"(?<![\w-])(?=\w)(?:" + "|".join(INSTEAD) + r")(?![\w-])")
+"""For text in lower case. With groups or IGNORECASE, the search is several times slower."""
 
 
 def read_texts() -> Iterator[tuple[str, str]]:
@@ -54,9 +55,8 @@ def read_texts() -> Iterator[tuple[str, str]]:
 
 def find_old_words(path: str, text: str) -> Iterator[str]:
     for number, line in enumerate(text.splitlines(), 1):
-        for match in OLD.finditer(line):
-            # OLD has one group for each entry of INSTEAD, and groups count from 1.
-            replacement = list(INSTEAD.values())[match.lastindex - 1]
+        for match in OLD.finditer(line.lower()):
+            replacement = next(new for old, new in INSTEAD.items() if re.fullmatch(old, match[0]))
             yield f"{path}:{number}: {match[0]!r}; write {replacement}"
 
 

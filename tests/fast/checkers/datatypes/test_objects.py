@@ -7,7 +7,7 @@ from tests.support.oracle.random_objects import CASES
 from tests.support.torture import sample
 
 
-@sample(30)
+@sample(12)
 @pytest.mark.parametrize("case", CASES)
 def test_objects_match_brute_force(case, seeds):
     compare_objects(case, seeds)

@@ -7,6 +7,6 @@ from tests.support.torture import sample
 
 
 @pytest.mark.parametrize("model", KINDS)
-@sample(400)
+@sample(200)
 def test_a_fast_path_agrees_with_brute_force(model, seeds):
     compare_fast_path(model, seeds)

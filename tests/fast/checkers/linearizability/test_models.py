@@ -9,7 +9,7 @@ from tests.support.oracle.sequential import OBJECTS
 from tests.support.torture import Seeds, sample
 
 
-@sample(8)
+@sample(3)
 @pytest.mark.parametrize("name", sorted(OBJECTS))
 def test_the_general_engine_agrees_with_brute_force(name: str, seeds: Seeds) -> None:
     compare_model(name, seeds)

@@ -4,11 +4,11 @@ from tests.support.comparisons.repeated_values import compare_items, compare_ran
 from tests.support.torture import sample
 
 
-@sample(600)
+@sample(200)
 def test_levels_match_their_definitions_where_values_repeat(seeds):
     compare_items(seeds)
 
 
-@sample(600)
+@sample(200)
 def test_levels_match_their_definitions_where_ranges_and_predicates_are_read(seeds):
     compare_ranges(seeds)

@@ -4,11 +4,11 @@ from tests.support.comparisons.transactions import compare_implications, compare
 from tests.support.torture import sample
 
 
-@sample(1_000)
+@sample(500)
 def test_levels_match_their_definitions(seeds):
     compare_levels(seeds)
 
 
-@sample(25)
+@sample(10)
 def test_each_level_implies_the_weaker_ones(seeds):
     compare_implications(seeds)

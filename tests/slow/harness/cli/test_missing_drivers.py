@@ -14,6 +14,8 @@ from splitbrain.base.errors import PluginImportError
 from splitbrain.harness import cli
 from splitbrain.harness.faults.catalogue import general_faults
 
+pytestmark = pytest.mark.usefixtures("bare_host")
+
 COMMAND = f"{shlex.quote(sys.executable)} -m pip install redis"
 OTHER_WAYS = "pipx: `pipx inject splitbrain redis`; uvx: add `--with redis`"
 ADVICE = f"The system 'cache' needs the driver redis: run `{COMMAND}` ({OTHER_WAYS})."

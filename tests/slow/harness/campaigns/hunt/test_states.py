@@ -18,6 +18,8 @@ from splitbrain.plan import Plan
 from splitbrain.plan.script import FileOperation
 from splitbrain.randomness.streams import Streams
 
+pytestmark = pytest.mark.usefixtures("bare_host")
+
 
 def sample_crashes(operations, count, crash_s=0.0):
     catalog = CrashPointCatalog()

@@ -13,6 +13,8 @@ from splitbrain.harness.cli import cleanup, main
 from splitbrain.harness.cli.history_report import check_file
 from splitbrain.plan import Plan
 
+pytestmark = pytest.mark.usefixtures("bare_host")
+
 LOST = """{"splitbrain":1,"model":"cas-register","workload":"register"}
 {"process":0,"type":"invoke","f":"write","key":"k","value":1}
 {"process":0,"type":"ok","f":"write","key":"k","value":1}

@@ -18,6 +18,8 @@ from splitbrain.history.op import NEMESIS, Op
 from splitbrain.plan.script import FileOperation
 from splitbrain.randomness.streams import Streams
 
+pytestmark = pytest.mark.usefixtures("bare_host")
+
 
 @pytest.fixture(autouse=True)
 def loop_disks(monkeypatch):

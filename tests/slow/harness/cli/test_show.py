@@ -11,6 +11,8 @@ import pytest
 from splitbrain.harness.cli import main
 from tests.support import ROOT
 
+pytestmark = pytest.mark.usefixtures("bare_host")
+
 Output = pytest.CaptureFixture[str]
 SHORT = ["--nodes", "3", "--time-limit", "0.3", "--quiet-period", "0", "--nemesis", "none", "--json"]
 

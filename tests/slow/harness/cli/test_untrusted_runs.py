@@ -16,6 +16,8 @@ from splitbrain.harness.analysis.options import CheckOptions
 from splitbrain.harness.cli import main
 from splitbrain.history import files
 
+pytestmark = pytest.mark.usefixtures("bare_host")
+
 SHORT_RUN = ["run", "--nodes", "3", "--nemesis", "none", "--time-limit", "0.5", "--quiet-period", "0.2", "--seed", "1"]
 WRITE = b'{"process":0,"type":"invoke","f":"write","value":"'
 
