@@ -65,7 +65,7 @@ test-core: develop ## the slow and system tests that tests/core.txt lists
 	@$(MAKE) --no-print-directory --keep-going slow-beside-system test-real-time CORE=1 SIMULATIONS=
 
 # make runs a target only once, so `make test test-all` repeats no test.
-test-all: test lint type slow-beside-system simulations-beside-real-time ## the fast tests, and the next five targets: 40 to 55 minutes on two cores
+test-all: test lint type slow-beside-system simulations-beside-real-time ## the fast tests, lint, types, and all slow and system tests: 40 to 55 minutes on two cores
 
 lint: develop ## ruff: rules and layout; import-linter: who may import whom
 	$(BIN)/ruff check .
@@ -108,8 +108,10 @@ format: develop ## format the code, and fix what ruff can fix
 	$(BIN)/ruff format .
 	$(BIN)/ruff check --fix .
 
+# These need arguments, or are the servers that a benchmark starts.
+NOT_IN_BENCH := benchmarks/findings/% benchmarks/runs/fault_rate.py benchmarks/runs/mongodb_rollback.py
 bench: develop ## measure: the programs in benchmarks/, one after another (ONLY=checkers: those in that directory)
-	@set -e; for file in $(sort $(wildcard benchmarks/$(ONLY)/[a-z]*.py)); do \
+	@set -e; for file in $(filter-out $(NOT_IN_BENCH),$(sort $(wildcard benchmarks/$(ONLY)/[a-z]*.py))); do \
 		echo "== $$file"; $(BIN)/python "$$file"; \
 	done
 
