@@ -78,8 +78,6 @@ class Controller:
             if isinstance(self.environment, Traced):
                 self.directory.log("digest", digest=self.environment.digest())
         finally:
-            if not isinstance(self.environment, Traced):  # the tasks of a simulated loop end with it
-                loop.run_until_complete(cancel_repeating_faults())
             sys.setswitchinterval(switch_interval_s)
             asyncio.set_event_loop(None)
             loop.close()
@@ -180,6 +178,8 @@ class Controller:
     async def _close(self, run: Controls) -> None:
         async with AsyncExitStack() as stack:
             stack.push_async_callback(run.nemesis.undo)
+            if not isinstance(self.environment, Traced):  # the tasks of a simulated loop end with it
+                stack.push_async_callback(cancel_repeating_faults)
             stack.push_async_callback(run.interpreter.close)
             stack.callback(run.recorder.close)  # before any wait, which a signal could cancel
             if self.interrupts.is_abandoned:

@@ -13,10 +13,12 @@ from splitbrain import Observer, Plan, execute, resolve, run_plan, save_run
 from splitbrain.archive import index
 from splitbrain.base.errors import PlanError, SetupError
 from splitbrain.harness.cli import main, plan_arguments
+from splitbrain.harness.faults.fault import repeat_until_healed
 from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.finished import RunInterrupted
 from splitbrain.history.op import FINAL_READS
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
+from tests.support.scripted_service import Service, run_service
 
 SHORT = {"nodes": 3, "nemesis": [], "rate": 100, "time_limit_s": 0.5, "quiet_s": 0.1, "seed": 1}
 
@@ -163,3 +165,23 @@ def test_a_run_from_a_scratch_directory_is_kept_like_one_of_the_command(tmp_path
     assert {path.name for path in kept.run.path.iterdir()} == {path.name for path in other.iterdir()}
     assert kept.run.file("verdict.json").read_bytes() == (other / "verdict.json").read_bytes()
     assert [record.run for record in index.read(tmp_path / "python")] == [kept.record.run]
+
+
+def test_a_failed_run_ends_the_tasks_of_its_faults_before_the_cluster_is_torn_down(tmp_path, monkeypatch):
+    events = []
+
+    async def probe():
+        try:
+            await asyncio.sleep(1000)
+        finally:
+            events.append("cancelled")
+
+    async def fail_during_a_fault(*_):
+        repeat_until_healed(probe())
+        await asyncio.sleep(1)
+        raise SetupError("The disk is full.")
+
+    monkeypatch.setattr(Controller, "_run_main_phase", fail_during_a_fault)
+    monkeypatch.setattr(Controller, "_enter_phase", lambda _, phase: events.append(phase))
+    run_service(Service(), tmp_path)
+    assert events[-3:] == ["cancelled", "collect logs", "tear down"]
