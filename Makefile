@@ -30,13 +30,14 @@ unexport PYTHONDONTWRITEBYTECODE
 # Each target prints its slowest tests, and records the duration of every test.
 PYTEST = env PYTHONHASHSEED=0 $(BIN)/python -m pytest --no-fold-skipped --durations 5 --junit-xml build/durations/$@.xml
 
-# The arguments of pytest that select some tiers: all their tests, or with CORE=1 those in tests/core.txt.
+# pytest arguments for the given tiers: all their tests, or with `make CORE=1` those in tests/core.txt.
+CORE :=
 select = $(if $(CORE),$(shell grep $(addprefix -e ^,$(1)) tests/core.txt),-o testpaths="$(1)")
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
 .PHONY: help setup demo lint format type bench torture docs reference pictures dist lock clean develop
-.PHONY: test test-core test-all test-slow test-system test-containers test-browser test-real-time test-simulations
+.PHONY: test test-core test-all test-slow test-system test-clusters test-browser test-real-time test-simulations
 .PHONY: slow-beside-system simulations-beside-real-time
 
 # Targets run one after another, even with -j. The exceptions are those that IN_PARALLEL starts.
@@ -80,9 +81,9 @@ test-slow: develop ## tests with processes, sockets or many cases
 
 # The tests of a file share a cluster, and two clusters at a time are enough for two cores. The browser comes after them.
 test-system: develop ## tests with containers or a browser; skipped by name where there are none
-	@$(MAKE) --no-print-directory --keep-going test-containers test-browser SIDE_BY_SIDE=
+	@$(MAKE) --no-print-directory --keep-going test-clusters test-browser SIDE_BY_SIDE=
 
-test-containers: develop
+test-clusters: develop
 	$(PYTEST) $(call select,tests/system) -m "not real_time and not browser" -n 2 --dist loadfile $(ARGS)
 
 test-browser: develop

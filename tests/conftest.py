@@ -46,7 +46,7 @@ TORTURE = os.environ.get("SPLITBRAIN_TORTURE") == "1"
 NO_SKIPS = os.environ.get("SPLITBRAIN_NO_SKIPS") == "1"
 WORKERS_MAX = 8
 """Every worker collects all tests again, so more of them save little time and cost much memory."""
-OBJECTS_PER_COLLECTION = 50_000
+GC_THRESHOLD = 50_000
 """With Python's default of 700, the garbage collector scans the same modules and histories again and again."""
 BROWSERS = ("chromium", "chromium-browser", "google-chrome")
 
@@ -136,7 +136,7 @@ def user_namespaces_missing() -> str | None:
 def actionlint_missing() -> str | None:
     """Why workflows cannot be linted, or None."""
     is_installed = shutil.which("actionlint") or Path(sys.executable).with_name("actionlint").exists()
-    return None if is_installed else "actionlint is not installed; .ci/run installs it"
+    return None if is_installed else "actionlint is not installed; .ci/run --all installs it"
 
 
 def strace_missing() -> str | None:
@@ -242,7 +242,7 @@ LEFT_OUT: collections.Counter[str] = collections.Counter()
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    gc.set_threshold(OBJECTS_PER_COLLECTION)
+    gc.set_threshold(GC_THRESHOLD)
     config.pluginmanager.register(torture, "torture")
     config.pluginmanager.register(torture.SHARES, "torture-shares")
 

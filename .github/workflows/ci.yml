@@ -1,4 +1,4 @@
-# The checks of .ci/run; the core tests without Docker on every supported Python; the fast tier on macOS and ARM.
+# The checks of .ci/run; the tests without Docker on every supported Python; the fast tier on macOS and ARM.
 name: ci
 
 on:
@@ -20,9 +20,9 @@ concurrency:
 
 jobs:
   gate:
-    name: the core tests, with Docker and a browser
+    name: with Docker and a browser
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 240 # for a manual run with every product
     steps:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
         with:
@@ -57,7 +57,7 @@ jobs:
         with:
           python-version: ${{ matrix.python }}
       - run: make demo
-      - run: make test test-core
+      - run: make test test-all
       - name: Keep the demonstration's report
         if: always()
         uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2

@@ -25,7 +25,7 @@ def make(*words: str) -> str:
 
 def test_help_names_every_target_that_people_use() -> None:
     shown = set(re.findall(r"^make ([a-z-]+)", make("help"), re.MULTILINE))
-    parts = {"test-containers", "test-browser", "test-simulations"}
+    parts = {"test-clusters", "test-browser", "test-simulations"}
     assert shown == TARGETS - {"develop", "slow-beside-system", "simulations-beside-real-time", *parts}
 
 
@@ -34,7 +34,7 @@ def test_every_target_is_phony() -> None:
     assert set(" ".join(phony).split()) == TARGETS
 
 
-def test_the_gate_runs_every_test_once(tmp_path: Path) -> None:
+def test_the_full_ci_runs_every_test_once(tmp_path: Path) -> None:
     """Each call of pytest that make would make, on a project with one test for each tier and combination of marks."""
     tests = {
         "fast": ["plain"],
@@ -60,6 +60,23 @@ def test_the_gate_runs_every_test_once(tmp_path: Path) -> None:
         done = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, timeout=300, check=True)
         collected += [line for line in done.stdout.splitlines() if "::" in line]
     assert sorted(collected) == sorted(expected)
+
+
+def test_the_short_ci_passes_each_core_test_to_the_sessions_of_its_tier() -> None:
+    listed = [line for line in (ROOT / "tests/core.txt").read_text().splitlines() if line.startswith("tests/")]
+    slow = [name for name in listed if name.startswith("tests/slow/")]
+    system = [name for name in listed if name.startswith("tests/system/")]
+    assert slow and system
+    sessions = {}
+    for arguments in re.findall(r"-m pytest (.*)", make("--dry-run", "test-core")):
+        words = shlex.split(arguments)
+        sessions[words[words.index("-m") + 1]] = [word for word in words if "tests/" in word]
+    assert sessions == {
+        "not real_time": slow,
+        "not real_time and not browser": system,
+        "not real_time and browser": system,
+        "real_time": listed,
+    }
 
 
 def list_readme_output() -> list[str]:

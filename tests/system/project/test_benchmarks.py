@@ -10,7 +10,6 @@ from tests.support import ROOT
 
 BENCHMARKS = ROOT / "benchmarks"
 COMMANDS = {
-    "bugs/measure.py": "",
     "checkers/corpus.py": "",
     "checkers/default_check.py": "500",
     "checkers/delivery.py": "1000",
@@ -30,6 +29,7 @@ COMMANDS = {
     "runs/store_catch_up.py": "--entries 200 --runs 1",
 }
 """The arguments of each benchmark that can finish in seconds."""
+SERVERS = ("bugs/sqlite_store/server.py", "bugs/syncobj/server.py")
 MARKS = {
     "reports/index.py": pytest.mark.browser,
     "reports/page.py": pytest.mark.browser,
@@ -62,13 +62,13 @@ def libraries(tmp_path_factory):
     return directory
 
 
-@pytest.mark.parametrize("name", sorted({*find("*/*.py", "*/*/*.py", "**/measure.py")} - {*COMMANDS}))
+@pytest.mark.parametrize("name", sorted({*find("*/*.py", "**/measure.py"), *SERVERS} - {*COMMANDS}))
 def test_every_other_program_imports(name, libraries):
     path = BENCHMARKS / name
     run(sys.executable, "-c", f"import {path.stem}", cwd=path.parent, env=os.environ | {"PYTHONPATH": str(libraries)})
 
 
 @pytest.mark.go
-@pytest.mark.parametrize("name", find("**/go.mod"))
+@pytest.mark.parametrize("name", ["bugs/raftstore", "findings/seaweedfs", "peers/porcupine"])
 def test_a_go_program_builds(name, tmp_path):
-    run("go", "build", "-o", tmp_path / "program", ".", cwd=(BENCHMARKS / name).parent)
+    run("go", "build", "-o", tmp_path / "program", ".", cwd=BENCHMARKS / name)

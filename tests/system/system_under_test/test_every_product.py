@@ -1,6 +1,6 @@
 """Each product shows one known anomaly, and stays valid in the safe configuration.
 
-All products together take too long for every commit, so the gate tests a fixed few, and the nightly workflow all.
+All products together take too long for `make test-all`, so it tests a fixed few, and the nightly workflow all.
 SPLITBRAIN_PRODUCTS chooses others: `all`, or names such as `kafka,redis`.
 """
 

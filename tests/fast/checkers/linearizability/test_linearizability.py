@@ -10,7 +10,7 @@ from tests.support.comparisons.registers import KINDS, compare_registers
 from tests.support.torture import Seeds, sample
 
 
-@sample(5)
+@sample(12)
 @pytest.mark.parametrize(("model", "rejections", "initial"), KINDS)
 def test_verdicts_match_brute_force(model: str, rejections: Any, initial: Any, seeds: Seeds) -> None:
     compare_registers(model, rejections, initial, seeds)

@@ -36,7 +36,7 @@ SHORT: Final = (
 TARGETS: Final = dict.fromkeys(("corrupt", *CLIENT_KINDS), "all")
 """`corrupt` itself limits the damage to a minority, and clients hardly talk to a follower."""
 IN_GATE: Final = ("clock-skew", "corrupt", "disk-full", "kill", "latency", "membership", "partition", "pause", "power")
-"""test_docker_every_fault.py verifies the others in the gate too, on one cluster."""
+"""test_docker_every_fault.py verifies the others for every commit, on one cluster."""
 AT_ONCE: Final = 3
 RUN_S: Final = 150
 
