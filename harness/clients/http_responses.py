@@ -132,6 +132,8 @@ def find_page_markers(body: Any, length: int) -> set[str]:
 
     >>> sorted(find_page_markers({"meta": {"totalCount": 7, "has_more": True, "next": None}}, 5))
     ['has_more', 'totalCount']
+    >>> find_page_markers({"totalCount": 5, "has_more": False}, 5)
+    set()
     """
     markers = set()
     for _, name, value in _list_fields(body, enters_lists=False):

@@ -1,5 +1,7 @@
 """An allowed anomaly is exempt, and the rest is checked. No fault causes a false positive."""
 
+from types import SimpleNamespace
+
 import pytest
 from msgspec.structs import replace
 
@@ -9,6 +11,7 @@ from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.guarantees.explain import RunGuarantees
 from splitbrain.guarantees.table import AllowedViolation, GuaranteeTable, stale_reads
 from splitbrain.harness.analysis.analyze import analyze
+from splitbrain.harness.analysis.exemptions import _lost_majority
 from splitbrain.harness.analysis.outcome import decide
 from splitbrain.harness.analysis.run_facts import RunFacts
 from splitbrain.harness.health.exits import check_servers
@@ -166,3 +169,11 @@ def test_an_exit_is_identified_by_the_line_that_says_why(log, signature):
 
 def test_the_last_line_before_a_signal_is_not_a_reason():
     assert identify_exit("served a request\n", code=139) == "server-exit"
+
+
+def test_after_the_loss_of_a_majority_availability_is_exempt_from_the_first_damage_on(monkeypatch):
+    monkeypatch.setattr("splitbrain.harness.analysis.exemptions.may_stay_down", lambda node, *_: node != "n1")
+    starts = [("partition", 1), ("corrupt", 2), ("corrupt", 3)]
+    faults = [SimpleNamespace(facts=find_facts(kind), start_ns=start_ns) for kind, start_ns in starts]
+    [exemption] = _lost_majority(SimpleNamespace(servers=None, plan=Plan(nodes=3), faults=faults, anomalies=[]))
+    assert (exemption.effect, exemption.from_ns) == ("unclear", 2)

@@ -204,3 +204,11 @@ def test_a_transfer_moves_money_unless_it_would_overdraw(product: Sqlite) -> Non
     first, second, read = invoke_all(product, transfer, transfer, Op(f="read", key="bank", value=["a1", "a2", "a3"]))
     assert (first.type, second.type, second.error) == ("ok", "fail", "insufficient")
     assert read.value == {"a1": 160, "a2": 40, "a3": 100}
+
+
+def test_a_transfer_may_empty_an_account(product: Sqlite) -> None:
+    read = Op(f="read", key="bank", value=["a1", "a2"])
+    [before] = invoke_all(product, read)
+    transfer = Op(f="transfer", key="bank", value={"from": "a2", "to": "a1", "amount": before.value["a2"]})
+    _, after = invoke_all(product, transfer, read)
+    assert after.value == {"a1": sum(before.value.values()), "a2": 0}

@@ -375,3 +375,16 @@ def test_the_picture_names_the_services() -> None:
     rows = draw_run(Counterexample(headline="", summary="", nodes=nodes), end_ns=5, width=80)
     assert [row.plain.split()[:2] for row in rows[1:]] == [["postgres-primary", "n1"], ["db", "n2"]]
     assert max(len(row.plain) for row in rows) <= 80
+
+
+@pytest.mark.parametrize(("outcome", "copies"), [("inconclusive", 1), ("valid", 2), ("violation", 2), ("untested", 2)])
+def test_only_inconclusive_rows_abbreviate_a_repeated_detail(outcome: str, copies: int, tmp_path: Path) -> None:
+    history = stale_history()
+    result = violation(history)
+    detail = "Repeated, " + "and long " * 10
+    rows = tuple(GuaranteeRow(guarantee=name, outcome=outcome, detail=detail) for name in ("first", "second"))
+    counterexample = build_counterexample(result, CounterexampleSources(history))
+    counterexample = msgspec.structs.replace(counterexample, guarantees=rows)
+    console = make_console()
+    print_verdict(result, counterexample, write_run(tmp_path / "run", history, result), console)
+    assert output_of(console).count("Repeated") == copies

@@ -8,6 +8,7 @@ from xml.etree import ElementTree
 
 import pytest
 
+from splitbrain.archive.store import Run
 from splitbrain.harness.cli import main
 from tests.support import ROOT
 
@@ -89,3 +90,9 @@ def test_a_history_file_is_shown_like_a_run_and_leaves_no_file(capsys: Output, t
     assert "Stale read" in output_of(capsys, "show", file, "--format", "markdown")
     assert "<failure" in output_of(capsys, "show", file, "--format", "junit")
     assert not list(tmp_path.iterdir())
+
+
+def test_the_list_of_runs_counts_failed_operations_too(capsys: Output) -> None:
+    counts = Run(make_run(capsys, 1)).result().counts
+    assert counts.ok < counts.operations
+    assert f" {counts.operations} ops  seed 1" in output_of(capsys, "runs", "list")

@@ -198,3 +198,9 @@ def test_ubuntus_restriction_of_user_namespaces_is_reported_with_its_remedy(
     monkeypatch.setattr("splitbrain.harness.environments.local.namespaces.can_enter_user_namespace", lambda: False)
     [partition] = [finding for finding in doctor.examine("local") if finding.capability == "partition"]
     assert "sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0" in partition.remedy
+
+
+def test_the_remedy_for_faults_of_a_dependency_s_connections_is_compose(monkeypatch: pytest.MonkeyPatch) -> None:
+    findings = examine(monkeypatch, FakeEngine(LOCAL_BASE))
+    assert "--on compose" in findings["held-response"].remedy
+    assert "--on compose" in findings["truncated-response"].remedy

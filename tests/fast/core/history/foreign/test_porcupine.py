@@ -1,0 +1,14 @@
+"""Reading Porcupine's visualizations."""
+
+import json
+
+import pytest
+
+from splitbrain.history.foreign.porcupine import read_page
+
+
+@pytest.mark.parametrize("keys", [[None], [0, 1], [0, 1, 2]])
+def test_each_of_several_partitions_is_a_key(keys):
+    partition = {"History": [{"ClientId": 0, "Start": 1, "End": 2, "Description": "put(1)"}]}
+    records, _ = read_page("data = " + json.dumps({"Partitions": [partition] * len(keys)}))
+    assert [record["key"] for record in records] == keys
