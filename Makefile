@@ -30,9 +30,8 @@ unexport PYTHONDONTWRITEBYTECODE
 # Each target prints its slowest tests, and records the duration of every test.
 PYTEST = env PYTHONHASHSEED=0 $(BIN)/python -m pytest --no-fold-skipped --durations 5 --junit-xml build/durations/$@.xml
 
-# pytest arguments for the given tiers: all their tests, or with `make CORE=1` those in tests/core.txt.
-CORE :=
-select = $(if $(CORE),$(shell grep $(addprefix -e ^,$(1)) tests/core.txt),-o testpaths="$(1)")
+# `make test-core` adds a condition to the marks that each of its targets selects.
+AND_MARKS :=
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
@@ -62,8 +61,8 @@ demo: setup ## run two simulated tests: one is valid, one finds a violation
 test: $(VENV)/.testing ## the fast tests and the doctests, on all cores: about two minutes on two
 	$(PYTEST) -o testpaths=tests/fast -n auto --dist worksteal $(ARGS)
 
-test-core: develop ## the slow and system tests that tests/core.txt lists
-	@$(MAKE) --no-print-directory --keep-going slow-beside-system test-real-time CORE=1 SIMULATIONS=
+test-core: develop ## the slow and system tests without the mark extended
+	@$(MAKE) --no-print-directory --keep-going slow-beside-system test-real-time AND_MARKS="and not extended" SIMULATIONS=
 
 # make runs a target only once, so `make test test-all` repeats no test.
 test-all: test lint type slow-beside-system simulations-beside-real-time ## the fast tests, lint, types, and all slow and system tests: 40 to 55 minutes on two cores
@@ -77,20 +76,20 @@ type: develop ## mypy --strict over all packages
 	$(BIN)/mypy
 
 test-slow: develop ## tests with processes, sockets or many cases
-	nice $(PYTEST) $(call select,tests/slow) -m "not real_time" -n auto --dist worksteal $(LEFT_FOR_LATER) $(ARGS)
+	nice $(PYTEST) -o testpaths=tests/slow -m "not real_time $(AND_MARKS)" -n auto --dist worksteal $(LEFT_FOR_LATER) $(ARGS)
 
 # The tests of a file share a cluster, and two clusters at a time are enough for two cores. The browser comes after them.
 test-system: develop ## tests with containers or a browser; skipped by name where there are none
 	@$(MAKE) --no-print-directory --keep-going test-clusters test-browser SIDE_BY_SIDE=
 
 test-clusters: develop
-	$(PYTEST) $(call select,tests/system) -m "not real_time and not browser" -n 2 --dist loadfile $(ARGS)
+	$(PYTEST) -o testpaths=tests/system -m "not real_time and not browser $(AND_MARKS)" -n 2 --dist loadfile $(ARGS)
 
 test-browser: develop
-	$(PYTEST) $(call select,tests/system) -m "not real_time and browser" $(ARGS)
+	$(PYTEST) -o testpaths=tests/system -m "not real_time and browser $(AND_MARKS)" $(ARGS)
 
 test-real-time: develop ## the slow and system tests that depend on real time, one by one
-	$(PYTEST) $(call select,tests/slow tests/system) -m real_time $(ARGS)
+	$(PYTEST) -o testpaths="tests/slow tests/system" -m "real_time $(AND_MARKS)" $(ARGS)
 
 # System tests mostly wait, so the slow tests use the CPU meanwhile, at a low priority.
 slow-beside-system: develop

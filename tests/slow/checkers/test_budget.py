@@ -132,6 +132,7 @@ LIST = history_of(concurrent_writes("append", [1, 2], []) + concurrent_writes("a
 KEYS = history_of(concurrent_writes("write", [1, 2], [1, 2, 1]), "rw-register")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", CASES)
 def test_a_check_returns_soon_after_its_time_limit(name):
     checker, history = CASES[name]
@@ -143,6 +144,7 @@ def test_a_check_returns_soon_after_its_time_limit(name):
     assert problem == ""
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("checker", "broken", "explain"),
     [

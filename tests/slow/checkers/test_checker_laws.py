@@ -222,6 +222,7 @@ def check(case: CheckerCase, events: Sequence[Op]) -> str:
     return str(case.checker.check(history, Budget(60)).answer)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", ALL_CASES)
 def test_a_transformation_never_makes_a_valid_history_invalid(name: str) -> None:
     case = ALL_CASES[name]
@@ -238,6 +239,7 @@ def test_a_transformation_never_makes_a_valid_history_invalid(name: str) -> None
     assert all(changed[law] > 5 for law in ("widen", "truncate") if law not in case.exempt_from), changed
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", ALL_CASES)
 def test_renaming_keys_or_values_keeps_the_verdict(name: str) -> None:
     case = ALL_CASES[name]

@@ -60,6 +60,7 @@ def test_several_checkers_run_on_its_workers(cluster):
     assert [verdict.answer for verdict in verdicts] == ["invalid", "valid", "invalid"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("broken", [(), {7, 3000}])
 @pytest.mark.parametrize("options", [(), ("--memory", "40")])
 def test_check_shares_the_keys_among_its_workers(cluster, options, broken, tmp_path, capsys):

@@ -68,6 +68,7 @@ def check_kv(history: History) -> str:
     return verdict.answer
 
 
+@pytest.mark.extended
 @some_and_many(600, least=60)
 @pytest.mark.parametrize("name", MODELS)
 def test_values_that_look_alike_are_distinguished(name: str, seeds: Seeds, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -16,6 +16,7 @@ from tests.support.torture import some_and_many
 SEEDS = some_and_many(5_000)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", KINDS)
 @SEEDS
 def test_an_invariant_agrees_with_its_definition(name, seeds):

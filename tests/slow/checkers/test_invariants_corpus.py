@@ -22,7 +22,7 @@ from splitbrain.history.reader import read_history
 from splitbrain.verdicts.verdict import Verdict
 from tests.support.oracle.verification import verify
 
-pytestmark = pytest.mark.corpus
+pytestmark = [pytest.mark.corpus, pytest.mark.extended]
 
 EXPECTED = {
     "set-full": (SetFull(), "elle-cli-set", "valid"),

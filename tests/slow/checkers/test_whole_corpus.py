@@ -16,7 +16,7 @@ import pytest
 from splitbrain.harness.cli.check import main
 from tests.support import ROOT
 
-pytestmark = pytest.mark.corpus
+pytestmark = [pytest.mark.corpus, pytest.mark.extended]
 DIFFERENCES = ROOT / "docs" / "contributing" / "corpus-differences.md"
 KNOWN = {"True": "valid", "False": "violation", "": "nobody knows"}
 EXIT_CODES = {"valid": 0, "violation": 1, "untested": 2}

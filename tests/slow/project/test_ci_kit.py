@@ -131,6 +131,7 @@ class FakeCI:
         return done.returncode
 
 
+@pytest.mark.extended
 def test_github_gets_one_summary_over_all_jobs_and_remembers_the_nightly_before(tmp_path: Path) -> None:
     ci = FakeCI(tmp_path)
     for name, arguments in (("a good one", GOOD), ("broken", BROKEN)):
@@ -157,6 +158,7 @@ def test_github_gets_one_summary_over_all_jobs_and_remembers_the_nightly_before(
     assert "::warning title=splitbrain (open)::" in ci.log and "::error" not in ci.log
 
 
+@pytest.mark.extended
 def test_gitlab_gets_one_summary_over_all_jobs_and_remembers_the_nightly_before(tmp_path: Path) -> None:
     ci = FakeCI(tmp_path)
     for arguments in (GOOD, BROKEN):
@@ -213,6 +215,7 @@ def test_the_schemas_accept_the_files_and_reject_a_misspelt_key(tmp_path: Path) 
     assert refused("vendor.github-actions", *ACTIONS.glob("*/action.yml")) == set()
 
 
+@pytest.mark.extended
 @pytest.mark.actionlint
 def test_actionlint_accepts_the_workflows_and_rejects_a_misspelt_input(tmp_path: Path) -> None:
     copy(ROOT / ".github", tmp_path / ".github")

@@ -21,6 +21,7 @@ def copy(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return directory
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("module", "imported", "contract"),
     [

@@ -9,6 +9,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from splitbrain.archive.store import Run, find_runs
 from tests.support import ROOT
 from tests.support.documents import text
@@ -34,13 +36,14 @@ def test_every_target_is_phony() -> None:
     assert set(" ".join(phony).split()) == TARGETS
 
 
-def test_the_full_ci_runs_every_test_once(tmp_path: Path) -> None:
+@pytest.mark.parametrize("target", ["test-core", pytest.param("test-all", marks=pytest.mark.extended)])
+def test_ci_runs_each_of_its_tests_once(target: str, tmp_path: Path) -> None:
     """Each call of pytest that make would make, on a project with one test for each tier and combination of marks."""
     tests = {
         "fast": ["plain"],
-        "slow": ["plain", "real_time"],
+        "slow": ["plain", "real_time", "extended", "extended_and_real_time"],
         "slow/workloads": ["plain", "real_time"],
-        "system": ["plain", "real_time", "browser", "browser_and_real_time"],
+        "system": ["plain", "real_time", "browser", "browser_and_real_time", "extended", "extended_and_browser"],
     }
     expected = []
     for tier, names in tests.items():
@@ -48,35 +51,19 @@ def test_the_full_ci_runs_every_test_once(tmp_path: Path) -> None:
         for name in names:
             source += "".join(f"@pytest.mark.{mark}\n" for mark in name.split("_and_"))
             source += f"def test_{name}(): pass\n"
-            expected.append(f"tests/{tier}/test_{Path(tier).name}.py::test_{name}")
+            if target == "test-all" or "extended" not in name:
+                expected.append(f"tests/{tier}/test_{Path(tier).name}.py::test_{name}")
         (tmp_path / "tests" / tier).mkdir(parents=True)
         (tmp_path / "tests" / tier / f"test_{Path(tier).name}.py").write_text(source)
 
     in_container = make("--dry-run", "test")
-    on_host = make("--dry-run", "--assume-old=test", "test-all")
+    on_host = make("--dry-run", "--assume-old=test", target)
     collected = []
     for arguments in re.findall(r"-m pytest ([^;&\n]*)", in_container + on_host):
         words = [sys.executable, "-m", "pytest", *shlex.split(arguments), "--collect-only", "-q", "-W", "ignore"]
         done = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, timeout=300, check=True)
         collected += [line for line in done.stdout.splitlines() if "::" in line]
     assert sorted(collected) == sorted(expected)
-
-
-def test_the_short_ci_passes_each_core_test_to_the_sessions_of_its_tier() -> None:
-    listed = [line for line in (ROOT / "tests/core.txt").read_text().splitlines() if line.startswith("tests/")]
-    slow = [name for name in listed if name.startswith("tests/slow/")]
-    system = [name for name in listed if name.startswith("tests/system/")]
-    assert slow and system
-    sessions = {}
-    for arguments in re.findall(r"-m pytest (.*)", make("--dry-run", "test-core")):
-        words = shlex.split(arguments)
-        sessions[words[words.index("-m") + 1]] = [word for word in words if "tests/" in word]
-    assert sessions == {
-        "not real_time": slow,
-        "not real_time and not browser": system,
-        "not real_time and browser": system,
-        "real_time": listed,
-    }
 
 
 def list_readme_output() -> list[str]:
@@ -88,6 +75,7 @@ def list_readme_output() -> list[str]:
     return [line.removeprefix("    ") for block in blocks for line in block.splitlines()]
 
 
+@pytest.mark.extended
 def test_the_demo_satisfies_one_guarantee_and_violates_one_as_documented(tmp_path: Path) -> None:
     (command,) = [line for line in make("--dry-run", "demo").splitlines() if "bin/splitbrain" in line]
     words = [*SPLITBRAIN, *shlex.split(command)[1:]]

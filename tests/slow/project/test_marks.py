@@ -133,6 +133,7 @@ def test_torture_draws_the_requested_number_of_histories_and_prints_a_table(tmp_
     ]
 
 
+@pytest.mark.extended
 def test_torture_draws_fresh_histories_for_the_requested_time(tmp_path: Path) -> None:
     assert [row[0] for row in torture_table(tmp_path, TORTURE_S="0")] == ["50", "50", "100"]
     assert [row[0] for row in torture_table(tmp_path, TORTURE_S="600")] == ["10,000", "10,000", "20,000"]
@@ -164,6 +165,7 @@ def test_after_them(): pass
 """
 
 
+@pytest.mark.extended
 @pytest.mark.real_time
 def test_a_test_that_hangs_fails_and_the_next_one_runs(tmp_path: Path) -> None:
     copy_hooks(tmp_path)

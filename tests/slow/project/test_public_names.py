@@ -6,6 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 import splitbrain
 
 
@@ -13,6 +15,7 @@ def test_every_public_name_exists() -> None:
     assert {name for name in splitbrain.__all__ if getattr(splitbrain, name) is None} == set()
 
 
+@pytest.mark.extended
 def test_a_project_may_have_packages_with_the_same_names_as_ours(tmp_path: Path) -> None:
     for name in ("harness", "checkers", "reports", "workloads"):
         (tmp_path / name).mkdir()

@@ -9,6 +9,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.support import ROOT
 
 
@@ -22,6 +24,7 @@ def build_site(project: Path, output: Path) -> subprocess.CompletedProcess[str]:
     )
 
 
+@pytest.mark.extended
 def test_the_site_has_every_page_in_its_sidebar_and_in_its_search(tmp_path: Path) -> None:
     done = build_site(ROOT, tmp_path)
     assert done.returncode == 0, done.stderr

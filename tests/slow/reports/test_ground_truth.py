@@ -4,6 +4,8 @@ import pytest
 
 from tests.support.ground_truth import MAIN_JOB, WEAK, compare_reports, read_truth, restamp_as_on_docker, run_job
 
+pytestmark = pytest.mark.extended
+
 BUSY = "--time-limit 12 --rate 50 --interval 0.7 --fault-duration 1.5"
 CONFIGURATIONS = {
     "correct": ("--target leader", 0),

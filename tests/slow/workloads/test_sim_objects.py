@@ -31,12 +31,14 @@ def assert_valid(code, result):
     assert code == 0, details
 
 
+@pytest.mark.extended
 @WORKLOADS
 def test_objects_satisfy_their_guarantees_under_faults(workload, run_json):
     code, result = run_json("--workload", workload, "--nemesis", "partition,kill", seed=1)
     assert_valid(code, result)
 
 
+@pytest.mark.extended
 @WORKLOADS
 def test_asynchronous_replication_is_caught_losing_acknowledged_writes(workload, run_json):
     arguments = ("--workload", workload, "--replication", "async", "--nemesis", "partition", "--target", "leader")
@@ -49,6 +51,7 @@ def test_a_register_among_lists_is_checked_by_its_versions(run_json):
     assert_valid(code, result)
 
 
+@pytest.mark.extended
 @WORKLOADS
 def test_a_stored_history_is_checked_by_its_model(workload, run_json, tmp_path):
     run_json("--workload", workload, "--nemesis", "none", seed=1, seconds=1)

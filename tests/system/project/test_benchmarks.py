@@ -8,6 +8,8 @@ import pytest
 
 from tests.support import ROOT
 
+pytestmark = pytest.mark.extended
+
 BENCHMARKS = ROOT / "benchmarks"
 COMMANDS = {
     "checkers/corpus.py": "",

@@ -17,6 +17,8 @@ from tests.support.documented_commands import (
     run,
 )
 
+pytestmark = pytest.mark.extended
+
 
 @pytest.fixture
 def workspace(tmp_path: Path, tickets: Path) -> tuple[Path, dict[str, str]]:

@@ -13,6 +13,8 @@ from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.interfaces.protocols import Cluster
 
+pytestmark = pytest.mark.extended
+
 
 class Stranger(Observer):
     """Tries to log in to n1 as the superuser, once the cluster serves."""

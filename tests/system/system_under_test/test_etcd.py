@@ -31,6 +31,7 @@ def test_linearizable_reads_stay_so_under_faults_of_every_type(
     assert tested["digest"].rpartition(":")[0].endswith("sha256")
 
 
+@pytest.mark.extended
 def test_range_reads_show_no_phantoms(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     result = run(tmp_path, capsys, "etcd", "--workload", "ranges", "--nemesis", "none", "--time-limit", "3")
     assert result["outcome"] == "valid", result
@@ -39,12 +40,14 @@ def test_range_reads_show_no_phantoms(tmp_path: Path, capsys: pytest.CaptureFixt
 WATCH = ("etcd-watch", "--workload", "watch", "--nodes", "3", "--concurrency", "6", "--rate", "100")
 
 
+@pytest.mark.extended
 def test_watch_streams_resume_without_a_gap(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     faults = ("--nemesis", "kill", "--target", "follower-1", "--interval", "2", "--fault-duration", "1")
     result = run(tmp_path, capsys, *WATCH, *faults, "--time-limit", "8")
     assert result["outcome"] == "valid", result
 
 
+@pytest.mark.extended
 def test_a_watch_that_drops_deletions_is_caught(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -11,7 +11,7 @@ import pytest
 
 from splitbrain.harness.cli import main
 
-pytestmark = [pytest.mark.etcd, pytest.mark.namespaces]
+pytestmark = [pytest.mark.etcd, pytest.mark.namespaces, pytest.mark.extended]
 CUT_OFF_A_NODE = ("--nemesis", "partition", "--target", "follower-1", "--interval", "1", "--fault-duration", "2")
 
 

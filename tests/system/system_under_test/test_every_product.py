@@ -20,6 +20,8 @@ from splitbrain.harness import cli
 from splitbrain.harness.campaigns.nightly.known_anomalies import read_entries
 from tests.support import ROOT
 
+pytestmark = pytest.mark.extended
+
 IN_THE_GATE = ["etcd", "postgres", "redis"]
 """One product that replicates by consensus, one with SQL, and one that runs two programs on each node."""
 NO_PRODUCTS = {"leader-follower", "custom"}

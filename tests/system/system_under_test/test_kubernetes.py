@@ -9,7 +9,8 @@ import pytest
 
 from splitbrain.harness import cli
 
-pytestmark = [pytest.mark.docker, pytest.mark.real_time]  # the start of nine programs would starve other tests
+# The start of nine programs would starve other tests.
+pytestmark = [pytest.mark.docker, pytest.mark.real_time, pytest.mark.extended]
 
 
 def test_every_new_node_gets_its_own_pod_network(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

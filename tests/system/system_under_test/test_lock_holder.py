@@ -11,6 +11,8 @@ from splitbrain.harness import cli
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.reader import read_history
 
+pytestmark = pytest.mark.extended
+
 KINDS = ("kill", "pause", "partition")
 
 

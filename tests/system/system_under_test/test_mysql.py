@@ -12,7 +12,7 @@ from splitbrain.harness import cli
 from splitbrain.history.functions import is_read_only
 from splitbrain.history.reader import read_history
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.docker, pytest.mark.extended]
 
 
 def test_serializable_transactions_commit_on_a_primary_that_waits_for_its_replica(

@@ -12,7 +12,7 @@ from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.products.sql import LEVELS, SqlStore
 from splitbrain.system_under_test.mysql import MYSQL
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.docker, pytest.mark.extended]
 
 OPTIONS = {"read": "primary", "fall_back": "1s"}
 

@@ -10,7 +10,7 @@ import pytest
 
 from splitbrain.harness import cli
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.docker, pytest.mark.extended]
 
 
 def run(directory: Path, capsys: pytest.CaptureFixture[str], *words: str) -> dict[str, Any]:

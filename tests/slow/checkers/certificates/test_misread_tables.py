@@ -30,6 +30,8 @@ from tests.support.oracle.replicas import Sessions as Replicas
 from tests.support.oracle.verification import verify
 from tests.support.torture import some_and_many
 
+pytestmark = pytest.mark.extended
+
 
 @dataclass(frozen=True)
 class MisreadCase:

@@ -17,12 +17,14 @@ BUNDLES = 80
 SEEDS = some_and_many(BUNDLES, BUNDLE, least=50)
 
 
+@pytest.mark.extended
 @SEEDS
 @pytest.mark.parametrize("case", CASES)
 def test_objects_match_brute_force(case, seeds):
     compare_objects(case, seeds)
 
 
+@pytest.mark.extended
 @some_and_many(25, BUNDLE, least=20)
 @pytest.mark.parametrize("case", SEARCHED)
 def test_objects_that_no_rule_decides_match_brute_force(case, seeds):

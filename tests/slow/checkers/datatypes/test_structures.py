@@ -17,6 +17,7 @@ from tests.support.torture import some_and_many
 SEEDS = some_and_many(800)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("model", KINDS)
 @SEEDS
 def test_a_fast_path_agrees_with_brute_force(model, seeds):
@@ -73,6 +74,7 @@ def is_valid(model, seed):
     return check(model, made.made(seed, kind.fake(seed)), kind.initial).answer == "valid"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("law", [drop_unseen_insertion, widen, rename_elements, truncate])
 @pytest.mark.parametrize("model", KINDS)
 def test_a_transformation_never_makes_a_valid_history_invalid(model, law):

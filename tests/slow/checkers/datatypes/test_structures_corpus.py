@@ -15,7 +15,7 @@ from splitbrain.verdicts.verdict import Verdict
 from tests.support.comparisons.structures import FAST_RULES
 from tests.support.oracle.verification import verify
 
-pytestmark = pytest.mark.corpus
+pytestmark = [pytest.mark.corpus, pytest.mark.extended]
 
 
 def known_verdicts(corpus: Path) -> list[tuple[Path, str, bool]]:

@@ -13,6 +13,7 @@ from tests.support.oracle.verification import verify
 from tests.support.torture import some_and_many
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("model", MODELS)
 @some_and_many(800, least=800)
 def test_the_checker_flags_exactly_the_histories_that_have_no_execution(model, seeds):

@@ -3,6 +3,8 @@
 Small histories are checked in bundles: each has its own key and processes within one larger history.
 """
 
+import pytest
+
 from splitbrain.checkers.durability.checker import Durability
 from tests.support.comparisons.durability import (
     BUNDLE,
@@ -18,6 +20,7 @@ BUNDLES = 300
 SEEDS = some_and_many(BUNDLES, BUNDLE, least=50)
 
 
+@pytest.mark.extended
 @SEEDS
 def test_writes_are_lost_exactly_where_no_order_explains_the_final_reads(seeds):
     compare_lost_writes(seeds)
@@ -39,6 +42,7 @@ def test_a_write_of_a_repeated_value_is_called_lost_only_if_it_is(seeds):
     assert lost > len(seeds) // 5
 
 
+@pytest.mark.extended
 @SEEDS
 def test_writes_are_missed_exactly_where_the_definition_says(seeds):
     compare_missed_writes(seeds)

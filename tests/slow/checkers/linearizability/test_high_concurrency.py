@@ -38,6 +38,7 @@ def make_crowd(name: str, seed: int, calls: tuple[int, int]) -> History:
     return History(spec.header(name), [msgspec.structs.replace(op, index=index) for index, op in enumerate(events)])
 
 
+@pytest.mark.extended
 @some_and_many(300)
 @pytest.mark.parametrize("name", sorted(OBJECTS))
 def test_a_small_highly_concurrent_history_matches_brute_force(name: str, seeds: Seeds) -> None:
@@ -53,6 +54,7 @@ def test_a_small_highly_concurrent_history_matches_brute_force(name: str, seeds:
     assert violations
 
 
+@pytest.mark.extended
 @some_and_many(40)
 @pytest.mark.parametrize("name", sorted(OBJECTS))
 def test_twenty_concurrent_operations_are_decided(name: str, seeds: Seeds) -> None:
@@ -81,6 +83,7 @@ def test_the_reduced_search_fails_at_the_same_step_as_the_full_search(name: str,
     assert dead
 
 
+@pytest.mark.extended
 @some_and_many(200)
 @pytest.mark.parametrize("name", ["queue", "stack", "log", "grow-set", "kv", "multi-register"])
 def test_a_proof_against_a_valid_history_is_rejected(name: str, seeds: Seeds, monkeypatch: pytest.MonkeyPatch) -> None:

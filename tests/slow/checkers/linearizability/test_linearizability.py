@@ -9,6 +9,8 @@ import pytest
 from tests.support.comparisons.registers import KEYS, KINDS, compare_registers
 from tests.support.torture import Seeds, some_and_many
 
+pytestmark = pytest.mark.extended
+
 BATCHES = 35
 
 

@@ -12,7 +12,7 @@ from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.linearizability.register import MODELS
 from splitbrain.history.reader import read_history
 
-pytestmark = pytest.mark.corpus
+pytestmark = [pytest.mark.corpus, pytest.mark.extended]
 BUDGET_S = 20.0
 
 

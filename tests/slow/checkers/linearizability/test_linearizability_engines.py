@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import pytest
+
 from splitbrain.checkers.linearizability.depth_first import search_depth_first
 from splitbrain.checkers.linearizability.frontier import list_end_states, make_whole_window
 from splitbrain.checkers.linearizability.register import NEVER, NO_VALUE, READ, RegisterSteps
 from splitbrain.checkers.linearizability.stale import find_possible_states
 from tests.support.register_cases import cases, run_to_end
+
+pytestmark = pytest.mark.extended
 
 
 def test_no_possible_state_is_omitted() -> None:

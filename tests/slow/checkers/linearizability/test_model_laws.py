@@ -78,6 +78,7 @@ def renumber_processes(random: Random, events: list[Op], _: Verdict) -> list[Op]
     return [msgspec.structs.replace(op, process=int(op.process) + shift) for op in events]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("change", [drop_unneeded_operation, widen, truncate, renumber_processes])
 @pytest.mark.parametrize("name", sorted(OBJECTS))
 def test_a_transformed_history_stays_linearizable(name: str, change: Change) -> None:

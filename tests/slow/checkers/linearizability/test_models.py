@@ -13,6 +13,7 @@ from tests.support.torture import Seeds, some_and_many
 BATCHES = 20
 
 
+@pytest.mark.extended
 @some_and_many(BATCHES, KEYS, least=20)
 @pytest.mark.parametrize("name", sorted(OBJECTS))
 def test_the_general_engine_agrees_with_brute_force(name: str, seeds: Seeds) -> None:

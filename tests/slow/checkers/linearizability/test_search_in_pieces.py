@@ -53,6 +53,7 @@ def history_of(name: str, seed: int) -> History:
     return History(spec.header(name), renumber(random_history(Random(seed), spec, CALLS)))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("ways", [0, 100])
 @some_and_many(80)
 @pytest.mark.parametrize("name", sorted(OBJECTS))
@@ -83,6 +84,7 @@ def test_pieces_agree_with_brute_force(
     assert exit_counts
 
 
+@pytest.mark.extended
 @some_and_many(400)
 @pytest.mark.parametrize("name", sorted(OBJECTS))
 def test_an_order_found_without_search_is_legal(name: str, seeds: Seeds) -> None:

@@ -62,6 +62,7 @@ MANY = 500
 """The checker may give up above this number of states."""
 
 
+@pytest.mark.extended
 @some_and_many(HISTORIES)
 @pytest.mark.parametrize("name", sorted(OBJECTS))
 def test_the_possible_states_of_a_model_match_brute_force(name: str, seeds: Seeds) -> None:
@@ -91,6 +92,7 @@ def test_the_possible_states_of_a_model_match_brute_force(name: str, seeds: Seed
     assert with_several_states > len(seeds) / 20
 
 
+@pytest.mark.extended
 @some_and_many(HISTORIES)
 @pytest.mark.parametrize("name", sorted(OBJECTS))
 def test_starting_at_a_quiescent_point_gives_the_same_states(name: str, seeds: Seeds) -> None:
@@ -227,6 +229,7 @@ CASES = {
 }
 
 
+@pytest.mark.extended
 @some_and_many(1_000)
 @pytest.mark.parametrize("name", CASES)
 def test_a_witness_names_the_states_that_are_possible_before_it(name: str, seeds: Seeds) -> None:

@@ -23,6 +23,7 @@ from tests.support.torture import some_and_many
 SEEDS = some_and_many(700)
 
 
+@pytest.mark.extended
 @SEEDS
 @pytest.mark.parametrize("checker", [Causal(), CausalConvergent()], ids=lambda checker: checker.info.name)
 def test_causal_consistency_matches_the_bad_patterns(checker, seeds):
@@ -110,6 +111,7 @@ def test_a_long_history_of_replicas_that_lag_needs_no_search():
     assert "states_searched" not in verdict.counts
 
 
+@pytest.mark.extended
 def test_a_sequentially_consistent_history_is_causal():
     checked = 0
     for seed in range(500):

@@ -56,6 +56,7 @@ def make_case(seed):
     return Case(seed)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("subset", SUBSETS, ids="+".join)
 def test_every_combination_of_guarantees_matches_its_definition(subset):
     compare(range(400), subset)
@@ -78,6 +79,7 @@ def test_the_oracle_needs_only_the_smallest_set_that_each_read_sees():
     assert min(answers.values()) > 20
 
 
+@pytest.mark.extended
 def test_a_verdict_lists_the_smallest_violated_sets():
     sizes = Counter()
     for seed in range(700):
@@ -100,6 +102,7 @@ def test_a_verdict_lists_the_smallest_violated_sets():
     assert min(sizes[1], sizes[2]) > 10, sizes
 
 
+@pytest.mark.extended
 def test_per_key_mode_equals_checking_each_key_alone():
     answers = Counter()
     for seed in range(300):
@@ -113,6 +116,7 @@ def test_per_key_mode_equals_checking_each_key_alone():
     assert min(answers.values()) > 20, answers
 
 
+@pytest.mark.extended
 @some_and_many(60)
 def test_verdicts_on_longer_histories_are_confirmed(seeds):
     counts = Counter()
@@ -130,6 +134,7 @@ def test_verdicts_on_longer_histories_are_confirmed(seeds):
     assert counts["pram", "valid", "orders"]
 
 
+@pytest.mark.extended
 def test_the_fast_path_finds_the_same_stale_reads_as_the_exact_check():
     counts = Counter()
     for seed in range(400):
@@ -146,6 +151,7 @@ def test_the_fast_path_finds_the_same_stale_reads_as_the_exact_check():
     assert min(counts.values()) > 200
 
 
+@pytest.mark.extended
 @some_and_many(600)
 def test_a_corrupted_certificate_is_confirmed_only_if_its_claim_is_true(seeds):
     counts = Counter()

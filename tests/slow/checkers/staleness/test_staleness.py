@@ -5,6 +5,7 @@ from random import Random
 
 import msgspec
 import numpy as np
+import pytest
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.staleness import Staleness
@@ -22,6 +23,7 @@ from tests.support.torture import some_and_many
 SEEDS = some_and_many(600)
 
 
+@pytest.mark.extended
 @SEEDS
 def test_k_and_delta_of_every_read_match_brute_force(seeds):
     compare_staleness(seeds)
@@ -67,6 +69,7 @@ def test_k_gamma_and_delta_of_a_key_match_brute_force(seeds):
     assert min(counts["k2"], counts["k3"], counts["gamma"], counts["none"]) > 3
 
 
+@pytest.mark.extended
 def test_vectorized_counting_of_missed_writes_matches_a_plain_loop():
     generator = np.random.default_rng(7)
     for _ in range(20):

@@ -20,11 +20,13 @@ from tests.support.oracle.verification import verify
 from tests.support.torture import some_and_many
 
 
+@pytest.mark.extended
 @some_and_many(1_000, least=1_000)
 def test_levels_match_their_definitions_where_values_repeat(seeds):
     compare_items(seeds)
 
 
+@pytest.mark.extended
 @some_and_many(1_000, least=1_000)
 def test_levels_match_their_definitions_where_ranges_and_predicates_are_read(seeds):
     compare_ranges(seeds)

@@ -21,6 +21,8 @@ from tests.support.oracle import repeated_values as oracle
 from tests.support.oracle.random_registers import initial_for, made
 from tests.support.torture import some_and_many
 
+pytestmark = pytest.mark.extended
+
 
 def concatenate(histories):
     events = []

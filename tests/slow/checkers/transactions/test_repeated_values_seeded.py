@@ -250,6 +250,7 @@ def test_the_smaller_of_two_violations_is_the_witness():
     assert anomaly.ops == (0, 1)
 
 
+@pytest.mark.extended
 def test_a_large_witness_is_confirmed_without_trying_all_orders():
     """Each of 26 overlapping transactions misses the write of the next one."""
     keys = "abcdefghijklmnopqrstuvwxyz"

@@ -8,6 +8,7 @@ from collections import Counter
 from random import Random
 
 import msgspec
+import pytest
 
 from tests.support.comparisons.transactions import (
     LEVELS,
@@ -23,11 +24,13 @@ from tests.support.oracle.random_transactions import made
 from tests.support.torture import some_and_many
 
 
+@pytest.mark.extended
 @some_and_many(1_500, least=1_500)
 def test_levels_match_their_definitions(seeds):
     compare_levels(seeds)
 
 
+@pytest.mark.extended
 @some_and_many(60, least=60)
 def test_each_level_implies_the_weaker_ones(seeds):
     compare_implications(seeds)
@@ -59,6 +62,7 @@ def with_aborts(seed):
     return rewritten, lists
 
 
+@pytest.mark.extended
 @some_and_many(1_500, least=1_500)
 def test_read_uncommitted_allows_aborted_reads_but_no_write_cycles(seeds):
     answers = Counter()
@@ -156,6 +160,7 @@ def with_initial_state(seed):
     return rewritten, initial, lacks_initial_element
 
 
+@pytest.mark.extended
 @some_and_many(1_000, least=1_000)
 def test_the_initial_state_may_be_any_value(seeds):
     answers = Counter()

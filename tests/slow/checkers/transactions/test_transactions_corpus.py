@@ -19,7 +19,7 @@ from splitbrain.history.reader import read_history
 from splitbrain.verdicts.verdict import Verdict
 from tests.support.oracle.verification import verify
 
-pytestmark = pytest.mark.corpus
+pytestmark = [pytest.mark.corpus, pytest.mark.extended]
 MODELS = ("list-append", "rw-register")
 BUDGET_S = 120.0
 DIFFERENT = {

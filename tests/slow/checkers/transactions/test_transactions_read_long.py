@@ -4,6 +4,7 @@ from collections import Counter
 from random import Random
 
 import msgspec
+import pytest
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
@@ -15,6 +16,8 @@ from tests.support.oracle.random_transactions import made
 from tests.support.oracle.transactions import CHECKS
 from tests.support.oracle.verification import verify
 from tests.support.torture import some_and_many
+
+pytestmark = pytest.mark.extended
 
 
 def write_history(path, random, events):

@@ -64,6 +64,7 @@ def summarize(capsys, *words):
     return code, capsys.readouterr().out
 
 
+@pytest.mark.extended
 def test_no_piece_of_evidence_can_be_removed_or_damaged_unnoticed(capsys):
     assert run_shard(1) == run_shard(2) == 0
     assert main([*SINGLE, "--runs", "2", "--store", "jobs/seeds"]) == main([*SINGLE, "--store", "jobs/single"]) == 0
@@ -112,6 +113,7 @@ def test_every_form_names_a_missing_shard_and_the_late_shard_completes_the_night
     assert "4 runs of " in printed
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("made", [0, 1])
 def test_a_killed_job_names_the_runs_that_it_planned_until_it_is_run_again(made, monkeypatch, capsys):
     class Killed(BaseException):

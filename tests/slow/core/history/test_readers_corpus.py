@@ -10,7 +10,7 @@ import pytest
 
 from splitbrain.history.reader import read_history
 
-pytestmark = pytest.mark.corpus
+pytestmark = [pytest.mark.corpus, pytest.mark.extended]
 
 
 def manifest(corpus: Path) -> Iterator[tuple[Path, dict[str, str]]]:

@@ -20,6 +20,8 @@ from splitbrain.verdicts.anomalies import list_anomalies
 from tests.support import ROOT, documents
 from tests.support.anomaly_aliases import PREFIX, Renaming, to_first_names
 
+pytestmark = pytest.mark.extended
+
 PAGE = ROOT / "docs/how-to/writing-a-checker.md"
 CAUSE = '    cause="stale read",\n'
 

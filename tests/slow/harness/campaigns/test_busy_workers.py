@@ -15,6 +15,8 @@ from splitbrain.harness.campaigns.planned_runs import WorkerResult
 from splitbrain.harness.runs.resolve import resolve
 from tests.support.campaigns import workers_here
 
+pytestmark = pytest.mark.extended
+
 WORKERS = 64
 CASES = 960
 

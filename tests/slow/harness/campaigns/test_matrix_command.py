@@ -36,12 +36,14 @@ def list_rows(nightly):
     return [(row["expect"], row["outcomes"], row["exit_code"]) for row in nightly["configurations"]]
 
 
+@pytest.mark.extended
 def test_a_row_may_violate_properties_that_it_does_not_guarantee(matrix) -> None:
     code, nightly = matrix("--only", FOLLOWERS, "--time-limit", "6")
     assert code == nightly["exit_code"] == 0
     assert list_rows(nightly) == [("may break", {"violation": 1}, 0)]
 
 
+@pytest.mark.extended
 def test_a_violated_guarantee_is_a_failure_and_its_run_is_saved(matrix, monkeypatch) -> None:
     (row,) = [cell for cell in rows.list_rows("leader-follower", "sim") if FOLLOWERS in cell.describe()]
     wish = GuaranteeStatus(True, "we wish it did")
@@ -54,6 +56,7 @@ def test_a_violated_guarantee_is_a_failure_and_its_run_is_saved(matrix, monkeypa
     assert main(["check", nightly["results"][0]["run"], "--json"]) == 1
 
 
+@pytest.mark.extended
 def test_a_row_whose_sessions_stay_with_the_leader_is_decided(matrix) -> None:
     code, nightly = matrix("--only", LEADER_ONLY)
     assert code == 0
@@ -64,6 +67,7 @@ def test_a_row_without_enough_operations_is_not_decided(matrix) -> None:
     assert matrix("--only", f"{SAFE}session", "--time-limit", "0.05")[0] == 2
 
 
+@pytest.mark.extended
 def test_an_interrupted_matrix_is_not_reported_as_complete(monkeypatch, capsys, tmp_path):
     made = []
 

@@ -59,6 +59,7 @@ def findings(output):
     return re.sub(r"\b(whole|merged)/\S+", "PATH", output).splitlines()
 
 
+@pytest.mark.extended
 def test_twenty_shards_equal_the_whole_nightly_and_a_missing_one_is_noticed(capsys):
     assert main(["nightly", "nightly.toml", "--store", "whole"]) == 1
     whole = capsys.readouterr().out

@@ -6,9 +6,12 @@ import subprocess
 import sys
 
 import dask
+import pytest
 from distributed import Security
 
 from splitbrain.harness.cli import main
+
+pytestmark = pytest.mark.extended
 
 CLUSTER = """
 import sys

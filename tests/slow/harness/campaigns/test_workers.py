@@ -71,6 +71,7 @@ def run_probes(planned_runs, address, store, jobs=2):
     return result, campaign.by_name()
 
 
+@pytest.mark.extended
 def test_a_worker_that_dies_or_hangs_loses_no_run_and_the_culprit_is_reported(address, tmp_path):
     planned_runs = make_probes(tmp_path, unlucky="die once", deadly="die", stuck="hang", buggy="raise", good="")
     result, results = run_probes(planned_runs, address, tmp_path / "store")
@@ -94,6 +95,7 @@ def test_a_dask_worker_that_dies_loses_no_run(dask, tmp_path):
     assert result.total.outcomes == {"valid": len(planned_runs)}
 
 
+@pytest.mark.extended
 def test_ctrl_c_keeps_finished_runs_and_leaves_no_process(address, tmp_path):
     planned_runs = make_probes(tmp_path, quick="", slow="sleep", never="")
 
@@ -113,6 +115,7 @@ def test_ctrl_c_keeps_finished_runs_and_leaves_no_process(address, tmp_path):
     assert planned_runs["never"].attempts() == []
 
 
+@pytest.mark.extended
 def test_simulated_runs_share_a_process_and_each_real_run_gets_a_fresh_one(tmp_path):
     places = {"sim1": "sim", "real1": "local", "real2": "local", "sim2": "sim"}
     planned_runs = {name: Probe(name=name, log=tmp_path / name, plan=Plan(on=on)) for name, on in places.items()}
@@ -135,6 +138,7 @@ def test_a_client_that_never_awaits_is_reported_as_a_hang(tmp_path, capsys):
     assert "so its worker was killed. A server or client may never await." in capsys.readouterr().out
 
 
+@pytest.mark.extended
 def test_runs_on_dask_are_copied_into_the_store_and_equal_local_ones(dask, tmp_path, capsys, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
@@ -152,6 +156,7 @@ def test_runs_on_dask_are_copied_into_the_store_and_equal_local_ones(dask, tmp_p
     assert (code, runs) == run("--jobs", "1", "--store", "local")
 
 
+@pytest.mark.extended
 def test_a_hunt_on_dask_finds_and_saves_the_same_runs_as_one_process(dask, tmp_path, capsys):
     def hunt(*words):
         words = [*BUGGY.replace("--time-limit 0.8", "--run-time 2 -w register").split(), *words]
@@ -164,6 +169,7 @@ def test_a_hunt_on_dask_finds_and_saves_the_same_runs_as_one_process(dask, tmp_p
     assert hunt("--executor", dask) == hunt("--jobs", "1")
 
 
+@pytest.mark.extended
 def test_an_unreachable_dask_cluster_is_a_usage_error(tmp_path):
     words = ["hunt", "--runs", "1", "--executor", "dask://127.0.0.1:9", "--store", str(tmp_path / "store")]
     done = subprocess.run([sys.executable, "-m", "splitbrain", *words], capture_output=True, text=True)

@@ -4,7 +4,11 @@ import os
 import subprocess
 import sys
 
+import pytest
+
 from splitbrain.base import registry
+
+pytestmark = pytest.mark.extended
 
 BROKEN = {
     "confluent_kafka": "raise OSError('librdkafka.so: cannot open shared object file')",

@@ -7,6 +7,8 @@ import sys
 
 import pytest
 
+pytestmark = pytest.mark.extended
+
 PLUGIN = """
 from splitbrain import CheckerInfo, Model
 

@@ -13,6 +13,8 @@ import pytest
 
 from tests.support import ROOT
 
+pytestmark = pytest.mark.extended
+
 HONEST = "from my_store import MyStore\n\nSYSTEM = MyStore(honest=True)\n"
 SHORT = ("--time-limit", "1", "--quiet-period", "0", "--nemesis", "none")
 

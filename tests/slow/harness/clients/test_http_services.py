@@ -10,6 +10,8 @@ import pytest
 from splitbrain.harness.cli import main
 from splitbrain.harness.clients import http_trial
 
+pytestmark = pytest.mark.extended
+
 PAGE = 20
 VALUE = {"http_write": "PUT /values/{key} {value}", "http_read": "GET /values/{key} -> value"}
 LIST = {"http_append": "POST /lists/{key} {value}", "http_read": "GET /lists/{key} -> items"}

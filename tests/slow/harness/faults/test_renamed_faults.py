@@ -6,6 +6,8 @@ from splitbrain.harness.faults.catalogue import available_faults, usable_faults
 from splitbrain.interfaces.environment_kind import find_environment
 from tests.support.renamed_faults import compare_judgements, compare_runs, record_damaged_run
 
+pytestmark = pytest.mark.extended
+
 ALL = set(usable_faults())
 SIMULATED = ALL & {*available_faults(find_environment("sim")(0, None), {}), "membership"}
 

@@ -87,10 +87,12 @@ def find_mismatches(base, changes):
     return mismatches
 
 
+@pytest.mark.extended
 def test_every_field_has_an_effect_or_a_warning():
     assert find_mismatches(FAULTY, list_field_changes(FAULTY, FLAGS)) == []
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("faults", [{}, {"faults": OVERLAPPING}])
 def test_every_fault_field_has_an_effect_or_a_warning_if_no_faults_are_sampled(faults):
     base = SHORT | faults
@@ -102,6 +104,7 @@ def test_the_shape_of_partitions_has_an_effect_or_a_warning(kind):
     assert find_mismatches(SHORT | {"nemesis": [kind]}, [{"partition": "bridge"}]) == []
 
 
+@pytest.mark.extended
 def test_every_option_of_the_system_has_an_effect_or_a_warning():
     selection = select(FAULTY)
     options = [*selection.system_options, *selection.lifecycle_options, *selection.environment_options]
@@ -109,6 +112,7 @@ def test_every_option_of_the_system_has_an_effect_or_a_warning():
 
 
 # The only option of `jobs` is required, and matters only if a job is late: see tests/fast/workloads/test_jobs.py.
+@pytest.mark.extended
 @pytest.mark.parametrize("workload", [name for name in find_workloads("leader-follower") if name != "jobs"])
 def test_every_option_of_a_workload_has_an_effect_or_a_warning(workload):
     options = registry.load("workloads", workload).options

@@ -26,6 +26,7 @@ def short_plan(setting, seed):
     return msgspec.structs.replace(build_plan(setting, "", seed), time_limit_s=1.5, quiet_s=0.5)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("setting", SHORT)
 def test_a_run_is_reproduced_from_its_exact_plan(setting):
     drawn = run_plan(short_plan(setting, 3))
@@ -129,6 +130,7 @@ def with_draws(plan, draws, memory=""):
     return msgspec.structs.replace(plan, world={**plan.world, "draws": draws, "remembered": memory})
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("setting", SHORT)
 def test_recorded_draws_give_the_same_run_under_any_seed(setting):
     exact = run_plan(short_plan(setting, 3)).exact

@@ -78,6 +78,7 @@ def run(directory, options, behavior=""):
     return test.system.find_value_bytes_max() if "large-value" in test.system.find_operations() else 0
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("options", "behavior", "size"),
     [
@@ -91,6 +92,7 @@ def test_a_run_without_large_values_finds_out_whether_they_work(tmp_path, option
     assert run(tmp_path, options, behavior) == size
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("options", "behavior", "size"),
     [

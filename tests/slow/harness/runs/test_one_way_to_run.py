@@ -156,6 +156,7 @@ def test_every_field_of_a_plan_is_varied() -> None:
     assert sorted([*VARIATIONS, *needs_real_nodes]) == sorted(Plan.__struct_fields__)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("field", VARIATIONS)
 @pytest.mark.filterwarnings("ignore:.* does not apply")  # listed faults and operations replace other fields
 def test_a_field_changes_the_run_in_the_same_way_whoever_starts_it(
@@ -199,6 +200,7 @@ options = { bug = "minority-quorum" }
 """
 
 
+@pytest.mark.extended
 def test_a_run_that_stops_at_a_violation_is_the_same_in_a_replay_and_in_a_nightly_run(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

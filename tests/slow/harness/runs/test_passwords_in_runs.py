@@ -11,6 +11,8 @@ import pytest
 from splitbrain.harness.cli import main
 from splitbrain.history.files import read_content
 
+pytestmark = pytest.mark.extended
+
 CLIENT = """
 import json, sys
 print("logging in with", sys.argv[2], file=sys.stderr, flush=True)

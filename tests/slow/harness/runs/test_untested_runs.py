@@ -21,6 +21,7 @@ def run(tmp_path, capsys):
     return run_json
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("words", [["--seed", "3"], ["--seed", "5", "--nodes", "3", "--rate", "50"]])
 def test_options_leave_the_default_faults_on(run, words):
     code, result = run("--time-limit", "8", *words)
@@ -40,6 +41,7 @@ def test_a_run_without_faults_says_so(run):
 DEAD = ("--nemesis", "kill", "--target", "all", "--interval", "0.1", "--fault-duration", "60", "--time-limit", "20")
 
 
+@pytest.mark.extended
 def test_a_cluster_that_is_dead_all_the_time_is_not_valid(run):
     code, result = run(*DEAD, "--seed", "1")
     assert code == 2
@@ -47,6 +49,7 @@ def test_a_cluster_that_is_dead_all_the_time_is_not_valid(run):
     assert "No operation succeeded in the last 19.9 of the 20.0 s" in result["reason"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("words", [[], ["--check", "linearizability"], ["--model", "cas-register"]])
 def test_a_run_that_is_untested_stays_so_however_it_is_checked_again(run, tmp_path, capsys, words):
     run(*DEAD, "--seed", "1")
@@ -60,6 +63,7 @@ def test_faults_without_a_target_test_nothing(run):
     assert result["reason"].startswith("No kill was injected.")
 
 
+@pytest.mark.extended
 def test_a_cluster_that_is_dead_all_the_time_violates_a_guarantee_of_availability(run):
     code, result = run(*DEAD, "--seed", "1", "--unavailable-max", "10")
     assert code == 1
@@ -69,6 +73,7 @@ def test_a_cluster_that_is_dead_all_the_time_violates_a_guarantee_of_availabilit
 EVENTUAL = ("--workload", "set", "--replication", "async", "--read", "follower", "--nemesis", "none", "--seed", "1")
 
 
+@pytest.mark.extended
 def test_an_eventually_consistent_system_passes_a_weaker_check_and_the_headline_says_so(run):
     assert run(*EVENTUAL, "--time-limit", "5")[0] == 1
     code, result = run(*EVENTUAL, "--time-limit", "5", "--check", "set-final")
@@ -77,6 +82,7 @@ def test_an_eventually_consistent_system_passes_a_weaker_check_and_the_headline_
     assert "--check set-final" in result["repeat"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("words", "outcome", "code"),
     [([], "valid", 130), (["--workload", "session", "--read", "follower", "--replication", "async"], "violation", 1)],

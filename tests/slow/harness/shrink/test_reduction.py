@@ -35,6 +35,7 @@ def finding(tmp_path, monkeypatch, capsys):
     return open_run(tmp_path / "store" / "latest")
 
 
+@pytest.mark.extended
 def test_a_finding_is_reduced_to_its_fault_and_both_runs_say_what_was_tried(finding, capsys):
     assert main(["shrink", "--json"]) == 1
     printed = json.loads(capsys.readouterr().out)

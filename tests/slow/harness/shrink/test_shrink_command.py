@@ -40,6 +40,7 @@ def broken_by(plan):
     return {(anomaly.guarantee, anomaly.name) for anomaly in run_plan(plan).anomalies()}
 
 
+@pytest.mark.extended
 def test_the_shrunk_run_is_small_and_every_element_is_needed(shrunk):
     report = json.loads((shrunk.path / "shrunk.json").read_bytes())
     assert report["before"]["operations"] > 100
@@ -72,6 +73,7 @@ def test_the_test_that_it_writes_fails_until_the_bug_is_gone(shrunk):
     test()
 
 
+@pytest.mark.extended
 def test_the_time_limit_also_ends_the_runs_without_each_fault(tmp_path, capsys):
     words = f"run --seed 2 --nodes 3 --quiet-period 0.3 {BUGGY['with a fault']}".split()
     assert main([*words, "--store", str(tmp_path)]) == 1
@@ -81,6 +83,7 @@ def test_the_time_limit_also_ends_the_runs_without_each_fault(tmp_path, capsys):
     assert "it was not tested without it" in printed
 
 
+@pytest.mark.extended
 def test_candidates_fail_alike_with_one_job_and_with_two(shrunk):
     """`test_shrinking.py` shows that equal results lead to the same search steps."""
     plan = shrunk.plan()

@@ -22,6 +22,7 @@ def run_pytest(directory, *words):
     return subprocess.run(command, cwd=directory, capture_output=True, text=True, timeout=300).stdout
 
 
+@pytest.mark.extended
 def test_the_example_finds_the_bug_shrinks_it_and_finds_nothing_in_the_correct_store():
     _, command = documents.commands(Path("docs/how-to/pytest.md"), "pytest")
     program = Path(sys.executable).with_name("pytest")  # `python -m pytest` would put the current directory on the path
@@ -55,6 +56,7 @@ def test_it(checked):
 """
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("path", ["my_store.py", "mine/my_store.py"])
 def test_a_system_file_is_found_beside_the_test_or_from_the_current_directory(tmp_path, monkeypatch, path):
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
@@ -118,6 +120,7 @@ def orders(directory, command, **environment):
     return set(re.findall(r"order ([n\d-]+)$", done.stdout, re.MULTILINE)), replay[1]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("command", "environment"),
     [
@@ -172,6 +175,7 @@ def test_no_fault_was_injected(checked):
 """
 
 
+@pytest.mark.extended
 def test_a_run_that_proves_nothing_does_not_pass_whatever_the_test_asserts(tmp_path, monkeypatch):
     monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent")
     (tmp_path / "test_it.py").write_text(INSUFFICIENT_COVERAGE)
@@ -192,6 +196,7 @@ def test_it(checked):
 """
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("options", [(), ("-n", "2")])
 def test_untested_seeds_are_skipped_but_not_all_of_them(tmp_path, options):
     (tmp_path / "test_it.py").write_text(ALL_UNTESTED)
@@ -259,6 +264,7 @@ def no_hash_seed(monkeypatch):
     monkeypatch.delenv("PYTHONHASHSEED", raising=False)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("options", [(), ("-n", "1")])
 def test_an_unrelated_suite_prints_the_same_with_and_without_the_plugin(tmp_path, no_hash_seed, options):
     (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers = cluster\naddopts = -p other_plugin\n")
@@ -282,6 +288,7 @@ def test_it():
 """
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("options", [(), ("-n", "2")])
 def test_after_the_restart_a_test_runs_once_and_can_be_interrupted(tmp_path, no_hash_seed, options):
     (tmp_path / "test_it.py").write_text(RESTARTED)

@@ -11,6 +11,8 @@ import pytest
 from splitbrain.harness.cli import main
 from tests.support import ROOT, json_schema
 
+pytestmark = pytest.mark.extended
+
 SCHEMA = ROOT / "docs" / "reference" / "verdict.schema.json"
 COUNTEREXAMPLE = ROOT / "docs" / "reference" / "counterexample.schema.json"
 

@@ -48,6 +48,7 @@ def run_correct(setting, seed):
     return execute_in_scratch(resolve(build_plan(setting, "", seed))).result
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("bug", QUICK)
 def test_a_seeded_bug_is_found_by_the_expected_checker(bug):
     result = search(bug, 10)
@@ -57,6 +58,7 @@ def test_a_seeded_bug_is_found_by_the_expected_checker(bug):
     assert f"--bug {bug}" in result.repeat
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("setting", SETTINGS)
 def test_nothing_is_found_where_nothing_is_seeded(setting):
     result = run_correct(setting, 1)
@@ -73,6 +75,7 @@ def test_runs_use_the_world_of_their_setting():
     assert run_plan(plan).digest != run_plan(msgspec.structs.replace(plan, world={})).digest
 
 
+@pytest.mark.extended
 def test_the_benchmark_says_what_it_found():
     command = [sys.executable, ROOT / "benchmarks/runs/seeded_bugs.py", "cas-outside-log", "--searches", "2"]
     command += ["--correct", "2", "--jobs", "1"]

@@ -56,6 +56,7 @@ def failed_checkers(result):
     return {part["checker"] for part in parts if part["answer"] == "invalid"}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.torture)])
 @pytest.mark.parametrize("name", SAFE)
 def test_declared_guarantees_hold_under_all_faults(name, seed, run_json):
@@ -65,6 +66,7 @@ def test_declared_guarantees_hold_under_all_faults(name, seed, run_json):
     assert {fault["kind"] for fault in result["faults"]} & {"clock-skew", "partition", "pause", "kill", "power"}
 
 
+@pytest.mark.extended
 def test_a_wall_clock_lease_is_violated_by_clock_jumps(run_json):
     timing = ("--interval", "0.3", "--fault-duration", "3")
     runs = (run_json(*WALL, seed=seed, seconds=15, timing=timing) for seed in range(1, 31))

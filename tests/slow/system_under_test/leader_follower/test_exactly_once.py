@@ -53,6 +53,7 @@ def count_indeterminate(events):
     return sum(event.get("f") == "increment" and event.get("type") == "info" for event in events)
 
 
+@pytest.mark.extended
 def test_increments_are_counted_exactly_though_leaders_are_killed(run_counter):
     indeterminate = 0
     for seed in range(1, 4):
@@ -66,6 +67,7 @@ def test_increments_are_counted_exactly_though_leaders_are_killed(run_counter):
     assert indeterminate >= 5, "the same kills left too few indeterminate increments without retries"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "words",
     [CUTS, (*CUTS, *FORWARD), (*KILLS, *FORWARD), (*KILLS, *SNAPSHOTS)],
@@ -83,6 +85,7 @@ def test_no_increment_is_counted_twice_or_not_at_all(words, run_counter):
         assert sum(finals.values()) <= sum(increments.values()) + count_indeterminate(events)
 
 
+@pytest.mark.extended
 def test_retries_without_deduplication_are_a_violation(run_counter, monkeypatch):
     monkeypatch.setattr(SessionTable, "recall", lambda *asked: None)
     violations = 0

@@ -60,6 +60,7 @@ def failed_checkers(result):
     return {part["checker"] for part in parts if part["answer"] == "invalid"}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", gate_or_torture(range(1, 11), in_gate=(1, 2, 3)))
 def test_quorum_and_leader_reads_are_linearizable_under_partitions_and_kills(seed, run_json):
     code, result = run_json(*QUORUM, "--nemesis", "partition,kill", seed=seed)
@@ -67,12 +68,14 @@ def test_quorum_and_leader_reads_are_linearizable_under_partitions_and_kills(see
     assert result["faults"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", SAFE)
 def test_declared_guarantees_hold(name, run_json):
     code, result = run_json(*SAFE[name], seed=1)
     assert (code, result["outcome"]) == (0, "valid"), describe(result)
 
 
+@pytest.mark.extended
 def test_async_loses_acknowledged_writes_when_the_leader_is_isolated(run_json):
     results = [run_json(*ASYNC, seed=seed) for seed in range(1, 7)]
     lost = [
@@ -83,6 +86,7 @@ def test_async_loses_acknowledged_writes_when_the_leader_is_isolated(run_json):
         assert all(fault["proven"] for fault in result["faults"])
 
 
+@pytest.mark.extended
 def test_a_log_that_is_not_synced_loses_acknowledged_writes_when_all_power_fails(run_json):
     words = (*QUORUM, "--fsync", "never", "--nemesis", "power", "--target", "all")
     results = [run_json(*words, seed=seed) for seed in range(3, 11)]
@@ -90,6 +94,7 @@ def test_a_log_that_is_not_synced_loses_acknowledged_writes_when_all_power_fails
     assert len(lost) >= 2, [describe(result) for _, result in results]
 
 
+@pytest.mark.extended
 def test_reads_from_followers_violate_both_session_guarantees(run_json):
     results = [run_json(*STALE, seed=seed) for seed in range(1, 4)]
     broken = [result for code, result in results if {"read-your-writes", "monotonic-reads"} <= failed_checkers(result)]

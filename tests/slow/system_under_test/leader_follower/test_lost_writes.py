@@ -6,6 +6,8 @@ from splitbrain.harness.testing.plans import run_plan
 from splitbrain.system_under_test.leader_follower.core.log import Log
 from splitbrain.workloads.read_back import WRITE_ONCE
 
+pytestmark = pytest.mark.extended
+
 QUICK = {"heartbeat_ms": 20, "election_timeout_ms": 100, "wait_ms": 300}
 SHORT = {
     "nodes": 3,

@@ -7,6 +7,8 @@ import pytest
 
 from splitbrain.harness.cli import main
 
+pytestmark = pytest.mark.extended
+
 SMALL = ("--snapshot-entries", "50", "--segment-bytes", "4000")
 FAST = ("--nodes", "3", "--interval", "1", "--fault-duration", "1.5", "--time-limit", "6", "--quiet-period", "2")
 

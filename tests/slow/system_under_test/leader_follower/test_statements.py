@@ -26,11 +26,13 @@ def run(options):
     return measure(finished.history, finished.result)
 
 
+@pytest.mark.extended
 def test_synchronous_replication_has_the_highest_latency_and_asynchronous_the_lowest():
     latency_ms = {mode: run(f"--election none --replication {mode}").write_ms_p50 for mode in MODES}
     assert latency_ms["async"] < latency_ms["quorum"] < latency_ms["sync"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("mode", MODES)
 def test_one_slow_node_blocks_only_a_cluster_that_replicates_synchronously(mode):
     figures = run(f"--election none --replication {mode} --nemesis pause --target n3")
@@ -43,6 +45,7 @@ def test_one_slow_node_blocks_only_a_cluster_that_replicates_synchronously(mode)
 
 # Synchronous replication serves no client during a partition, so it needs time between partitions to acknowledge
 # writes.
+@pytest.mark.extended
 @pytest.mark.parametrize("options", [f"--replication sync {SPACED_FAILOVER}", f"--replication quorum {FAILOVER}"])
 def test_replication_to_all_or_to_a_majority_loses_no_acknowledged_write(options):
     figures = run(options)
@@ -50,6 +53,7 @@ def test_replication_to_all_or_to_a_majority_loses_no_acknowledged_write(options
     assert (figures.lost, figures.broken) == (0, set())
 
 
+@pytest.mark.extended
 def test_asynchronous_replication_loses_acknowledged_writes_when_the_leader_fails():
     assert run(f"--replication async {FAILOVER}").lost > 0
 
@@ -65,6 +69,7 @@ def test_reads_from_followers_violate_the_session_guarantees_and_a_version_resto
     assert not run("--workload session --nemesis partition --read session").broken
 
 
+@pytest.mark.extended
 def test_without_fencing_two_leaders_are_accepted():
     # The timeout is so short that some clients abandon the old leader and find the new one.
     rivals = f"--replication async {SPACED_FAILOVER} --op-timeout 0.01"
@@ -72,6 +77,7 @@ def test_without_fencing_two_leaders_are_accepted():
     assert run(f"{rivals} --fencing false").deposed_acks_clear > 0
 
 
+@pytest.mark.extended
 def test_a_leader_that_does_not_confirm_its_leadership_serves_stale_reads():
     # Many failovers and many reads, because an old leader serves stale data only briefly before it steps down.
     frequent = f"{FAILOVER} --interval 0.3 --fault-duration 0.6 --time-limit 12 --rate 400"
@@ -79,6 +85,7 @@ def test_a_leader_that_does_not_confirm_its_leadership_serves_stale_reads():
     assert "linearizability" in run(f"{frequent} --read leader-local").broken
 
 
+@pytest.mark.extended
 def test_a_lease_prevents_a_second_leader_but_not_on_a_clock_that_can_be_set():
     # The followers are isolated and their clocks jump ahead, so their promises expire before the leader's lease.
     jumps = (

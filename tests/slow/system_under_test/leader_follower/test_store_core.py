@@ -10,6 +10,7 @@ from tests.support.leader_follower.store_pump import Pump
 from tests.support.torture import gate_or_torture
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("block", gate_or_torture(range(6), in_gate=(0, 1)))
 def test_quorum_satisfies_all_safety_properties(block):
     for seed in range(block * 50, block * 50 + 50):
@@ -17,6 +18,7 @@ def test_quorum_satisfies_all_safety_properties(block):
         Pump(seed, nodes=nodes).run().check_end()
 
 
+@pytest.mark.extended
 def test_sync_satisfies_all_safety_properties_and_acknowledges_only_fully_replicated_writes():
     acknowledged = 0
     for seed in range(60):
@@ -39,6 +41,7 @@ def test_the_schedules_cover_all_outcomes_and_many_leader_changes():
     assert sum(len(pump.leaders) > 2 for pump in pumps) > 10, "few changes of leader"
 
 
+@pytest.mark.extended
 def test_async_loses_acknowledged_writes_but_ends_in_one_log():
     lost = rolled_back = 0
     for seed in range(60):
@@ -109,6 +112,7 @@ def token_ignored(patch):
     patch.setattr(reads, "_has_reached_token", lambda state, request: request.mode == "session")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "mistake",
     [

@@ -7,6 +7,7 @@ from tests.support.leader_follower.store_pump import Pump
 READS = ("write", "cas", "lease", "bounded", "leader", "session")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("drift", [0.0, 0.1, 0.4])
 def test_leases_never_overlap_while_drift_is_within_the_configured_bound(drift):
     held = 0
@@ -19,6 +20,7 @@ def test_leases_never_overlap_while_drift_is_within_the_configured_bound(drift):
     assert held > 1000
 
 
+@pytest.mark.extended
 def test_leases_overlap_when_drift_exceeds_the_configured_bound():
     errors = []
     for seed in range(60):
@@ -35,6 +37,7 @@ def test_wall_clock_jumps_do_not_affect_a_monotonic_lease():
         Pump(seed, lease="monotonic", jumps_ms=3000, modes=READS, max_lag_ms=200).run().check_end()
 
 
+@pytest.mark.extended
 def test_bounded_reads_are_served_and_rejected_and_never_beyond_the_bound():
     answers = []
     for seed in range(40):

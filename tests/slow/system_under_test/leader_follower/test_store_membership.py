@@ -6,6 +6,8 @@ from splitbrain.system_under_test.leader_follower.core import membership
 from splitbrain.system_under_test.leader_follower.core.state import State
 from tests.support.leader_follower.store_pump import Pump
 
+pytestmark = pytest.mark.extended
+
 
 @pytest.mark.parametrize(("election", "lease"), [("raft", "off"), ("raft", "monotonic"), ("paxos", "monotonic")])
 def test_all_safety_properties_hold_while_members_and_leaders_are_changed(election, lease):

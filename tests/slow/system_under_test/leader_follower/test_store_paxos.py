@@ -6,6 +6,7 @@ from splitbrain.system_under_test.leader_follower.core import paxos
 from tests.support.leader_follower.store_pump import Pump
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("lease", ["off", "monotonic"])
 def test_paxos_satisfies_all_safety_properties(lease):
     generations_with_a_leader = set()
@@ -43,6 +44,7 @@ def names_itself_whatever_was_accepted(patch):
     patch.setattr(paxos, "choose_leader", lambda promises, proposer: proposer)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "mistake", [names_the_shortest_log, forgets_what_it_accepted, names_itself_whatever_was_accepted]
 )

@@ -12,6 +12,7 @@ from tests.support.leader_follower.memory_disk import MemoryDisk
 from tests.support.leader_follower.store_pump import Pump
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("options", [{}, {"replication": "sync"}, {"election": "paxos"}], ids=str)
 def test_clusters_with_small_snapshots_satisfy_all_safety_properties(options):
     taken = installed = 0
@@ -56,6 +57,7 @@ async def wait_until(condition):
             await asyncio.sleep(0.02)
 
 
+@pytest.mark.extended
 def test_a_follower_with_a_full_disk_installs_the_snapshot_once_there_is_room():
     async def run():
         async with LoopCluster(election="none", snapshot_entries=5, segment_bytes=200) as cluster:

@@ -14,7 +14,7 @@ import pytest
 from tests.support.campaigns import is_running
 from tests.support.containers import made_by
 
-pytestmark = [pytest.mark.docker, pytest.mark.real_time]
+pytestmark = [pytest.mark.docker, pytest.mark.real_time, pytest.mark.extended]
 
 PATIENCE_S = 600
 COMMAND = [sys.executable, "-m", "splitbrain", "run", "--on", "docker", "--nodes", "3", "--runs", "2"]

@@ -10,7 +10,7 @@ import pytest
 from splitbrain.harness.campaigns.nightly.matrix import list_rows
 from splitbrain.harness.cli import main
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.docker, pytest.mark.extended]
 
 NIGHTLY = """
 plan = { on = "docker", seed = 1, nodes = 3, interval_s = 0.7, duration_s = 0.9, time_limit_s = 5, quiet_s = 2 }

@@ -12,6 +12,8 @@ import pytest
 
 from splitbrain.harness import cli
 
+pytestmark = pytest.mark.extended
+
 PREPARE = "import sys, setuptools.build_meta as b; b.prepare_metadata_for_build_wheel(sys.argv[1])"
 
 

@@ -18,6 +18,8 @@ from splitbrain.interfaces.protocols import Cluster, LinkShape, ShapesLinks
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from tests.support.ssh_hosts import ssh_hosts
 
+pytestmark = pytest.mark.extended
+
 NODES = ("n1", "n2", "n3")
 LINKS = [(one, other) for one in NODES for other in NODES if one != other]
 STORE = {option.name: option.default for option in SYSTEM.options}

@@ -36,6 +36,8 @@ from tests.support.containers import NODES, Up, engine, eventually
 from tests.support.oracle.single_faults import SingleFaults
 from tests.support.ssh_hosts import ssh_hosts
 
+pytestmark = pytest.mark.extended
+
 DOCKER = pytest.param("docker", marks=[pytest.mark.docker, pytest.mark.loop])
 SSH = pytest.param("ssh", marks=pytest.mark.docker)
 LOCAL = pytest.param("local", marks=pytest.mark.namespaces)

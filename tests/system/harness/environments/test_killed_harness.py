@@ -24,6 +24,8 @@ from splitbrain.base.undo_log import UndoEntry
 from splitbrain.history.reader import read_history
 from tests.support.containers import made_by
 
+pytestmark = pytest.mark.extended
+
 SPLITBRAIN = [sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())"]
 FAULTS = "kill,pause,partition"
 SHORT = [

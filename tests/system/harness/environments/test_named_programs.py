@@ -29,6 +29,8 @@ from tests.support.oracle.single_faults import SingleFaults
 from tests.support.ssh_hosts import ssh_hosts
 from tests.support.two_programs import TwoPrograms, ask, count_starts
 
+pytestmark = pytest.mark.extended
+
 SYSTEM = TwoPrograms()
 ENVIRONMENTS = [
     pytest.param("docker", marks=pytest.mark.docker),

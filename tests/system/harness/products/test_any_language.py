@@ -19,6 +19,8 @@ from tests.support import ROOT
 from tests.support.ssh_hosts import ssh_hosts
 from tests.support.torture import gate_or_torture
 
+pytestmark = pytest.mark.extended
+
 EXAMPLES = ROOT / "examples" / "any-language"
 SPLITBRAIN = (sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())")
 STORES = {

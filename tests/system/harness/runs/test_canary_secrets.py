@@ -18,6 +18,8 @@ from splitbrain.harness.environments.docker.images import build_node_image
 from splitbrain.history.files import read_content
 from tests.support import ROOT
 
+pytestmark = pytest.mark.extended
+
 SERVER = ROOT / "tests" / "support" / "echo_server.py"
 SHORT = {"time_limit_s": 3, "quiet_s": 0, "concurrency": 2, "rate": 30}
 REQUESTS = {"http_read": "GET /{key}", "http_write": 'PUT /{key} {"value": {value}}'}

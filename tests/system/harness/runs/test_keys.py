@@ -18,6 +18,8 @@ import pytest
 
 from splitbrain.history.files import read_content
 
+pytestmark = pytest.mark.extended
+
 COMMAND = (sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())")
 PLAN = ("--on", "local", "--nemesis", "none", "--time-limit", "300")
 

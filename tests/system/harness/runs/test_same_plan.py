@@ -18,6 +18,8 @@ from tests.support import ROOT
 from tests.support.fault_evidence import assert_faults_are_proven
 from tests.support.ssh_hosts import ssh_hosts
 
+pytestmark = pytest.mark.extended
+
 EXAMPLES = ROOT / "examples"
 CONTAINERS = pytest.param("docker", marks=pytest.mark.docker)
 Run = Callable[..., tuple[int, dict[str, Any], list[Op]]]

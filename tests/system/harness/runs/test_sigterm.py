@@ -15,7 +15,7 @@ import pytest
 
 from splitbrain.history.reader import read_history
 
-pytestmark = pytest.mark.real_time
+pytestmark = [pytest.mark.real_time, pytest.mark.extended]
 
 RUN = [
     sys.executable,

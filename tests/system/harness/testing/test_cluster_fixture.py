@@ -11,7 +11,7 @@ import pytest
 from splitbrain.harness.cli import main
 from tests.support import ROOT, documents
 
-pytestmark = pytest.mark.namespaces
+pytestmark = [pytest.mark.namespaces, pytest.mark.extended]
 MISTAKES = """
 import contextlib
 import sys

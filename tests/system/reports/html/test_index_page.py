@@ -13,7 +13,7 @@ from splitbrain.archive.record import Record, RecordedAnomaly, RunConfiguration
 from splitbrain.archive.triage import triage
 from splitbrain.reports.html.index_page import render_index
 
-pytestmark = pytest.mark.browser
+pytestmark = [pytest.mark.browser, pytest.mark.extended]
 
 
 def records() -> list[Record]:

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from axe_playwright_python.sync_playwright import Axe
 
-pytestmark = pytest.mark.browser
+pytestmark = [pytest.mark.browser, pytest.mark.extended]
 PLAN = 'nodes = 3\ntime_limit_s = 3\nquiet_s = 1\nseed = 1\nnemesis = ["power"]\ntarget = "all"\n'
 
 

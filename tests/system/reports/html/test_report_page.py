@@ -47,11 +47,13 @@ def test_a_line_of_the_counterexample_is_highlighted_in_the_picture(opened) -> N
     assert mark.get_attribute("class") == "n bad on"
 
 
+@pytest.mark.extended
 def test_the_html_report_makes_no_network_request(opened) -> None:
     assert len(opened.requests) == 1
     assert opened.requests[0].startswith("file:")
 
 
+@pytest.mark.extended
 def test_without_script_the_summary_is_complete(watched, run_of_6000) -> None:
     page = watched(java_script_enabled=False).open(run_of_6000[0], timeline=False)
     assert page.get_by_role("heading", level=1).is_visible()
@@ -62,6 +64,7 @@ def test_without_script_the_summary_is_complete(watched, run_of_6000) -> None:
     assert not page.locator("#viewer").is_visible()
 
 
+@pytest.mark.extended
 def test_dark_follows_the_system_and_can_be_switched(watched, run_of_6000) -> None:
     opened = watched(color_scheme="dark")
     page = opened.open(run_of_6000[0])
@@ -75,6 +78,7 @@ def test_dark_follows_the_system_and_can_be_switched(watched, run_of_6000) -> No
     assert page.evaluate(background) == "rgb(12, 16, 21)"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("width", [360, 390, 768])
 def test_a_small_screen_needs_no_sideways_scrolling(watched, run_of_6000, width: int) -> None:
     page = watched(viewport={"width": width, "height": 740}, has_touch=True, is_mobile=True).open(run_of_6000[0])
@@ -83,6 +87,7 @@ def test_a_small_screen_needs_no_sideways_scrolling(watched, run_of_6000, width:
     assert page.locator("#canvas").bounding_box()["width"] > 250
 
 
+@pytest.mark.extended
 def test_in_print_controls_are_hidden_and_the_counterexample_stays(opened) -> None:
     page = opened.page
     page.emulate_media(media="print")
@@ -137,6 +142,7 @@ def test_hostile_values_are_shown_as_text(watched, tmp_path) -> None:
     assert page.title() == title
 
 
+@pytest.mark.extended
 def test_the_content_security_policy_blocks_an_injected_script(watched, run_of_6000, tmp_path) -> None:
     broken = tmp_path / "broken.html"
     text = run_of_6000[0].read_text(encoding="utf-8")
@@ -148,6 +154,7 @@ def test_the_content_security_policy_blocks_an_injected_script(watched, run_of_6
     opened.problems.clear()
 
 
+@pytest.mark.extended
 def test_a_history_without_times_is_laid_out_by_events(watched, tmp_path) -> None:
     history = stale_history()
     events = [msgspec.structs.replace(op, time=None) for op in history.events]
@@ -159,6 +166,7 @@ def test_a_history_without_times_is_laid_out_by_events(watched, tmp_path) -> Non
     assert page.get_by_text("this history has no times").is_visible()
 
 
+@pytest.mark.extended
 def test_a_run_without_history_says_why(watched, tmp_path) -> None:
     fields = {"headline": "The run failed.", "reason": "no Docker engine answers.", "verdicts": ()}
     result = result_of(History(Header(), []), outcome="infrastructure", faults=(), **fields)
@@ -171,6 +179,7 @@ def test_a_run_without_history_says_why(watched, tmp_path) -> None:
     assert page.get_by_text("The run recorded no history.").is_visible()
 
 
+@pytest.mark.extended
 def test_an_empty_history_is_drawn_as_empty(watched, tmp_path) -> None:
     history = History(Header(splitbrain=1, model="register"), [])
     result = result_of(history, outcome="untested", headline="Nothing was really tested.", faults=())
@@ -184,6 +193,7 @@ READY_MS_MAX = 2000
 FRAME_MS_MAX = 30
 
 
+@pytest.mark.extended
 def test_a_hundred_thousand_operations_are_small_and_quick(watched, run_of_100000) -> None:
     """Times are CPU time of the page's thread, so a busy machine does not fail the test."""
     assert run_of_100000[0].stat().st_size <= BYTES_MAX
@@ -199,6 +209,7 @@ def test_a_hundred_thousand_operations_are_small_and_quick(watched, run_of_10000
     assert (used_ms() - before_ms) / 24 < FRAME_MS_MAX
 
 
+@pytest.mark.extended
 def test_one_indeterminate_operation_among_a_hundred_thousand_stays_visible(watched, tmp_path) -> None:
     events = []
     for number in range(OPERATIONS_MANY):
@@ -214,6 +225,7 @@ def test_one_indeterminate_operation_among_a_hundred_thousand_stays_visible(watc
     assert opened.colours(LANES_Y - 20, LANES_Y + 220).get("c9590a", 0) >= 6
 
 
+@pytest.mark.extended
 def test_the_html_report_of_a_very_long_run_says_that_it_is_a_sample(watched, tmp_path, monkeypatch) -> None:
     monkeypatch.setattr("splitbrain.reports.html.operations.ROWS_MAX", 500)
     history = busy_history(2000)
@@ -223,6 +235,7 @@ def test_the_html_report_of_a_very_long_run_says_that_it_is_a_sample(watched, tm
     assert "of 2,000: all that did not succeed, and a sample of the others." in page.locator("#shown").inner_text()
 
 
+@pytest.mark.extended
 def test_the_rate_of_a_very_long_run_is_that_of_all_operations(watched, tmp_path, monkeypatch) -> None:
     """The report samples densely around an anomaly, so a rate computed from the sample would peak there."""
     events = []

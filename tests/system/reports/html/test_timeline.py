@@ -15,7 +15,7 @@ from splitbrain.reports.viewer.filters import select_operations
 from tests.support.browser import FAULTS_Y, LANES_Y, OPERATIONS, SCRIPT_AT_S, page_of
 from tests.support.synthetic_runs import MS, Anomaly, History, busy_history, result_of
 
-pytestmark = pytest.mark.browser
+pytestmark = [pytest.mark.browser, pytest.mark.extended]
 
 FIRST_LANE_Y = LANES_Y + 10
 LATENCY_TOP = 96

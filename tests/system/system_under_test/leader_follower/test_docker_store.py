@@ -17,7 +17,7 @@ from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from tests.support.containers import made_by
 from tests.support.fault_evidence import assert_faults_are_proven
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.docker, pytest.mark.extended]
 
 NODES = ("n1", "n2", "n3", "n4", "n5")
 OPTIONS = {option.name: option.default for option in SYSTEM.options}

@@ -65,6 +65,7 @@ POWER = (
 )
 
 
+@pytest.mark.extended
 def test_without_fsync_a_power_loss_everywhere_loses_acknowledged_writes(run_store: Any) -> None:
     code, result = run_store(*POWER, "--fsync", "never", "--seed", "3")
     assert (code, result["outcome"]) == (1, "violation"), result
@@ -73,12 +74,14 @@ def test_without_fsync_a_power_loss_everywhere_loses_acknowledged_writes(run_sto
     assert_faults_are_proven(result)
 
 
+@pytest.mark.extended
 def test_with_fsync_a_power_loss_everywhere_loses_nothing(run_store: Any) -> None:
     code, result = run_store(*POWER, "--fsync", "always", "--seed", "3")
     assert (code, result["outcome"]) == (0, "valid"), result
     assert_faults_are_proven(result)
 
 
+@pytest.mark.extended
 def test_the_store_satisfies_its_guarantees_under_faults_of_all_families(run_store: Any) -> None:
     """As many fault types as fit into half a minute, of all but those that no store with fsync could survive."""
     kinds = ("bandwidth", "clog", "disk-hung", "latency", "packet-corrupt", "port", "stop")
@@ -159,6 +162,7 @@ async def read_of_a_deposed_leader(jump: bool) -> tuple[Op, Recording, dict[str,
     return read, record, dict(zip(("old leader", "helper", "away", "this machine"), offsets.values(), strict=True))
 
 
+@pytest.mark.extended
 @pytest.mark.real_time
 def test_a_clock_that_jumps_on_one_node_makes_a_lease_read_stale() -> None:
     read, record, offsets = asyncio.run(read_of_a_deposed_leader(jump=True))
@@ -168,6 +172,7 @@ def test_a_clock_that_jumps_on_one_node_makes_a_lease_read_stale() -> None:
     assert max(map(abs, offsets.values())) < 0.05
 
 
+@pytest.mark.extended
 @pytest.mark.real_time
 def test_while_no_clock_jumps_a_lease_read_is_not_stale() -> None:
     read, record, offsets = asyncio.run(read_of_a_deposed_leader(jump=False))

@@ -37,6 +37,7 @@ def hunt_in(store, bug):
     return hunt.report
 
 
+@pytest.mark.extended
 def test_no_false_positive_on_the_correct_store_with_each_scenario(tmp_path):
     report = hunt_in(tmp_path, bug="")
     assert report.outcome == "valid"
@@ -44,6 +45,7 @@ def test_no_false_positive_on_the_correct_store_with_each_scenario(tmp_path):
     assert any(row.total.runs for row in report.rows if row.group == "crash point")
 
 
+@pytest.mark.extended
 def test_the_same_runs_see_a_seeded_bug(tmp_path):
     assert hunt_in(tmp_path, bug="no-fencing").outcome == "violation"
 
@@ -60,6 +62,7 @@ def test_a_run_tells_the_hunt_whether_its_cluster_recovered(is_tolerated, monkey
     assert result.reason.startswith(gap.detail) == (not is_tolerated)
 
 
+@pytest.mark.extended
 @some_and_many(40)
 def test_no_false_positive_in_many_seeds(seeds):
     swarm = Swarm(FIELDS)

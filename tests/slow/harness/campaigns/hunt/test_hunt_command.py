@@ -26,6 +26,7 @@ def deterministic_fields(report):
     return findings, report["outcomes"], report["operations"], report["rows"], report["learned"]
 
 
+@pytest.mark.extended
 def test_findings_are_grouped_and_kept_whatever_the_number_of_jobs(tmp_path, capsys):
     code, serial = hunt(f"{BUGGY} --keep-going --no-shrink --jobs 1", tmp_path / "1", capsys)
     assert code == 1
@@ -39,6 +40,7 @@ def test_findings_are_grouped_and_kept_whatever_the_number_of_jobs(tmp_path, cap
     assert deterministic_fields(parallel) == deterministic_fields(serial)
 
 
+@pytest.mark.extended
 def test_a_finding_is_shrunk_to_a_plan_that_run_accepts(tmp_path, capsys):
     words = f"hunt {SHORT} --bug increment-outside-log -w counter --seed 1 --runs 20 --jobs 1 --json"
     code, report = hunt(words, tmp_path, capsys)

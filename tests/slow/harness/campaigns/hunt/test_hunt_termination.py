@@ -14,7 +14,7 @@ import pytest
 
 from splitbrain.harness.cli import main
 
-pytestmark = pytest.mark.real_time
+pytestmark = [pytest.mark.real_time, pytest.mark.extended]
 
 HUNT = [sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())", "hunt"]
 HUNT += ["--nodes", "3", "--run-time", "0.3", "--nemesis", "kill", "--time-limit", "1h", "--jobs", "2"]

@@ -73,11 +73,13 @@ def repeat_in_subprocesses(world):
     return printed, "".join(f"{line}\n" for line in [digest, *seen])
 
 
+@pytest.mark.extended
 def test_equal_seeds_give_equal_bytes_in_many_processes_with_other_hash_seeds():
     printed, here = repeat_in_subprocesses("usual")
     assert printed == {here}
 
 
+@pytest.mark.extended
 def test_equal_seeds_give_equal_bytes_in_a_hard_world_too():
     printed, here = repeat_in_subprocesses("hard")
     assert printed == {here}
@@ -117,6 +119,7 @@ def read_digests(run):
     return digest, digest_of(run.history_path), run.result()
 
 
+@pytest.mark.extended
 def test_equal_seeds_give_equal_bytes_whatever_the_jobs():
     assert len({run_in_workers(jobs, 41 * jobs, range(4)) for jobs in (1, 3)}) == 1
 
@@ -126,6 +129,7 @@ def test_equal_seeds_give_equal_bytes_in_a_hundred_pools_of_workers():
     assert len({run_in_workers(1 + number % 4, number, range(8)) for number in range(100)}) == 1
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("world", ["hard", "pct"])
 def test_hard_worlds_are_the_same_twice_for_many_seeds(world):
     digests = [gossip.run(seed, world)[0] for seed in range(4)]
@@ -142,6 +146,7 @@ def read_server_logs(store):
     return {path.parent.name: path.read_bytes() for path in store.glob("*/2*/nodes/*/server.log")}
 
 
+@pytest.mark.extended
 def test_whole_runs_of_the_store_are_equal_byte_for_byte(tmp_path):
     """The command, the store, its clients, the interpreter, the nemesis: in this process and in others."""
     words = ["run", "--on", "sim", "--seed", "9", "--time-limit", "6", *FAULTS, "--json", "--store"]

@@ -110,6 +110,7 @@ def test_replies_are_the_same_over_a_slow_and_lossy_link(foreign):
     assert simulated(foreign, World(loss=0.02), 3, prepare)[0][:6] == simulated(foreign)[0][:6]
 
 
+@pytest.mark.extended
 def test_the_example_prints_the_same_in_every_process(foreign):
     in_simulation, _, _ = foreign
     lines, digest = in_simulation.run(4)

@@ -33,6 +33,7 @@ def run_command(tmp_path, capsys):
     return run
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_the_store_satisfies_its_guarantees_in_a_hard_world(seed, run_command):
     rare = (
@@ -48,6 +49,7 @@ def test_the_store_satisfies_its_guarantees_in_a_hard_world(seed, run_command):
     assert f"--world {HARD}" in result["repeat"]
 
 
+@pytest.mark.extended
 def test_a_seed_injects_the_same_faults_whatever_the_scheduler(run_command):
     faults = []
     for scheduler in ("fifo", "random", "pct"):
@@ -67,6 +69,7 @@ def test_the_store_satisfies_its_guarantees_in_hard_worlds_for_many_seeds(run_co
             assert code in (0, 2)
 
 
+@pytest.mark.extended
 def test_guarantees_are_violated_outside_the_fault_model(run_command):
     """Disks that lie about syncs lose acknowledged writes when the power fails."""
     words = ("--world", "lying_syncs=1", "--nemesis", "power", "--target", "all")
@@ -137,6 +140,7 @@ def test_a_lease_holds_while_monotonic_clocks_drift_as_it_assumes_and_is_violate
     assert ("linearizability", "stale-read") in broken
 
 
+@pytest.mark.extended
 def test_partitions_that_are_healed_on_slow_links_are_known_to_be_healed():
     plan = {"nodes": 3, "concurrency": 4, "rate": 60.0, "time_limit_s": 4.0, "quiet_s": 0.5, "combine": True}
     kinds = {"nemesis": ("partition", "packet"), "interval_s": 0.4, "duration_s": 0.7}

@@ -13,7 +13,7 @@ import pytest
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import LOCAL_BASE
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.docker, pytest.mark.extended]
 EXAMPLE = Path(__file__).parents[5] / "examples" / "service"
 COMPOSE = ["docker-compose"] if shutil.which("docker-compose") else ["docker", "compose"]
 FAULTS = ["--nemesis", "lost-response", "--target", "db", "--interval", "1", "--fault-duration", "3"]

@@ -20,6 +20,8 @@ import pytest
 from splitbrain.history.reader import read_history
 from tests.support.containers import engine, made_by
 
+pytestmark = pytest.mark.extended
+
 SPLITBRAIN = [sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())"]
 SHORT = ["--nodes", "3", "--time-limit", "10", "--interval", "0.4", "--fault-duration", "0.4", "--quiet-period", "0.3"]
 """A test must break the infrastructure before the time limit, and a busy engine takes seconds for one command."""

@@ -16,7 +16,7 @@ from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from tests.support.containers import Up, engine, made_by
 from tests.support.counting_system import CountingSystem
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.docker, pytest.mark.extended]
 
 NASTY = "a  b;$(touch /tmp/pwned) `id` 'quoted' \"twice\" \\ * ~ # é\n-n"
 

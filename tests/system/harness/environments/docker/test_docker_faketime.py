@@ -12,7 +12,7 @@ from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.interfaces.system import System
 from splitbrain.system_under_test import etcd, postgres
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.docker, pytest.mark.extended]
 DAY_S = 86_400
 
 

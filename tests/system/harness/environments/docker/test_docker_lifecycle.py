@@ -22,7 +22,7 @@ from tests.support import ROOT
 from tests.support.containers import NODES, Up, engine, eventually, made_by, made_for
 from tests.support.counting_system import CountingSystem, read_greeting
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.docker, pytest.mark.extended]
 
 
 def provision(run_id: str, *, base: str | None = None, system: CountingSystem | None = None) -> None:

@@ -19,7 +19,7 @@ from tests.support.fault_evidence import assert_faults_are_proven
 from tests.support.ssh_hosts import read_host_key
 
 ENGINE_SOCKET = Path("/var/run/docker.sock")
-pytestmark = [pytest.mark.docker, pytest.mark.socket]
+pytestmark = [pytest.mark.docker, pytest.mark.socket, pytest.mark.extended]
 SPLITBRAIN = (sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())")
 DIAL = """#!/usr/bin/env python3
 import os, socket, sys, threading

@@ -26,7 +26,7 @@ from tests.support.containers import made_by
 from tests.support.fault_evidence import assert_faults_are_proven
 from tests.support.torture import gate_or_torture
 
-pytestmark = [pytest.mark.docker, pytest.mark.loop]
+pytestmark = [pytest.mark.docker, pytest.mark.loop, pytest.mark.extended]
 
 SPLITBRAIN: Final = (sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())")
 SHORT: Final = (

@@ -23,7 +23,7 @@ from splitbrain.interfaces.product_protocol import Members, Node, Start
 from splitbrain.interfaces.system import System
 from tests.support.containers import engine, eventually
 
-pytestmark = [pytest.mark.docker, pytest.mark.registry]
+pytestmark = [pytest.mark.docker, pytest.mark.registry, pytest.mark.extended]
 
 HABITS = """
 ENTRYPOINT ["/must-not-run"]

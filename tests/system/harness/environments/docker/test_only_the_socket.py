@@ -26,7 +26,7 @@ from tests.support import ROOT
 from tests.support.containers import made_by
 from tests.support.counting_system import SERVER, CountingSystem, read_greeting, wait_for_server
 
-pytestmark = [pytest.mark.docker, pytest.mark.socket, pytest.mark.namespaces]
+pytestmark = [pytest.mark.docker, pytest.mark.socket, pytest.mark.namespaces, pytest.mark.extended]
 ISOLATE = """
 set -e
 ip link set lo up

@@ -22,7 +22,7 @@ from splitbrain.harness.environments.docker.product_images import ProductImages
 from splitbrain.interfaces.progress import ignore_progress
 from tests.support.containers import eventually, made_by
 
-pytestmark = [pytest.mark.podman, pytest.mark.docker]
+pytestmark = [pytest.mark.podman, pytest.mark.docker, pytest.mark.extended]
 
 MAIN_JOB = [
     *(sys.executable, "-m", "splitbrain", "run", "--on", "docker", "--seed", "1", "--nodes", "3"),

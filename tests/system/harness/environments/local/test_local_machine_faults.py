@@ -22,6 +22,8 @@ from tests.support import ROOT
 from tests.support.counting_system import CountingSystem, read_greeting, wait_for_server
 from tests.support.leftovers import remove_leftovers
 
+pytestmark = pytest.mark.extended
+
 SERVER = """
 import signal, socketserver, sys, time
 host, port, name = sys.argv[1:]

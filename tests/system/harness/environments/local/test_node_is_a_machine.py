@@ -16,7 +16,7 @@ from splitbrain.harness.environments.local.environment import LocalCluster, Loca
 from splitbrain.harness.products import Start
 from tests.support.counting_system import CountingSystem, read_greeting, wait_for_server
 
-pytestmark = pytest.mark.namespaces
+pytestmark = [pytest.mark.namespaces, pytest.mark.extended]
 
 SERVER = """
 import ctypes, os, socketserver, sys, threading

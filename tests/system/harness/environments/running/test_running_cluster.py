@@ -22,7 +22,7 @@ from tests.support import ROOT
 from tests.support.clusters import ClusterAt
 from tests.support.leftovers import remove_leftovers
 
-pytestmark = pytest.mark.etcd
+pytestmark = [pytest.mark.etcd, pytest.mark.extended]
 
 SPLITBRAIN = (sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())")
 NODES = ("n1", "n2", "n3")

@@ -15,6 +15,8 @@ from splitbrain.harness.environments.simulation.world import World
 from splitbrain.randomness.streams import Random
 from tests.support.volume import ext4_volume
 
+pytestmark = pytest.mark.extended
+
 NAMES = ("a", "b", "c")
 SIZES = (1, 3, 100, 600, 3000, 4096, 9000)
 SCRIPTS = 2000 if os.environ.get("SPLITBRAIN_TORTURE") else 40

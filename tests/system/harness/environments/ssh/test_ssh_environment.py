@@ -28,7 +28,7 @@ from tests.support.counting_system import SERVER, CountingSystem, read_greeting,
 from tests.support.fault_evidence import assert_faults_are_proven
 from tests.support.ssh_hosts import Machines, ssh_hosts
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.docker, pytest.mark.extended]
 NODES = ("n1", "n2", "n3")
 
 
