@@ -23,14 +23,12 @@ COMMANDS = {
     "checkers/transactions.py": "10000",
     "reports/index.py": "20",
     "reports/page.py": "1000",
-    "runs/busy_workers.py": "--workers 2 --cases 4 --seconds 0.1",
     "runs/docker_environment.py": "--nodes 3 --runs 1",
-    "runs/hunt.py": "--runs 1",
     "runs/interpreter.py": "--ops 500 --workers 2 --runs 1",
     "runs/store_against_etcd.py": "--clients 1 --seconds 0.5 --runs 1",
     "runs/store_catch_up.py": "--entries 200 --runs 1",
 }
-"""The arguments of each benchmark that can finish in seconds."""
+"""The arguments of each benchmark that can finish in seconds, and whose exit code does not depend on its speed."""
 SERVERS = ("bugs/sqlite_store/server.py", "bugs/syncobj/server.py")
 MARKS = {
     "reports/index.py": pytest.mark.browser,
