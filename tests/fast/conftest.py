@@ -21,7 +21,7 @@ from tests.support.bare_host import HOST, HOST_EVENTS
 
 STARTS_A_PROCESS = {"subprocess.Popen", "os.fork", "os.forkpty", "os.posix_spawn", "os.system", "os.exec"}
 """Python's audit events."""
-HARMLESS_MARKS = {"parametrize", "usefixtures", "filterwarnings", "hypothesis", "torture"}
+HARMLESS_MARKS = {"parametrize", "usefixtures", "filterwarnings", "torture"}
 
 
 class Guard:
