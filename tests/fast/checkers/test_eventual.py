@@ -3,6 +3,7 @@
 import msgspec
 import pytest
 
+from splitbrain.checkers.core.calls import iterate_calls
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.datatypes.final_set import FinalSet
 from splitbrain.checkers.eventual import counters
@@ -115,3 +116,9 @@ def test_set_final_checks_every_read_that_is_marked():
     assert verdict.answer == "invalid"
     assert verdict.counts["lost"] == 1
     assert verify(history, verdict) == []
+
+
+@pytest.mark.parametrize("initial", [0, 10, -10])
+def test_the_lag_of_a_counter_counts_from_its_initial_value(initial):
+    first, second, read = iterate_calls(history_of("eventual-counter", ("add", 1), ("add", 2), ("read", initial + 1)))
+    assert list(counters.pair_lagging(initial, [first, second], [read])) == [(second, read)]

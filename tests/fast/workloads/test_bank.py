@@ -6,8 +6,11 @@ import pytest
 
 from splitbrain import resolve, run_plan
 from splitbrain.checkers.transactions.bank import KINDS
+from splitbrain.generator import clients, limit
+from splitbrain.generator.simulate import quick
 from splitbrain.harness.runs.guarantees import guarantees_of
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
+from splitbrain.workloads.bank import AMOUNT_MAX, BankOps
 
 PLAN = {"workload": "bank", "nodes": 1, "nemesis": [], "time_limit_s": 1, "quiet_s": 0}
 
@@ -56,3 +59,8 @@ def test_a_wrong_total_is_a_bug_from_snapshot_isolation_on(isolation, is_bug):
     test = resolve({"system": "postgres", "workload": "bank", "nemesis": [], "options": {"isolation": isolation}})
     [wrong_total] = [kind for kind in KINDS if kind.name == "wrong-total"]
     assert guarantees_of(test.plan, test.system).explain_anomaly((), wrong_total, ["bank"]).guaranteed is is_bug
+
+
+def test_every_transfer_moves_a_positive_amount():
+    ops = quick(clients(limit(500, BankOps(("a1", "a2")))))
+    assert {op.value["amount"] for op in ops if op.f == "transfer"} == set(range(1, AMOUNT_MAX + 1))

@@ -19,6 +19,7 @@ from splitbrain.generator import (
     repeat,
     until_ok,
 )
+from splitbrain.generator.bounds import UntilOk
 from splitbrain.generator.context import ThreadContext
 from splitbrain.generator.simulate import LATENCY_NS, perfect, quick, simulate
 from splitbrain.history.op import NEMESIS, Op
@@ -141,6 +142,14 @@ def test_until_ok_ends_with_its_own_first_success():
 
     history = simulate(clients(until_ok(repeat(A))), complete, concurrency=1)
     assert [op.type for op in history if op.type != "invoke"] == ["fail", "fail", "ok"]
+
+
+def test_until_ok_stays_exhausted_if_a_concurrent_operation_fails_after_the_success():
+    context = make_context()
+    generator = UntilOk(repeat(A), active=frozenset({0, 1}))
+    generator = generator.update(context, Op(process=0, f="a").ok())
+    generator = generator.update(context, Op(process=1, f="a").fail("no"))
+    assert generator.op(context) is None
 
 
 def test_until_ok_does_not_count_the_success_of_others():

@@ -260,3 +260,8 @@ def test_a_slow_removal_is_not_interrupted_when_the_time_for_retries_ends(monkey
     clients.remove = remove
     asyncio.run(clients.remove_data({"n1": ("db", 1)}, retries=True))
     assert removed == ["n1"]
+
+
+def test_a_client_certificate_turns_tls_on_for_mysql(tmp_path) -> None:
+    (tmp_path / "client.pem").touch()
+    assert find_url_clients({"client": f"mysql://db?ssl-cert={tmp_path}/client.pem"}).why_no_proxy

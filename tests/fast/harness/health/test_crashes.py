@@ -36,3 +36,11 @@ def test_an_exit_is_reported_with_its_log(node, code, times_s, is_violation):
     warnings = list(warn_of_crashes(MagicMock(plan=PLAN, exits=servers.exits, faults=[KILL])))
     assert (verdict is not None, not warnings) == (is_violation, is_violation)
     assert "boom" in (verdict.anomalies[0].sentence if is_violation else warnings[0].detail)
+
+
+@pytest.mark.parametrize("out_of_memory", [False, True])
+def test_a_sigkill_is_a_crash_only_if_the_service_ran_out_of_memory(out_of_memory):
+    killed = ServerExit(node="n1", code=137, last_lines="", started_s=0, noticed_s=5, out_of_memory=out_of_memory)
+    servers = Servers(exits=(killed,), recovery=Limit(name="recovery", seconds=9, kind="set"), events=None)
+    [marked] = mark_unprovoked_crashes(servers, PLAN, []).exits
+    assert marked.is_normal != out_of_memory

@@ -9,9 +9,10 @@ from typing import Any
 
 import pytest
 
+from splitbrain.archive.store import Run
 from splitbrain.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.completed_command import OUTPUT_BYTES_MAX
-from splitbrain.harness.runs.node_files import SEND_PIECE, copy_directories
+from splitbrain.harness.runs.node_files import SEND_PIECE, copy_directories, storing_redacted
 
 
 class NodeWithFiles:
@@ -61,3 +62,10 @@ def test_a_file_that_arrives_in_part_is_not_kept(tmp_path: Path) -> None:
     with pytest.raises(InfrastructureError, match="n1 sent only 3 of the 6 bytes"):
         copy(tmp_path, node)
     assert not list(tmp_path.iterdir())
+
+
+def test_files_in_subdirectories_are_stored_with_the_run(tmp_path: Path) -> None:
+    with storing_redacted(Run(tmp_path)) as directory:
+        (directory / "n1/rollback").mkdir(parents=True)
+        (directory / "n1/rollback/removed").write_text("k1")
+    assert (tmp_path / "nodes/n1/rollback/removed").read_text() == "k1"

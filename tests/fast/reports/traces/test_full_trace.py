@@ -5,7 +5,9 @@ In that format, the phase "ph" of an event is "X" for a slice of time, and "s" a
 
 from itertools import pairwise
 
+from splitbrain.history.op import Op
 from splitbrain.interfaces.recording import RecordedEvent
+from splitbrain.reports.traces.chrome_trace import _list_operation_slices
 from splitbrain.reports.traces.full_trace import format_events, list_chrome_events
 
 # Columns: time in ns, node, kind, what, peer, size, number of the message, content.
@@ -54,3 +56,12 @@ def test_slices_of_a_thread_do_not_overlap_unless_they_are_equal():
         for (start, length), (following, _) in pairwise(slices):
             assert length > 0
             assert following == start or start + length <= following + 1e-9
+
+
+def test_the_slice_of_a_read_ends_with_its_result():
+    events = [
+        Op(index=0, time=1000, process=0, f="read"),
+        Op(index=1, time=3000, process=0, type="ok", f="read", value=7),
+    ]
+    slices = [event for event in _list_operation_slices(events, 0) if event.get("cat") == "operation"]
+    assert [(event["ts"], event["args"]["value"]) for event in slices] == [(1, None), (3, 7)]

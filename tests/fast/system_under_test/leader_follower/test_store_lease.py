@@ -135,8 +135,9 @@ def test_a_follower_starts_no_election_during_a_lease():
     assert node.state.role == "pre-candidate"
 
 
-def test_a_restarted_node_does_not_vote_for_a_whole_lease():
-    node = make_node("n2", lease="monotonic", lease_ms=400, generation=3)
+@pytest.mark.parametrize("generation", [1, 3])
+def test_a_restarted_node_does_not_vote_for_a_whole_lease(generation):
+    node = make_node("n2", lease="monotonic", lease_ms=400, generation=generation)
     node.handle(Started(), 10 * MS)
     (rejection,) = node.handle(Received("n3", vote_request(generation=4, log_end=(5, 5))), 409 * MS)
     assert not rejection.message.granted

@@ -54,6 +54,7 @@ def test_the_shrunk_run_is_small_and_every_element_is_needed(shrunk):
         assert wanted not in broken_by(edits.without_element(plan, element))
 
 
+@pytest.mark.extended
 def test_the_counterexample_lists_every_operation_and_a_conclusion(shrunk):
     counterexample = (shrunk.path / "counterexample.txt").read_text()
     assert len(re.findall(r" s  p\d+ ", counterexample)) == len(shrunk.plan().operations)
@@ -61,6 +62,7 @@ def test_the_counterexample_lists_every_operation_and_a_conclusion(shrunk):
     assert "leads" in counterexample.splitlines()[0]
 
 
+@pytest.mark.extended
 def test_the_test_that_it_writes_fails_until_the_bug_is_gone(shrunk):
     (path,) = shrunk.path.glob("test_no_*.py")
     module = {}
