@@ -73,8 +73,7 @@ class FakeBank:
             return "ok", f, dict(self.balances)
         if self.balances["a"] >= 2 or misbehaves:
             self.balances["a"] -= 2
-            loses_money = misbehaves and random.random() < 0.5
-            self.balances["b"] += 1 if loses_money else 2
+            self.balances["b"] += random.choice((1, 2, 3)) if misbehaves else 2  # may lose or create money
             return "ok", f, argument
         return "fail", f, argument, "negative"
 
