@@ -1,3 +1,3 @@
-# GitHub added this runner after the release of actionlint that .ci/run installs.
+# GitHub added this runner after the release of actionlint that .ci/run --all installs.
 self-hosted-runner:
   labels: [macos-15-intel]
