@@ -55,6 +55,7 @@ from splitbrain.checkers.sessions.definition import (
 from splitbrain.checkers.sessions.exact import Findings
 from splitbrain.checkers.sessions.explain import INTEGRITY, WRITE_ORDER, SessionExplainer
 from splitbrain.checkers.sessions.kinds import KINDS
+from splitbrain.checkers.sessions.obligations import count_obligations
 from splitbrain.checkers.sessions.trace import NOTHING, ReadTrace, build_trace
 from splitbrain.history import History
 from splitbrain.verdicts.verdict import Anomaly, Answer, Verdict, results_by_guarantee
@@ -277,6 +278,7 @@ class _SessionCheck:
             reason=reason,
             parts=parts,
             guarantees=guarantees,
+            obligations=count_obligations(self.trace.history, self.trace.access_columns(), guarantees),
             **more,
         )
 

@@ -34,6 +34,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.checkers.core.json_values import Token, to_token
+from splitbrain.checkers.sessions.obligations import AccessColumns
 from splitbrain.history import History
 from splitbrain.history.operations import FAIL, NEVER, OK, Operations
 
@@ -107,6 +108,12 @@ class ReadTrace:
         """A copy in which each pair of session and key is a separate session."""
         _, session = np.unique(pair_codes(self.session, self.key), return_inverse=True)
         return replace(self, session=session)
+
+    def access_columns(self) -> AccessColumns:
+        """The input of `count_obligations`."""
+        node = self.history.operations.node[self.row]
+        saw_write = self.reads & (self.source != INITIAL)
+        return AccessColumns(self.session, self.key, node, self.invoke, self.response, self.reads, saw_write)
 
     @cached_property
     def writes(self) -> Column:

@@ -25,7 +25,7 @@ from splitbrain.history.final_responses import (
 )
 from splitbrain.history.functions import CONSUMER_FUNCTIONS
 from splitbrain.history.op import FINAL_READS, Op
-from splitbrain.history.operations import NEVER, OK
+from splitbrain.history.operations import NEVER, OK, UNKNOWN_NODE
 from splitbrain.history.profile import list_leader_observations, read_shard_leaders
 from splitbrain.history.responses import MALFORMED
 from splitbrain.history.servers import ProbeResult, ServerExit, Servers
@@ -42,8 +42,6 @@ FINAL_READ_FUNCTIONS: Final = ("read", "txn", "contains", "drain")
 ADVICE_RERUN: Final = "Rerun the test and let it finish."
 NODE_SWITCHES: Final = {"read-your-writes": "write", "monotonic-reads": "read"}
 """A read tests such a guarantee across replicas if it follows this operation of its session on another node."""
-UNKNOWN_NODE: Final = 0
-"""The code in `Operations.node` of an operation whose client does not report which node responded."""
 
 Rows = npt.NDArray[np.bool_]
 """A mask of shape (operations,), such as [True, False, True] for the first and the third operation."""

@@ -18,6 +18,8 @@ from numpy.typing import NDArray
 from splitbrain.base.deadline import check_deadline, with_deadline_checks
 from splitbrain.history.op import NEMESIS, Op, encode_canonical
 
+UNKNOWN_NODE: Final = 0
+"""The code in `Operations.node` of an operation whose client does not report which node responded."""
 NEVER: Final = np.iinfo(np.int64).max
 OK = 0
 FAIL = 1

@@ -228,6 +228,18 @@ class Symptom(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     context_ending: str = ""
 
 
+class Obligations(msgspec.Struct, frozen=True):
+    """The reads that could have violated a session guarantee.
+
+    Attributes:
+        reads: How many reads had to reflect an earlier write.
+        on_other_node: How many of them went to another node than the operation that obliged them.
+    """
+
+    reads: int
+    on_other_node: int
+
+
 class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
     """The verdict of one checker.
 
@@ -259,6 +271,7 @@ class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
         undecided_keys: The keys that could not be decided, at most 100.
         kinds: How reports describe its anomalies, including its parts' anomalies.
         symptoms: How its violation looks to the clients, the most informative first.
+        obligations: For each session guarantee that was checked, the reads that tested it.
     """
 
     checker: str
@@ -285,6 +298,7 @@ class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
     symptoms: tuple[Symptom, ...] = ()
     level: str = ""
     unlisted: dict[str, tuple[int, ...]] = msgspec.field(default_factory=dict)
+    obligations: dict[str, Obligations] = msgspec.field(default_factory=dict)
 
 
 def pick_worst_result(answers: Iterable[Answer]) -> Answer:
