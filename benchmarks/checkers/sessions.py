@@ -4,6 +4,7 @@
     python benchmarks/checkers/sessions.py 1000000             another length; no verification above 100,000
     python benchmarks/checkers/sessions.py values 100000       a grid of histories without versions
     python benchmarks/checkers/sessions.py apart 100000        replicas that apply writes in different orders
+    python benchmarks/checkers/sessions.py models 100000       each model beside registers; takes several lengths
 
 By default 50 sessions use 200 keys in one log. A read goes to a replica that lags by at most 20 entries and is never
 behind the session. Values are unique, and a version is a position in the log. In the grid, writes take effect in a
@@ -13,14 +14,17 @@ different order than they complete. Times are CPU seconds and exclude generating
 from __future__ import annotations
 
 import gc
+import resource
 import sys
 import tempfile
 import time
 from bisect import bisect_right
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass
 from itertools import count
+from multiprocessing import get_context
 from pathlib import Path
 from random import Random
 from typing import Any, NamedTuple
@@ -54,6 +58,17 @@ RECHECK_LENGTH = 100_000
 """Longer histories are not verified, because that would take minutes."""
 BUDGET_S = 600
 NAME_WIDTH = 58
+FUNCTIONS = {
+    "register": ("write", "read"),
+    "kv": ("put", "get"),
+    "list": ("append", "read"),
+    "set": ("add", "read"),
+    "counter": ("add", "read"),
+    "rw-register": ("w", "r"),
+    "list-append": ("append", "r"),
+}
+WRITES_PER_KEY = 32
+"""As in Elle's workloads, a key is replaced after this many writes. Otherwise a file of lists would be quadratic."""
 
 
 class LogEntry(NamedTuple):
@@ -126,7 +141,7 @@ class VersionedStore:
         return entry
 
 
-def generate(operations: int, stale_share: float = 0.0) -> Iterator[Op]:
+def generate(operations: int, stale_share: float = 0.0, writes_per_key: int = sys.maxsize) -> Iterator[Op]:
     """Yield a history with versions. `stale_share` is the fraction of reads that may be behind their session."""
     store = VersionedStore(stale_share)
     random = store.random
@@ -134,10 +149,13 @@ def generate(operations: int, stale_share: float = 0.0) -> Iterator[Op]:
     values = count(1)
     free_sessions = list(range(SESSIONS))
     running: list[Op] = []
+    write_counts = [0] * KEYS
     for _ in range(operations):
         session = free_sessions.pop(int(random() * len(free_sessions)))
-        key = f"k{int(random() * KEYS)}"
+        slot = int(random() * KEYS)
+        key = f"k{slot + write_counts[slot] // writes_per_key * KEYS}"
         value = next(values) if random() < WRITE_SHARE else None
+        write_counts[slot] += value is not None
         running.append(make_invocation(next(indices), session, key, value))
         yield running[-1]
 
@@ -155,12 +173,12 @@ def generate_without_versions(operations: int) -> Iterator[Op]:
         yield msgspec.structs.replace(op, version=None)
 
 
-def write_file(path: Path, operations: int) -> None:
+def write_file(path: Path, events: Iterable[Op]) -> None:
     """Write a history without keeping it in memory."""
     encode = msgspec.json.Encoder().encode
     with path.open("wb") as file:
         file.write(encode(HEADER) + b"\n")
-        for op in generate(operations):
+        for op in events:
             file.write(encode(op) + b"\n")
 
 
@@ -296,6 +314,52 @@ def generate_causal(sessions: int, keys: int, operations: int) -> Iterator[Op]:
         yield msgspec.structs.replace(invocation, index=invocation.index + 1, type="ok", value=replica.values.get(key))
 
 
+# ── other models ─────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def translate(events: Iterable[Op], model: str) -> Iterator[Op]:
+    """Turn the history of `generate` into one of another model, without versions. Each operation has one access."""
+    write_f, read_f = FUNCTIONS[model]
+    logs: dict[str, list[int]] = defaultdict(list)
+    for op in events:
+        f = write_f if op.f == "write" else read_f
+        value = op.value
+        if op.f == "write" and op.type == "ok":
+            logs[op.key].append(value)
+        elif op.type == "ok" and write_f in ("append", "add"):
+            elements = logs[op.key][: logs[op.key].index(value) + 1] if value else []
+            value = sum(elements) if model == "counter" else elements
+        if read_f == "r":
+            yield msgspec.structs.replace(op, f="txn", key=None, value=[[f, op.key, value]], version=None)
+        else:
+            yield msgspec.structs.replace(op, f=f, value=value, version=None)
+
+
+def measure_model(model: str, path: Path) -> tuple[float, float, float, float]:
+    """Return the seconds to read a history and to check two and four guarantees, and the peak memory in MiB."""
+    history, read_s = time_call(read_history, path, {"model": model})
+    _, pair_s = time_call(lambda: history.operations)
+    times_s = []
+    for checker in (TWO_GUARANTEES, Sessions()):
+        results = [time_call(lambda one: one.check(history, Budget(BUDGET_S)).answer, checker) for _ in range(3)]
+        assert all(answer == "valid" for answer, _ in results)
+        times_s.append(min(seconds for _, seconds in results))
+    return read_s + pair_s, times_s[0], times_s[1], resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024
+
+
+def print_models(path: Path, operations: int) -> None:
+    """Measure each model in a fresh process, and print its figures with their ratios to those of registers."""
+    print(f"| {operations:,} operations | reading, s | two guarantees, s | all four, s | memory, MiB |")
+    print("|---|---:|---:|---:|---:|")
+    rows = []
+    for model in FUNCTIONS:
+        write_file(path, translate(generate(operations, writes_per_key=WRITES_PER_KEY), model))
+        with ProcessPoolExecutor(1, get_context("forkserver")) as pool:
+            rows.append(pool.submit(measure_model, model, path).result())
+        cells = [f"{own:,.2f} ({own / register:.1f})" for own, register in zip(rows[-1], rows[0], strict=True)]
+        print(f"| {model} | {' | '.join(cells)} |", flush=True)
+
+
 # ── measuring ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
@@ -341,7 +405,7 @@ def print_row(name: str, history: History, checker: Any) -> None:
 
 def print_main_table(path: Path, operations: int) -> None:
     """Write a history to `path` and measure every checker. Events are loaded from that file on demand."""
-    write_file(path, operations)
+    write_file(path, generate(operations))
     history, read_s = time_call(read_history, path)
     assert len(history.operations) == operations
     print(f"{operations:,} operations: reading and pairing {read_s:.2f} s, {operations / read_s:,.0f}/s")
@@ -413,6 +477,10 @@ def main(words: Sequence[str]) -> None:
             print_causal_grid(parse_length(rest))
         case ["values", *rest]:
             print_unversioned_grid(parse_length(rest))
+        case ["models", *lengths]:
+            with tempfile.TemporaryDirectory() as directory:
+                for length in lengths or [str(DEFAULT_LENGTH)]:
+                    print_models(Path(directory) / "history.jsonl", int(length))
         case _:
             with tempfile.TemporaryDirectory() as directory:
                 print_main_table(Path(directory) / "history.jsonl", parse_length(words))

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from splitbrain.base.deadline import with_deadline_checks
 from splitbrain.checkers.certificates.events import NEVER, Operation, by_key, cache_latest, group, json_of
 from splitbrain.checkers.certificates.registers import register_effects
 from splitbrain.history import History
@@ -39,6 +40,11 @@ class TracedAccess:
     writers: Sequence[TracedAccess] = ()
     source: TracedAccess | None = None
     traced: bool = False
+
+    @property
+    def must_report_version(self) -> bool:
+        """Whether the versions of its key are consistent only if it has one. Other writes get that of their reads."""
+        return self.response != NEVER
 
 
 class Accesses:
@@ -71,57 +77,51 @@ class Accesses:
         self.by_key = by_key(self.by_index.values())
         writes = (access for access in self.by_index.values() if access.wrote)
         self.writes_of = group(((write.key, write.value), write) for write in writes)
-        self.versioned: set[bytes] = set()
-        for key, accesses in self.by_key.items():
-            self._trace_key(key, accesses)
+        self.versioned = {
+            key for key, accesses in self.by_key.items() if trace_register(accesses, self.initial, timed=self.timed)
+        }
 
-    def _trace_key(self, key: bytes, accesses: Sequence[TracedAccess]) -> None:
-        reads = [access for access in accesses if not access.wrote]
-        writes = [access for access in accesses if access.wrote]
-        for read in reads:
-            self._trace_by_value(read)
-        if not _are_versions_consistent(reads, writes):
-            for write in writes:
-                write.version = None
-            return
-        self.versioned.add(key)
-        for read in reads:
-            if read.writers and not read.traced:
-                self._trace_by_version(read)
 
-    def _trace_by_value(self, read: TracedAccess) -> None:
-        """Find the source of a read whose value has only one."""
-        writers = self.writes_of.get((read.key, read.value), ())
-        read.writers = [write for write in writers if not self.timed or write.invoke < read.response]
-        if read.value == self.initial:
-            read.traced = not read.writers
-        elif len(read.writers) == 1:
-            _set_source(read, read.writers[0])
+def trace_register(accesses: Sequence[TracedAccess], initial: bytes, *, timed: bool) -> bool:
+    """Find the sources of the reads of one key, in place. Returns whether its versions are consistent."""
+    reads = [access for access in accesses if not access.wrote]
+    writes = [access for access in accesses if access.wrote]
+    writes_of = group((write.value, write) for write in writes)
+    for read in with_deadline_checks(reads):
+        read.writers = [write for write in writes_of.get(read.value, ()) if not timed or write.invoke < read.response]
+        _choose_only_source(read, read.writers, initial)
+    if not _are_versions_consistent(reads, writes):
+        for write in writes:
+            write.version = None
+        return False
+    for read in reads:
+        if read.traced or not read.writers:
+            continue
+        same_version = [write for write in read.writers if write.version == read.version]
+        if same_version:
+            _set_source(read, same_version[0])
+        else:  # that leaves the initial value and the writes without a version
+            _choose_only_source(read, [write for write in read.writers if not write.must_report_version], initial)
+    return True
 
-    def _trace_by_version(self, read: TracedAccess) -> None:
-        """Find the source of a read whose value has several."""
-        for write in read.writers:
-            if write.version == read.version:
-                _set_source(read, write)
-                return
-        # No write is known to have the read's version. That leaves the initial value and the indeterminate writes.
-        indeterminate = [write for write in read.writers if write.response == NEVER]
-        if read.value == self.initial:
-            read.traced = not indeterminate
-        elif len(indeterminate) == 1:
-            _set_source(read, indeterminate[0])
+
+def _choose_only_source(read: TracedAccess, writes: Sequence[TracedAccess], initial: bytes) -> None:
+    if read.value == initial:
+        read.traced = not writes
+    elif len(writes) == 1:
+        _set_source(read, writes[0])
 
 
 def _set_source(read: TracedAccess, write: TracedAccess) -> None:
     read.source = write
     read.traced = True
-    if write.response == NEVER:
-        write.version = read.version  # an indeterminate write reports no version
+    if not write.must_report_version:
+        write.version = read.version
 
 
 def _are_versions_consistent(reads: Sequence[TracedAccess], writes: Sequence[TracedAccess]) -> bool:
     for access in (*reads, *writes):
-        if access.response != NEVER and access.version is None:
+        if access.must_report_version and access.version is None:
             return False
     by_version: dict[Version | None, TracedAccess] = {}
     for write in writes:
@@ -131,7 +131,7 @@ def _are_versions_consistent(reads: Sequence[TracedAccess], writes: Sequence[Tra
     for read in reads:
         if read.source is not None and read.source.version != read.version:
             return False
-        if read.version in by_version and by_version[read.version].value != read.value:
+        if read.version and read.version in by_version and by_version[read.version].value != read.value:
             return False
     return True
 

@@ -1,7 +1,8 @@
 """The session guarantees, and the variants of their definition, as the verifiers define them.
 
 Definition (Terry et al., "Session guarantees for weakly consistent replicated data", 1994). The writes have an order.
-Each read sees some of the writes, and returns the last one that it sees on its key. The guarantees say what it sees:
+Each read sees some of the writes, and returns what those of its object produce in that order. It *reflects* the last
+one that overwrites the object, and all after it. The guarantees say what it sees:
 
     read-your-writes     a read sees the earlier writes of its session
     monotonic-reads      a read sees what the earlier reads of its session saw
@@ -15,7 +16,7 @@ al., "From session causality to causal consistency", 2004; Bouajjani et al., "On
     pram                 the first three
     causal-convergent    all four
     causal               all four say what a read sees, but the writes need no common order. A read is wrong only if it
-                         returns an overwritten value: it sees another write of its key that had seen that value.
+                         lacks a write that nothing overwrote, or puts a write before one that this write had seen.
                          The causal order must be acyclic
 """
 

@@ -1,32 +1,35 @@
 """Verifies valid verdicts on session guarantees. `session_guarantees` has the definition (Terry et al., 1994).
 
-The source of every read must be known: one write, or the initial value. An order of writes explains the reads if
+Every read reflects the writes that the field `attribution` gives it, or else the only ones that produce its value. An
+order of writes explains the reads if
 
 1. it has every write that was acknowledged or read, once, and nothing but writes;
 2. the writes of a key are in the order of their versions, if they have any; the level `causal` does not guarantee this;
 3. each write comes after the writes that the guarantees make it follow, and in the variant "real-time" also after those
    that ended before it began;
-4. no read sees a write of its key that comes after the one that it returned.
+4. each read reflects all writes of its object that it sees after its source, and its appends are in this order.
 
 The certificate's field `by` says where the order is:
 
-    order      in the field `order`, as invocations
+    order      in the field `order`, as names of accesses
     versions   the versions give it
     orders     in the field `orders`, as [session, order] for each session; only in the variant "weak"
     closure    there is none; only for the level `causal`, where it is enough that
-               5. no read returned a value that it sees overwritten, and
+               5. no read returned a value that it sees overwritten, or puts an append before one of its causes, and
                6. no write is its own cause. Real time shows that; without it, `order` meets the clauses 1 and 3
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import reduce
 from itertools import pairwise
+from operator import or_
 from typing import Any, TypeAlias
 
-from splitbrain.base.deadline import check_deadline
-from splitbrain.checkers.certificates.accesses import Accesses, TracedAccess
+from splitbrain.base.deadline import check_deadline, with_deadline_checks
 from splitbrain.checkers.certificates.events import NEVER, group, json_of, timeline
+from splitbrain.checkers.certificates.session_accesses import Access, Reflection, SessionAccesses
 from splitbrain.checkers.certificates.session_guarantees import (
     CAUSAL_VARIANT,
     MONOTONIC_READS,
@@ -45,19 +48,43 @@ So `writes >= bit` means that the set has the write with this bit, or a later on
 """
 
 
-def check_write_order(accesses: Accesses, claimed: set[str], certificate: Mapping[str, Any]) -> str:
+@dataclass(frozen=True)
+class _Attributed:
+    """The fields of `SessionAccesses` that an order is checked against, and what each read reflects."""
+
+    by_name: Mapping[int, Access]
+    timed: bool
+    shows_order: bool
+    list_parts: Callable[[Access], Sequence[Access]]
+    reflections: Mapping[Access, Reflection]
+
+
+def check_write_order(recorded: SessionAccesses, claimed: set[str], certificate: Mapping[str, Any]) -> str:
     """Describe why a certificate does not show the `claimed` guarantees and levels, or return ""."""
     variant = parse_variant(certificate)
     is_causal = claimed == {"causal"}
     if variant.guarantees != expand_levels(claimed) or (is_causal and variant != CAUSAL_VARIANT):
         return "its certificate is about other guarantees."
-    for op in accesses.by_index.values():
-        if not op.wrote and not op.traced:
-            return f"no single write explains the read {op.invoke}."
+    if READ_YOUR_WRITES in variant.guarantees and not all(access.wrote for access in recorded.left_out.values()):
+        return "a read lacks a write of its own transaction."
+    reflections = {}
+    for read, reflection in _list_claimed_reflections(recorded, certificate):
+        if read.wrote or not recorded.produces(reflection, read):
+            return f"the writes that it gives the read {read.invoke} do not produce its value."
+        reflections[read] = reflection
+    for read in with_deadline_checks(recorded.by_name.values()):
+        if not read.wrote and read not in reflections:
+            only = next(recorded.list_reflections(read), None)
+            if only is None:
+                return f"no writes explain the read {read.invoke}."
+            reflections[read] = only
+    accesses = _Attributed(recorded.by_name, recorded.timed, recorded.shows_order, recorded.list_parts, reflections)
 
     match certificate["by"]:
         case "order":
             return _check_order(accesses, variant, certificate["order"], must_match_versions=not is_causal)
+        case "versions" if recorded.by_key.keys() - recorded.versioned:
+            return "the versions are missing or contradict each other."
         case "versions":
             return _check_version_order(accesses, variant)
         case "orders" if variant.order == "weak":
@@ -67,20 +94,35 @@ def check_write_order(accesses: Accesses, claimed: set[str], certificate: Mappin
     return f"a certificate by {certificate['by']!r} does not show these guarantees."
 
 
-def _check_version_order(accesses: Accesses, variant: SessionVariant) -> str:
-    if accesses.by_key.keys() - accesses.versioned:
-        return "the versions are missing or contradict each other."
-    writes = [op for op in accesses.by_index.values() if op.wrote and op.version is not None]
+def _list_claimed_reflections(
+    accesses: SessionAccesses, certificate: Mapping[str, Any]
+) -> Iterator[tuple[Access, Reflection]]:
+    """Read the columns of `attribution`: each read reflects its source, unless that is -1, and updates[start:stop]."""
+    if "attribution" not in certificate:
+        return
+    columns = certificate["attribution"]
+    updates = [accesses.by_name[name] for name in columns["updates"]]
+    rows = zip(columns["reads"], columns["sources"], columns["starts"], columns["stops"], strict=True)
+    for read, source, start, stop in rows:
+        check_deadline()
+        yield (
+            accesses.by_name[read],
+            Reflection(None if source == -1 else accesses.by_name[source], updates[start:stop]),
+        )
+
+
+def _check_version_order(accesses: _Attributed, variant: SessionVariant) -> str:
+    writes = [op for op in accesses.by_name.values() if op.wrote and op.version is not None]
     writes.sort(key=lambda write: write.version or ())
     # These two do not relate writes of different keys, and per-key orders that respect real time can be merged.
     if variant.guarantees <= {READ_YOUR_WRITES, MONOTONIC_READS}:
         variant = replace(variant, per_key=True)
-    return _check_order(accesses, variant, [write.invoke for write in writes])
+    return _check_order(accesses, variant, [write.name for write in writes])
 
 
-def _check_order_per_session(accesses: Accesses, variant: SessionVariant, pairs: Sequence[Any]) -> str:
+def _check_order_per_session(accesses: _Attributed, variant: SessionVariant, pairs: Sequence[Any]) -> str:
     orders = {json_of(session): order for session, order in pairs}
-    readers = {json_of(op.operation.session) for op in accesses.by_index.values() if not op.wrote}
+    readers = {json_of(op.operation.session) for op in accesses.by_name.values() if not op.wrote}
     for session in readers:
         if problem := _check_order(accesses, variant, orders[session], only_session=session):
             return problem
@@ -88,7 +130,7 @@ def _check_order_per_session(accesses: Accesses, variant: SessionVariant, pairs:
 
 
 def _check_order(
-    accesses: Accesses,
+    accesses: _Attributed,
     variant: SessionVariant,
     order: Sequence[int],
     *,
@@ -96,14 +138,14 @@ def _check_order(
     must_match_versions: bool = True,
 ) -> str:
     """Check that an order of writes explains the reads of all sessions, or of the one whose JSON text is given."""
-    ops = accesses.by_index
+    ops = accesses.by_name
 
     # 1. The order has the right writes.
     positions = {index: position for position, index in enumerate(order)}
     if len(positions) < len(order) or not all(ops[index].wrote for index in order):
         return "the order names a write twice, or an operation that is not a write."
-    acknowledged = {op.invoke for op in ops.values() if op.wrote and op.response != NEVER}
-    returned = {op.source.invoke for op in ops.values() if op.source is not None}
+    acknowledged = {op.name for op in ops.values() if op.wrote and op.response != NEVER}
+    returned = {write.name for reflection in accesses.reflections.values() for write in reflection.writes}
     missing = (acknowledged | returned) - positions.keys()
     if missing:
         return f"the order leaves out the write {min(missing)}."
@@ -122,36 +164,48 @@ def _check_order(
         if op.wrote:
             # 3. A write comes after all that it must follow.
             if variant.per_key:
-                required &= sets.of_key[op.key]
-            if op.invoke in positions and required >= sets.bit(op):
+                required &= sets.of_scope[op.scope]
+            if op.name in positions and required >= sets.bit(op):
                 return f"the write {op.invoke} does not come after all that it has to follow."
         elif only_session is None or only_session == json_of(op.operation.session):
             # 4. A read sees nothing newer than it returned. Every write is newer than the initial value.
-            first_newer = 1 if op.source is None else sets.bit(op.source) << 1
-            if (required & sets.of_key[op.key]) >= first_newer:
+            reflection = accesses.reflections[op]
+            shown = [positions[write.name] for write in reflection.writes]
+            if accesses.shows_order and shown != sorted(shown):
+                return f"the read {op.invoke} has its appends in another order."
+            first_newer = 1 if reflection.source is None else sets.bit(reflection.source) << 1
+            if (required & sets.of_key[op.key]) - sum(map(sets.bit, reflection.updates)) >= first_newer:
                 return f"the read {op.invoke} returned something older than it had to see."
     return ""
 
 
-def _check_causes(accesses: Accesses, variant: SessionVariant, certificate: Mapping[str, Any]) -> str:
+def _check_causes(accesses: _Attributed, variant: SessionVariant, certificate: Mapping[str, Any]) -> str:
     """Check clause 6. No session has an empty JSON text, so no read is checked."""
     if accesses.timed:
         return ""
     return _check_order(accesses, variant, certificate["order"], only_session=b"", must_match_versions=False)
 
 
-def _check_nothing_overwritten(accesses: Accesses, variant: SessionVariant) -> str:
+def _check_nothing_overwritten(accesses: _Attributed, variant: SessionVariant) -> str:
     """Check clause 5. The positions only give each write a bit; their order means nothing."""
-    positions = {index: position for position, index in enumerate(accesses.by_index)}
+    positions = {index: position for position, index in enumerate(accesses.by_name)}
     sets = _WriteSetsWithOverwrites(accesses, positions)
     for op, seen in _list_requirements(accesses, variant, sets):
         if op.wrote:
             continue
-        if op.source is None:
-            forbidden = sets.of_key[op.key]  # any write overwrites the initial value
-        else:
-            forbidden = sets.mark_overwritten(sets.bit(op.source))
-        if seen & forbidden:
+        check_deadline()
+        source, updates = accesses.reflections[op]
+        others = (seen & sets.of_key[op.key]) - sum(map(sets.bit, updates))
+        if source is None and others:  # any write comes after the initial value
+            return f"the read {op.invoke} lacks a write that it had to see."
+        if updates and accesses.shows_order:
+            overwritten = [write for write in accesses.by_name.values() if others & sets.bit(write)] if others else []
+            causes = reduce(or_, (sets.implied[write.name] for write in overwritten), 0)
+            for write in accesses.reflections[op].writes:
+                if causes & sets.bit(write):
+                    return f"the read {op.invoke} puts a write before one of its causes."
+                causes |= sets.implied[write.name]
+        elif source is not None and seen & sets.mark_overwritten(sets.bit(source)):
             return f"the read {op.invoke} returned what its session knew to be overwritten."
     return ""
 
@@ -163,27 +217,30 @@ class _WriteSets:
     """Builds sets of writes.
 
     Attributes:
-        of_key: All writes of each key.
-        implied: For each write, by invocation, the other writes that a read sees if it sees this one.
+        of_key, of_scope: All writes of each object, and of each key.
+        implied: For each write, by name, the other writes that a read sees if it sees this one.
     """
 
-    def __init__(self, accesses: Accesses, positions: Mapping[int, int]) -> None:
+    def __init__(self, accesses: _Attributed, positions: Mapping[int, int]) -> None:
         self.positions = positions
         self.implied: dict[int, _WriteSet] = {}
         self.of_key = defaultdict[bytes, _WriteSet](int)
-        for op in accesses.by_index.values():
+        for op in accesses.by_name.values():
             if op.wrote:
                 self.of_key[op.key] |= self.bit(op)
+        self.of_scope = defaultdict[bytes, _WriteSet](int)
+        for key, scope in {op.key: op.scope for op in accesses.by_name.values()}.items():
+            self.of_scope[scope] |= self.of_key[key]
 
-    def bit(self, write: TracedAccess) -> _WriteSet:
+    def bit(self, write: Access) -> _WriteSet:
         """The set with only this write; empty if the write is not in the order."""
-        if write.invoke not in self.positions:
+        if write.name not in self.positions:
             return 0
-        return 1 << self.positions[write.invoke]
+        return 1 << self.positions[write.name]
 
-    def seen_with(self, write: TracedAccess) -> _WriteSet:
+    def seen_with(self, write: Access) -> _WriteSet:
         """The writes that are visible to any read that sees this write."""
-        return self.bit(write) | self.implied.get(write.invoke, 0)
+        return self.bit(write) | self.implied.get(write.name, 0)
 
 
 class _WriteSetsWithOverwrites(_WriteSets):
@@ -195,15 +252,15 @@ class _WriteSetsWithOverwrites(_WriteSets):
     def mark_overwritten(self, writes: _WriteSet) -> _WriteSet:
         return writes << len(self.positions)
 
-    def seen_with(self, write: TracedAccess) -> _WriteSet:
+    def seen_with(self, write: Access) -> _WriteSet:
         # A write overwrites the writes of its key that it had seen.
-        overwritten = self.implied.get(write.invoke, 0) & self.of_key[write.key]
+        overwritten = self.implied.get(write.name, 0) & self.of_key[write.key]
         return super().seen_with(write) | self.mark_overwritten(overwritten)
 
 
 def _list_requirements(
-    accesses: Accesses, variant: SessionVariant, sets: _WriteSets
-) -> Iterator[tuple[TracedAccess, _WriteSet]]:
+    accesses: _Attributed, variant: SessionVariant, sets: _WriteSets
+) -> Iterator[tuple[Access, _WriteSet]]:
     """Yield each write with the writes that it must directly follow, and each read with the writes that it sees."""
     if not accesses.timed:
         # Without real time, a read may be listed before its write. Replay until `implied` stops growing.
@@ -233,18 +290,19 @@ class _SessionPast:
 class _SessionReplay:
     """One pass over the events, which applies the four guarantees. It adds to `sets.implied`."""
 
-    def __init__(self, accesses: Accesses, variant: SessionVariant, sets: _WriteSets) -> None:
+    def __init__(self, accesses: _Attributed, variant: SessionVariant, sets: _WriteSets) -> None:
         self.accesses = accesses
         self.variant = variant
         self.sets = sets
         self.acknowledged: _WriteSet = 0
         self.seen_by_pending_read: dict[int, _WriteSet] = {}
-        self.readers_left = Counter(op.source.invoke for op in accesses.by_index.values() if op.source is not None)
+        self.readers_left = Counter(source for source, _ in accesses.reflections.values())
+        self.may_forget = accesses.timed and not any(updates for _, updates in accesses.reflections.values())
 
-    def run(self) -> Iterator[tuple[TracedAccess, _WriteSet]]:
+    def run(self) -> Iterator[tuple[Access, _WriteSet]]:
         pasts = defaultdict[Any, _SessionPast](_SessionPast)
-        for index, op in timeline(self.accesses.by_index.values()):
-            scope = op.key if self.variant.per_key else None
+        for index, op in timeline(self.accesses.by_name.values()):
+            scope = op.scope if self.variant.per_key else None
             past = pasts[op.operation.session, scope]
             if op.wrote and index == op.invoke:
                 yield op, self._begin_write(op, past)
@@ -252,22 +310,23 @@ class _SessionReplay:
                 self._end_write(op, past)
             elif index == op.invoke:
                 self._begin_read(op, past)
-            else:
-                yield op, self._end_read(op, past)
+            elif op is (parts := self.accesses.list_parts(op))[0]:
+                seen = reduce(or_, (self._end_read(part, past) for part in parts))
+                yield from ((part, seen) for part in parts)
 
-    def _begin_write(self, write: TracedAccess, past: _SessionPast) -> _WriteSet:
+    def _begin_write(self, write: Access, past: _SessionPast) -> _WriteSet:
         """Record what the write implies, and return the writes that it must directly follow."""
-        implied = self.sets.implied.get(write.invoke, 0)
+        implied = self.sets.implied.get(write.name, 0)
         if MONOTONIC_WRITES in self.variant.guarantees:
             implied |= past.written
         if WRITES_FOLLOW_READS in self.variant.guarantees:
             implied |= past.read
-        self.sets.implied[write.invoke] = implied
+        self.sets.implied[write.name] = implied
         if self.variant.order == "real-time":
             return past.precedes_next_write | self.acknowledged
         return past.precedes_next_write
 
-    def _end_write(self, write: TracedAccess, past: _SessionPast) -> None:
+    def _end_write(self, write: Access, past: _SessionPast) -> None:
         bit = self.sets.bit(write)
         self.acknowledged |= bit
         past.written |= self.sets.seen_with(write)
@@ -275,28 +334,28 @@ class _SessionReplay:
             past.precedes_next_write |= bit
         self._forget_if_unused(write, now=write.response)
 
-    def _begin_read(self, read: TracedAccess, past: _SessionPast) -> None:
+    def _begin_read(self, read: Access, past: _SessionPast) -> None:
         seen = 0
         if READ_YOUR_WRITES in self.variant.guarantees:
             seen |= past.written
         if MONOTONIC_READS in self.variant.guarantees:
             seen |= past.read
-        self.seen_by_pending_read[read.invoke] = seen
+        self.seen_by_pending_read[read.name] = seen
 
-    def _end_read(self, read: TracedAccess, past: _SessionPast) -> _WriteSet:
+    def _end_read(self, read: Access, past: _SessionPast) -> _WriteSet:
         """Return the writes that the read sees: because of its session's past, and because of what it returned."""
-        seen_from_session = self.seen_by_pending_read.pop(read.invoke)
-        if read.source is None:
-            return seen_from_session
-        seen_from_source = self.sets.seen_with(read.source)
-        past.read |= seen_from_source
-        if WRITES_FOLLOW_READS in self.variant.guarantees:
-            past.precedes_next_write |= self.sets.bit(read.source)
-        self.readers_left[read.source.invoke] -= 1
-        self._forget_if_unused(read.source, now=read.response)
-        return seen_from_session | seen_from_source
+        seen = self.seen_by_pending_read.pop(read.name)
+        for write in self.accesses.reflections[read].writes:
+            seen_with_write = self.sets.seen_with(write)
+            seen |= seen_with_write
+            past.read |= seen_with_write
+            if WRITES_FOLLOW_READS in self.variant.guarantees:
+                past.precedes_next_write |= self.sets.bit(write)
+            self.readers_left[write] -= 1
+            self._forget_if_unused(write, now=read.response)
+        return seen
 
-    def _forget_if_unused(self, write: TracedAccess, now: int) -> None:
+    def _forget_if_unused(self, write: Access, now: int) -> None:
         """Save memory: the sets are large, and with real time the history is replayed only once."""
-        if self.accesses.timed and write.response <= now and not self.readers_left[write.invoke]:
-            del self.sets.implied[write.invoke]
+        if self.may_forget and write.response <= now and not self.readers_left[write]:
+            del self.sets.implied[write.name]

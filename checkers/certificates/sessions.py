@@ -1,67 +1,79 @@
 """Verifies verdicts on session guarantees, PRAM and causal consistency.
 
 Definition (Terry et al., 1994; `session_guarantees` has it in full). The writes have an order. Each read sees the
-writes that the guarantees require, and returns the last one that it sees on its key.
+writes that the guarantees require, and returns what those of its object produce.
 
 `session_orders` checks the order of a valid verdict. An anomaly has one of these rules:
 
-    future-read   `read` returned a value before any write of that value began
-    aborted-read  `read` returned a value that only a failed write had, which had begun
-    garbage-read  `read` returned a value that no operation had tried to write
-    stale-read, write-cycle
-                  `steps` form a cycle of writes, each of which must precede the next; see `session_cycles`
+    future-read, aborted-read, intermediate-read, garbage-read
+                        no writes produce the value of `read`. It has a value or an element whose write began too late,
+                        failed, was overwritten by its own transaction, or does not exist
+    duplicate-element, impossible-count
+                        the same, for a list that repeats an element, and for a counter
+    internal-read       the one read in `accesses` lacks a write of its own transaction
+    stale-read, write-cycle, no-attribution
+                        `accesses` have no explanation; see `session_refutations`
 
-The first three violate "read-integrity", which every guarantee presupposes. A cycle may use only the guarantees that
-its anomaly names: one, several joined by "+", "causal", or "write-order", which stands for none.
+The first six violate "read-integrity", which every guarantee presupposes. The others may use only the guarantees that
+their anomaly names: one, several joined by "+", "causal", or "write-order", which stands for none.
 """
 
 from functools import partial
 
 from splitbrain.checkers.certificates import Checks, describe_rule_not_violated
-from splitbrain.checkers.certificates.accesses import Accesses, TracedAccess, accesses_of
-from splitbrain.checkers.certificates.events import json_of, operations, select
-from splitbrain.checkers.certificates.session_cycles import check_write_cycle
-from splitbrain.checkers.certificates.session_guarantees import expand_levels, parse_variant
+from splitbrain.checkers.certificates.events import json_of
+from splitbrain.checkers.certificates.session_accesses import Access, SessionAccesses, session_accesses_of
+from splitbrain.checkers.certificates.session_guarantees import READ_YOUR_WRITES, expand_levels, parse_variant
 from splitbrain.checkers.certificates.session_orders import check_write_order
+from splitbrain.checkers.certificates.session_refutations import Refutation
 from splitbrain.history import History
 from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 
 def verify_sessions(history: History, verdict: Verdict) -> Checks:
     """Check the order of writes, or each anomaly."""
-    accesses = accesses_of(history)
+    accesses = session_accesses_of(history)
     if verdict.answer == "valid":
         return [partial(check_write_order, accesses, set(verdict.guarantees), verdict.certificate)]
-    return [partial(_check_anomaly, history, accesses, anomaly) for anomaly in verdict.anomalies]
+    return [partial(_check_anomaly, accesses, anomaly) for anomaly in verdict.anomalies]
 
 
-def _check_anomaly(history: History, accesses: Accesses, anomaly: Anomaly) -> str:
+def _check_anomaly(accesses: SessionAccesses, anomaly: Anomaly) -> str:
     if anomaly.culprit not in anomaly.ops:
         return "the culprit is not among its operations."
-    if anomaly.rule in ("stale-read", "write-cycle"):
-        return _check_cycle(accesses, anomaly)
-    read = accesses.by_index[anomaly.certificate["read"]]
-    if _find_violated_rule(history, accesses, read) != anomaly.rule:
-        return describe_rule_not_violated(read.invoke, anomaly.rule)
-    return ""
+    if anomaly.rule not in ("stale-read", "write-cycle", "no-attribution", "internal-read"):
+        read = accesses.by_name[anomaly.certificate["read"]]
+        if read.wrote or anomaly.rule not in _list_rules(accesses, read) or any(accesses.list_reflections(read)):
+            return describe_rule_not_violated(read.invoke, anomaly.rule)
+        return ""
 
-
-def _check_cycle(accesses: Accesses, anomaly: Anomaly) -> str:
     variant = parse_variant(anomaly.certificate)
     if not variant.guarantees <= expand_levels(anomaly.guarantee.split("+")):
         return f"its certificate is about other guarantees than {anomaly.guarantee}."
-    return check_write_cycle(accesses, variant, anomaly.certificate["steps"], is_causal=anomaly.guarantee == "causal")
+    names = anomaly.certificate["accesses"]
+    if anomaly.rule == "internal-read":
+        is_proven = READ_YOUR_WRITES in variant.guarantees and accesses.left_out[names[0]].fate == anomaly.rule
+    else:
+        is_proven = Refutation(accesses, variant, names, is_causal=anomaly.guarantee == "causal").holds()
+    return "" if is_proven else "some order of writes explains the operations of its certificate."
 
 
-def _find_violated_rule(history: History, accesses: Accesses, read: TracedAccess) -> str | None:
-    """The rule that a read violates if no write can explain its value; otherwise None."""
-    if read.wrote or read.traced or read.writers:
-        return None
-    if (read.key, read.value) in accesses.writes_of:
-        return "future-read"
-    for op in select(operations(history), "write", "cas", kinds=["fail"]):
-        value = op.argument if op.f == "write" else op.argument[1]
-        had_begun = not accesses.timed or op.invoke < read.response
-        if had_begun and op.key == read.key and json_of(value) == read.value:
-            return "aborted-read"
-    return "garbage-read"
+def _list_rules(accesses: SessionAccesses, read: Access) -> set[str]:
+    """The names that the anomaly of a read may have, provided that no writes produce its value."""
+    if accesses.is_counter:
+        return {"impossible-count"}
+    values = [read.value]
+    rules = set()
+    if not accesses.is_register(read.key):
+        rules.add("garbage-read")  # its parts may have been written, and yet not fit together
+        if isinstance(read.content, list):
+            values += map(json_of, read.content)
+        if len(set(values)) < len(values):
+            rules.add("duplicate-element")
+    for write in (*accesses.by_key[read.key], *accesses.left_out.values()):
+        if write.wrote and write.key == read.key and write.value in values:
+            if write.fate and (not accesses.timed or write.invoke < read.response):
+                rules.add(write.fate)
+            elif not write.fate and not accesses.is_in_time(write, read):
+                rules.add("future-read")
+    return rules or {"garbage-read"}

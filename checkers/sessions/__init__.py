@@ -4,9 +4,14 @@ The session guarantees, PRAM and causal consistency:
 
     definition                 what the guarantees mean
     checker                    the checkers and their verdicts
-    trace                      which write each read returned
+    models                     what the operations of each model read and write
+    trace, elements, counters  which writes each read reflects; `updates` stores them compactly
+    decision                   the order in which the methods below are tried
     likely_order               the fast path, which decides most histories
     exact, arrange             the exact decision: what each read has to see, and an order of writes that allows it
+    bounds                     stale reads of repeated values
+    attribution, choices       the search for the writes that reads of repeated values reflect
+    obligations                the reads that tested each guarantee
     paths, explain, kinds      messages and certificates of violations
 
 Sequential consistency:

@@ -2,7 +2,7 @@
 
     lists = Lists.of(items, group, time)         lists of writes: one for each group, sorted by time
     lists.until(group, time)                     (start, stop): the part of a list before a time
-    arrange(conditions, writes, rank, spent)       an order, or writes that form a dependency cycle
+    arrange(conditions, writes, rank, ...)       an order, or writes that form dependency cycles
 
 The search starts with a likely order and changes it only where conditions are violated. There, it takes the writes one
 by one. Each waits for the last write in its lists that is not placed yet, and is looked at again when that one is. This
@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from splitbrain.checkers.core.graphs import find_shortest_path
-from splitbrain.checkers.sessions.trace import Column
+from splitbrain.checkers.sessions.columns import Column, running_max
 
 STARTS_MAX: Final = 64
 """How many start writes the search for a short cycle tries. More could only shorten the explanation."""
@@ -55,14 +55,7 @@ class WriteLists(NamedTuple):
 
     def running_max(self, score: Column) -> Column:
         """For each position in `items`, the maximum score (indexed by write) from the start of its list up to there."""
-        scores = score[self.items] + 1  # so that none is negative
-        height = int(scores.max(initial=0)) + 1
-        begins_list = np.zeros(len(self.items), np.bool_)
-        begins_list[1:] = np.diff(self.ends // self.span) > 0
-        # Raising each list above the previous one makes a single accumulate restart at every list.
-        floor = np.cumsum(begins_list) * height
-        maximum: Column = np.maximum.accumulate(floor + scores) - floor - 1
-        return maximum
+        return running_max(self.ends // self.span, score[self.items])
 
 
 class WriteDependency(NamedTuple):
@@ -72,6 +65,10 @@ class WriteDependency(NamedTuple):
     after: int
     rule: str
     read: int
+
+
+Cycle = list[WriteDependency]
+"""The `after` of each dependency is the `before` of the next."""
 
 
 @dataclass(frozen=True)
@@ -95,6 +92,12 @@ class OrderConditions:
         start, stop = lists.until(group, time)
         return cls(rule=rule, lists=lists, after=writes, start=start, stop=stop)
 
+    @classmethod
+    def of_pairs(cls, rule: str, before: Column, after: Column, read: Column) -> OrderConditions:
+        """Order each write after one other."""
+        start = np.arange(len(before))
+        return cls(rule, WriteLists(items=before, ends=start, span=1), after, start, start + 1, read)
+
     def only(self, selection: Column) -> OrderConditions:
         """Select conditions by mask or by index."""
         return replace(
@@ -115,8 +118,12 @@ class OrderConditions:
 
 
 def arrange(
-    conditions: Sequence[OrderConditions], writes: Column, rank: Column, is_out_of_time: Callable[[], bool]
-) -> Column | list[WriteDependency] | None:
+    conditions: Sequence[OrderConditions],
+    writes: Column,
+    rank: Column,
+    is_out_of_time: Callable[[], bool],
+    cycles_max: int,
+) -> Column | list[Cycle] | None:
     """Put the writes into an order that meets all conditions.
 
     Args:
@@ -125,7 +132,7 @@ def arrange(
         is_out_of_time: Returns whether the time limit is reached.
 
     Returns:
-        The order; or writes that form a dependency cycle; or None on timeout.
+        The order; or up to `cycles_max` dependency cycles; or None on timeout.
     """
     order = writes[np.argsort(rank[writes])]
     # A violated condition spans a range of ranks. For each rank, count the ranges that begin there less those that end.
@@ -140,7 +147,7 @@ def arrange(
     # the same interval as the next one.
     covered = np.cumsum(opened)[:-1] > 0
     inside = covered | np.append(False, covered[:-1])
-    result = _Arrangement(conditions, order[inside], len(rank)).run(is_out_of_time)
+    result = _Arrangement(conditions, order[inside], len(rank)).run(is_out_of_time, cycles_max)
     if not isinstance(result, np.ndarray):
         return result
     interval = np.append(0, np.cumsum(~covered))
@@ -171,16 +178,25 @@ class _Arrangement:
             for after, start, stop, read in zip(batch.after.tolist(), starts, stops, reads, strict=True):
                 self.conditions[after].append((start, stop, rule, read))
 
-    def run(self, is_out_of_time: Callable[[], bool]) -> Column | list[WriteDependency] | None:
+    def run(self, is_out_of_time: Callable[[], bool], cycles_max: int) -> Column | list[Cycle] | None:
         """Place the writes one by one; the result is as in `arrange`."""
         order: list[int] = []
         met = dict.fromkeys(self.writes, 0)  # how many of its conditions are known to be met
         waiting: dict[int, list[int]] = {}
         ready = self.writes[::-1]
+        cycles: list[Cycle] = []
         # Invariant: each unplaced write is ready, or waits for an unplaced write that must precede it. So if none is
         # ready and some are left, they wait in a cycle.
-        while ready:
+        while len(order) < len(self.writes):
+            if not ready:
+                cycles.append(self._find_cycle())
+                if len(cycles) == cycles_max:
+                    break
+                ready = [dependency.after for dependency in cycles[-1]]  # place them anyway, to find further cycles
+                self.conditions |= {write: [] for write in ready}
             write = ready.pop()
+            if self.placed[write]:
+                continue
             if len(order) % WRITES_PER_BUDGET_CHECK == 0 and is_out_of_time():
                 return None
             conditions = self.conditions[write]
@@ -195,9 +211,7 @@ class _Arrangement:
                 self.placed[write] = True
                 order.append(write)
                 ready += waiting.pop(write, ())
-        if len(order) < len(self.writes):
-            return self._find_cycle()
-        return np.array(order, np.int64)
+        return cycles or np.array(order, np.int64)
 
     def _find_blocker(self, start: int, stop: int, write: int) -> int:
         """The last unplaced write in items[start:stop] other than `write`, or -1."""
@@ -223,7 +237,7 @@ class _Arrangement:
 
     # ── why there is no order ────────────────────────────────────────────────────────────────────────────────────────
 
-    def _find_cycle(self) -> list[WriteDependency]:
+    def _find_cycle(self) -> Cycle:
         """Find any cycle, then return the shortest cycle through one of its writes."""
         write = next(write for write in self.writes if not self.placed[write])
         path: list[int] = []
@@ -235,8 +249,8 @@ class _Arrangement:
         on_cycle = path[path.index(write) :]
         return min((self._cycle_through(start) for start in on_cycle[:STARTS_MAX]), key=len)
 
-    def _cycle_through(self, write: int) -> list[WriteDependency]:
-        """Find the shortest cycle through a write. The `after` of each dependency is the `before` of the next."""
+    def _cycle_through(self, write: int) -> Cycle:
+        """Find the shortest cycle through a write."""
 
         def blockers(after: int) -> Iterator[tuple[int, WriteDependency]]:
             return ((dependency.before, dependency) for dependency in self._dependencies(after))

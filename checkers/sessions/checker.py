@@ -13,8 +13,8 @@ If guarantees do not hold together, the verdict names the smallest violated subs
 violated on its own, else pairs, and so on. `parts` then has a verdict for each such set and for each guarantee, which
 is violated if it is in one of the sets.
 
-`likely_order` is the fast path: it tries one order of the writes in O(n log n). `exact` decides everything else in
-O(n s), for n operations and s sessions.
+With unique values, most histories take O(n log n) and the others O(n s), for n operations and s sessions. Repeated
+values may need a search; see `decision`.
 
 Sources: Terry et al. (PDIS 1994) for the guarantees; Brzeziński, Sobaniec and Wawrzyniak (PDP 2004) for PRAM;
 Bouajjani, Enea, Guerraoui and Hamza (POPL 2017) for CC and CCv.
@@ -23,22 +23,28 @@ Bouajjani, Enea, Guerraoui and Hamza (POPL 2017) for CC and CCv.
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import combinations
 from typing import Any, Final
 
-import numpy as np
-
 from splitbrain.base.deadline import DeadlineExceeded, overtime
+from splitbrain.base.memory import gc_paused
 from splitbrain.base.words import format_count
 from splitbrain.checkers.certificates.sessions import verify_sessions
 from splitbrain.checkers.core.calls import select_anomalies
 from splitbrain.checkers.core.examples import EXAMPLES_MAX, group_by_name, list_unlisted, with_anomalies
-from splitbrain.checkers.core.protocol import REGISTER_MODELS, Budget, Checker, CheckerInfo
+from splitbrain.checkers.core.protocol import Budget, Checker, CheckerInfo
 from splitbrain.checkers.core.proven_anomalies import record_proven
-from splitbrain.checkers.core.wording import format_key, format_plain
-from splitbrain.checkers.sessions import exact, likely_order
+from splitbrain.checkers.sessions import exact
+from splitbrain.checkers.sessions.decision import (
+    Decision,
+    TimeoutCheck,
+    decide,
+    find_causal_order,
+    find_order,
+    trace_history,
+)
 from splitbrain.checkers.sessions.definition import (
     CONVERGENT,
     GUARANTEES,
@@ -55,13 +61,18 @@ from splitbrain.checkers.sessions.definition import (
 from splitbrain.checkers.sessions.exact import Findings
 from splitbrain.checkers.sessions.explain import INTEGRITY, WRITE_ORDER, SessionExplainer
 from splitbrain.checkers.sessions.kinds import KINDS
+from splitbrain.checkers.sessions.models import MODELS
 from splitbrain.checkers.sessions.obligations import count_obligations
-from splitbrain.checkers.sessions.trace import NOTHING, ReadTrace, build_trace
+from splitbrain.checkers.sessions.trace import ReadTrace
 from splitbrain.history import History
 from splitbrain.verdicts.verdict import Anomaly, Answer, Verdict, results_by_guarantee
 
-KEYS_NAMED_MAX: Final = 3
-TimeoutCheck = Callable[[], bool]
+_STATEMENTS: Final = {
+    RYW: "each read reflects the earlier writes of its session",
+    MR: "no read lacks a write that its session had read",
+    MW: "the writes of each session take effect in order",
+    WFR: "each write follows the writes that its session had read",
+}
 
 
 _INFO: Final = CheckerInfo(
@@ -72,7 +83,7 @@ _INFO: Final = CheckerInfo(
     needs_unique_writes=True,
     polls_budget=True,
     checks_prefixes=True,
-    models=REGISTER_MODELS,
+    models=tuple(MODELS),
     cost="O(n log n) for most histories; else O(n s)",
     source="Terry et al., PDIS 1994; AWDIT, PLDI 2025",
 )
@@ -95,10 +106,11 @@ class Sessions:
     def info(self) -> CheckerInfo:
         return dataclasses.replace(_INFO, guarantees=self.guarantees)
 
+    @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
-        trace = build_trace(history)
+        trace = trace_history(history)
         rules = Rules.of(self.guarantees, self.definition.adapt_to(history.header))
-        return _SessionCheck(self.info, trace, rules, budget.spent).verdict()
+        return rules.definition.annotate(_SessionCheck(self.info, trace, rules, budget.spent).verdict())
 
 
 def _describe_one_guarantee(name: str, source: str) -> CheckerInfo:
@@ -152,7 +164,7 @@ class Pram(Sessions):
         needs_real_time=False,
         needs_unique_writes=True,
         polls_budget=True,
-        models=REGISTER_MODELS,
+        models=tuple(MODELS),
         cost="O(n s)",
         source="read-your-writes, monotonic reads and monotonic writes; Brzeziński et al., PDP 2004",
     )
@@ -171,7 +183,7 @@ class CausalConvergent(Sessions):
         needs_real_time=False,
         needs_unique_writes=True,
         polls_budget=True,
-        models=REGISTER_MODELS,
+        models=tuple(MODELS),
         cost="O(n s)",
         source="Bouajjani, Enea, Guerraoui, Hamza, POPL 2017; AWDIT, PLDI 2025",
     )
@@ -187,15 +199,16 @@ class Causal:
         needs_real_time=False,
         needs_unique_writes=True,
         polls_budget=True,
-        models=REGISTER_MODELS,
+        models=tuple(MODELS),
         cost="O(n s)",
         source="Bouajjani, Enea, Guerraoui, Hamza, POPL 2017; AWDIT, PLDI 2025",
     )
     verify = staticmethod(verify_sessions)
 
+    @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
         # Versions show which write a read returned, but guarantee no order.
-        trace = build_trace(history).without_versions()
+        trace = trace_history(history).without_versions()
         return _CausalCheck(self.info, trace, Rules.of(GUARANTEES, CONVERGENT), budget.spent).verdict()
 
 
@@ -219,14 +232,15 @@ class _SessionCheck:
         self.trace = trace.split_by_key() if rules.definition.per_key else trace
         self.counts = {"reads": int(trace.reads.sum()), "writes": len(trace.writes), "keys": len(trace.keys)}
         self.part_names: list[str] = []
+        self.held: set[Rules] = set()  # subsets of the rules that are known to hold
         if len(rules.guarantees) > 1:
             self.part_names = [guarantee for guarantee in GUARANTEES if guarantee in rules]
 
     def verdict(self) -> Verdict:
-        """Invalid if anything is wrong; unknown if something was left out; else valid."""
+        """Invalid if anything is wrong; unknown if the time ran out; else valid."""
         trace = self.trace
         if not len(trace):
-            reason = "no operation is a read, a write or a cas."
+            reason = "no read succeeded, and no write can have."
             return self._verdict("unknown", "Nothing was read or written.", reason=reason)
         try:
             findings, certificate = self._decide()
@@ -236,31 +250,25 @@ class _SessionCheck:
             # An impossible read is a violation, however little else was checked.
             findings = Findings()
             certificate = {}
-        self.counts["obliged_reads"] = findings.constrained_reads
         if findings or trace.impossible:
             with overtime():
                 return self._invalid_verdict(findings)
-        if findings.why_inconclusive or len(trace.ambiguous):
-            why = findings.why_inconclusive or _describe_ambiguous_reads(trace)
-            reason = f"checked by {self.rules.definition}, {why}"
-            return self._verdict("unknown", "Not every read could be checked.", reason=reason)
-        summary = self._describe_valid(findings.constrained_reads)
+        if findings.why_inconclusive:
+            return self._verdict("unknown", "Not every read could be checked.", reason=findings.why_inconclusive)
+        summary = self._describe_valid()
         caveat = ""
         if RYW not in self.rules and MR not in self.rules:  # only these two require a read to see a write
             summary += " Add monotonic-reads to check the order in which other sessions see the writes."
             caveat = "no reads were checked"
-        return self._verdict("valid", summary, certificate=certificate, caveat=caveat)
+        parts = tuple(map(_build_valid_part, self.part_names))
+        return self._verdict("valid", summary, parts=parts, certificate=certificate, caveat=caveat)
 
-    def _decide(self) -> tuple[Findings, dict[str, Any]]:
-        return check(self.trace, self.rules, self.is_out_of_time)
+    def _decide(self) -> Decision:
+        return decide(self.trace, self.rules, self.is_out_of_time, find_order)
 
-    def _describe_valid(self, constrained_reads: int) -> str:
-        order = str(self.rules.definition)
-        if not constrained_reads:
-            return f"No violation, but no read depended on an earlier write; checked by {order}."
-        return (
-            f"{order[0].upper()}{order[1:]} explains all {constrained_reads:,} reads that depend on an earlier write."
-        )
+    def _describe_valid(self) -> str:
+        statements = "; ".join(statement for name, statement in _STATEMENTS.items() if name in self.rules)
+        return f"{statements.capitalize()}."
 
     def _verdict(
         self, answer: Answer, summary: str, reason: str = "", parts: tuple[Verdict, ...] | None = None, **more: Any
@@ -291,7 +299,7 @@ class _SessionCheck:
         for rules, subset_findings in self._find_minimal_violations(findings).items():
             with overtime():  # that search may have used up the time
                 explain = SessionExplainer(trace, rules)
-                violated[explain.guarantee] = self._report_stale_reads(explain, subset_findings, explain.stale)
+                violated.setdefault(explain.guarantee, self._report(explain, subset_findings))
         counts = {name: part.counts["anomalies"] for name, part in violated.items()}
         self.counts["anomalies"] = sum(counts.values())
         violations = [
@@ -299,12 +307,10 @@ class _SessionCheck:
             for name, number in counts.items()
         ]
         reads = format_count(self.counts["reads"], "read")
-        summary = f"Checked by {self.rules.definition}: {', '.join(violations)} in {reads}."
+        summary = f"{', '.join(violations)} in {reads}."
         if not self.part_names:
-            verdict = self._merge_parts(summary, list(violated.values()))
-        else:
-            verdict = self._verdict("invalid", summary, parts=(*self._list_other_parts(violated), *violated.values()))
-        return self.rules.definition.annotate(verdict)
+            return self._merge_parts(summary, list(violated.values()))
+        return self._verdict("invalid", summary, parts=(*self._list_other_parts(violated), *violated.values()))
 
     def _report_impossible_reads(self) -> Verdict:
         explain = SessionExplainer(self.trace, self.rules)
@@ -312,14 +318,12 @@ class _SessionCheck:
         others = [(problem.rule, problem.read) for problem in self.trace.impossible[EXAMPLES_MAX:]]
         return self._build_part(INTEGRITY, anomalies, others)
 
-    def _report_stale_reads(
-        self, explain: SessionExplainer, findings: Findings, explain_read: Callable[[int], Anomaly]
-    ) -> Verdict:
+    def _report(self, explain: SessionExplainer, findings: Findings) -> Verdict:
         """Explain only the first stale reads, because each explanation needs a search."""
-        anomalies = [record_proven(explain_read(read)) for read in findings.stale[:EXAMPLES_MAX]]
-        if findings.cycle:
-            anomalies.append(explain.cycle(findings.cycle))
-        others = [(explain.guarantee, read) for read in findings.stale[EXAMPLES_MAX:]]
+        reads = findings.reads
+        anomalies = [record_proven(explain.anomaly(explain.read(findings, read))) for read in reads[:EXAMPLES_MAX]]
+        anomalies += map(explain.anomaly, explain.others(findings))
+        others = [(explain.guarantee, read) for read in reads[EXAMPLES_MAX:]]
         return self._build_part(explain.guarantee, anomalies, others)
 
     def _build_part(self, guarantee: str, anomalies: Sequence[Anomaly], others: Sequence[tuple[str, int]]) -> Verdict:
@@ -330,7 +334,7 @@ class _SessionCheck:
             "invalid",
             summary=f"{format_count(count, 'violation')} in {format_count(self.counts['reads'], 'read')}.",
             counts={"anomalies": count},
-            unlisted=group_by_name((name, int(self.trace.invoke[read])) for name, read in others),
+            unlisted=group_by_name((name, self.trace.invocation(read)) for name, read in others),
         )
         return with_anomalies(part, anomalies)
 
@@ -357,8 +361,12 @@ class _SessionCheck:
                 others = " and ".join(other for other in combination.split("+") if other != name)
                 summary = f"Violated in combination with {others}; no violation of it alone was found."
                 yield build_part_verdict(name, "invalid", summary=summary)
+            elif Rules.of((name,), self.rules.definition) in self.held:
+                yield _build_valid_part(name)
             else:
-                yield build_part_verdict(name, "valid", summary=f"It held; checked by {self.rules.definition}.")
+                yield build_part_verdict(
+                    name, "unknown", summary="It could not be checked.", reason=exact.TIMEOUT_REASON
+                )
 
     def _find_minimal_violations(self, findings: Findings) -> dict[Rules, Findings]:
         """The findings for each of the smallest violated sets of guarantees."""
@@ -370,13 +378,15 @@ class _SessionCheck:
             for subset in combinations([name for name in GUARANTEES if name in self.rules], size):
                 rules = Rules.of(subset, self.rules.definition)
                 if self.is_out_of_time():
-                    return {self.rules: findings}
+                    return violated or {self.rules: findings}
                 try:
-                    wrong, _ = check(self.trace, rules, self.is_out_of_time)
+                    wrong, _ = decide(self.trace, rules, self.is_out_of_time, find_order)
                 except DeadlineExceeded:
-                    return {self.rules: findings}
+                    return violated or {self.rules: findings}
                 if wrong:
                     violated[rules] = wrong
+                elif not wrong.why_inconclusive:
+                    self.held.add(rules)
             if violated and size == 0:  # a cycle of writes
                 return violated | self._find_stale_reads()
             if violated:
@@ -388,8 +398,10 @@ class _SessionCheck:
         stale = {}
         for guarantee in (RYW, MR):
             rules = Rules.of((guarantee,), self.rules.definition)
-            if guarantee in self.rules and len(reads := likely_order.find_stale_reads(self.trace, rules)):
-                stale[rules] = Findings(stale=reads.tolist())
+            if guarantee in self.rules:
+                findings, _ = decide(self.trace, rules, self.is_out_of_time, find_order)
+                if findings.reads:
+                    stale[rules] = dataclasses.replace(findings, cycles=[])
         return stale
 
 
@@ -400,76 +412,20 @@ class _CausalCheck(_SessionCheck):
         super().__init__(info, trace, rules, is_out_of_time)
         self.part_names = []
 
-    def _decide(self) -> tuple[Findings, dict[str, Any]]:
-        """One order for all sessions implies causality. Only if none exists, check the reads one by one."""
-        findings, certificate = super()._decide()
-        if not findings or findings.why_inconclusive:
-            return findings, certificate
-        findings = exact.find_overwritten_reads(self.trace, self.rules, self.is_out_of_time)
-        certificate = {"asked": self.rules.encode(), "by": "closure"}
-        if findings.order is not None:
-            certificate["order"] = self.trace.invoke[findings.order].tolist()
-        return findings, certificate
+    def _decide(self) -> Decision:
+        return decide(self.trace, self.rules, self.is_out_of_time, find_causal_order)
 
-    def _describe_valid(self, constrained_reads: int) -> str:
+    def _describe_valid(self) -> str:
         return f"None of {self.counts['reads']:,} reads returned a value that its session knew to be overwritten."
 
     def _invalid_verdict(self, findings: Findings) -> Verdict:
-        trace = self.trace
-        explain = SessionExplainer(trace, self.rules, guarantee="causal")
-        parts = [
-            self._report_impossible_reads(),
-            self._report_stale_reads(explain, findings, lambda read: explain.stale(read, findings.newer[read])),
-        ]
-        self.counts["anomalies"] = len(trace.impossible) + len(findings.stale) + bool(findings.cycle)
-        stale = f"{len(findings.stale):,} of {format_count(self.counts['reads'], 'read')}"
-        summary = f"{stale} returned what their session knew to be overwritten."
-        if findings.cycle:
-            summary = "The causal order has a cycle."
-        return self._merge_parts(summary, parts)
+        explain = SessionExplainer(self.trace, self.rules, guarantee="causal")
+        parts = [self._report_impossible_reads(), self._report(explain, findings)]
+        self.counts["anomalies"] = sum(part.counts["anomalies"] for part in parts)
+        violations = format_count(self.counts["anomalies"], "violation")
+        summary = f"{violations} of causality in {format_count(self.counts['reads'], 'read')}."
+        return self._merge_parts("The causal order has a cycle." if findings.cycles else summary, parts)
 
 
-def check(trace: ReadTrace, rules: Rules, is_out_of_time: TimeoutCheck) -> tuple[Findings, dict[str, Any]]:
-    """Decide whether some order of the writes explains every read.
-
-    The fast path tries one likely order, and looks for reads that their own session proves stale. On 50,000
-    operations it takes 0.1 to 0.4 s; `exact` alone takes 1 to 6 s.
-
-    Returns:
-        The findings, and the certificate if there is an order.
-    """
-    certificate: dict[str, Any] = {"asked": rules.encode()}
-    has_versions = bool(trace.trusted[trace.keys].all())
-    rank = trace.version if has_versions else likely_order.rank_writes_by_time(trace)
-    constrained_reads = likely_order.explains_all_reads(trace, rules, rank)
-    if constrained_reads is None:
-        stale = likely_order.find_stale_reads(trace, rules)
-        if len(stale):
-            return Findings(stale=stale.tolist()), certificate
-        findings = exact.check(trace, rules, is_out_of_time)
-    elif has_versions:
-        return Findings(constrained_reads=constrained_reads), certificate | {"by": "versions"}
-    else:
-        writes = trace.writes[rank[trace.writes] > NOTHING]
-        findings = Findings(order=writes[np.argsort(rank[writes])], constrained_reads=constrained_reads)
-    if findings.order is not None:
-        certificate |= {"by": "order", "order": trace.invoke[findings.order].tolist()}
-    elif findings.orders:
-        names = trace.history.operations.names
-        orders = [[names[session], trace.invoke[order].tolist()] for session, order in findings.orders.items()]
-        certificate |= {"by": "orders", "orders": orders}
-    return findings, certificate
-
-
-def _describe_ambiguous_reads(trace: ReadTrace) -> str:
-    """Why reads could not be traced to their writes."""
-    keys = trace.history.operations.keys
-    read_of_key: dict[int, int] = {}
-    for read in trace.ambiguous.tolist():
-        read_of_key.setdefault(int(trace.key[read]), read)
-    examples = [f"{format_plain(trace.value(read))} at {format_key(keys[key])}" for key, read in read_of_key.items()]
-    more = f" and {len(examples) - KEYS_NAMED_MAX} more" if len(examples) > KEYS_NAMED_MAX else ""
-    return (
-        f"{format_count(len(trace.ambiguous), 'read')} can be explained by several writes of one value:"
-        f" {', '.join(examples[:KEYS_NAMED_MAX])}{more}. Write each value once, or record versions."
-    )
+def _build_valid_part(guarantee: str) -> Verdict:
+    return build_part_verdict(guarantee, "valid", summary=f"{_STATEMENTS[guarantee].capitalize()}.")

@@ -6,8 +6,12 @@
     writes-follow-reads    a write comes after what its session had read, and a read that sees the write sees that, too
 
 They hold if the writes can be put into an order, and each read be given a set of writes that it sees, so that the read
-returned the last of its key in that set. All requested guarantees share one order. A `Definition` says what
-else that order has to respect; every verdict names it.
+returned what the writes of its object in that set produce. It *reflects* the last of them that overwrites the object,
+and all after that one. Later operations are bound by what it reflects. `checkers.sessions.models` has the writes and
+objects of each model.
+
+An operation is earlier than another if it had completed when the other began. All requested guarantees share one
+order. A `Definition` says what else that order has to respect; every verdict names it.
 
 Sources: Terry et al., PDIS 1994; Viotti and Vukolić, ACM Computing Surveys 2016.
 """

@@ -76,5 +76,19 @@ KINDS: Final = (
         many="cycles of writes",
         cause="lost write",
     ),
+    AnomalyKind(
+        name="intermediate-read",
+        headline="Intermediate read",
+        one="read shows a value that its own transaction overwrote",
+        many="reads show a value that its own transaction overwrote",
+        severity=81,
+    ),
+    AnomalyKind(
+        name="impossible-count",
+        headline="Impossible count: no increments add up to it",
+        one="read shows an impossible count",
+        many="reads show an impossible count",
+        severity=80,
+    ),
     *_list_combined_kinds(),
 )

@@ -7,6 +7,8 @@ keys; for them, T considers only writes of the read's key, which is exact.
 
     wrote a=1 (version 4), read b=2 (version 9), read a=1 (version 4)      correct if versions 5 to 9 did not write a
 
+A read with updates counts as a read of its last one, if they directly follow its source in the order of their key.
+
 This confirms most valid histories. `find_stale_reads` finds most violations: reads that are older than what their own
 session had written or read. `checkers.sessions.exact` decides the rest.
 
@@ -21,8 +23,9 @@ from __future__ import annotations
 
 import numpy as np
 
+from splitbrain.checkers.sessions.columns import Column, Mask, argsort_groups, pair_codes, running_max
 from splitbrain.checkers.sessions.definition import MR, MW, RYW, WFR, Rules
-from splitbrain.checkers.sessions.trace import INITIAL, NOTHING, UNKNOWN, Column, Mask, ReadTrace, pair_codes
+from splitbrain.checkers.sessions.trace import INITIAL, NOTHING, UNKNOWN, ReadTrace
 from splitbrain.history.operations import NEVER
 
 
@@ -31,71 +34,121 @@ def rank_writes_by_time(trace: ReadTrace) -> Column:
     happened = np.where(trace.reads, NEVER, trace.response)
     reads = np.flatnonzero(trace.source >= 0)
     np.minimum.at(happened, trace.source[reads], trace.response[reads])
-    order = np.argsort(happened, kind="stable")
-    rank = np.empty(len(trace), np.int64)
-    rank[order] = np.arange(len(trace))
-    rank[happened == NEVER] = NOTHING
+    writes = trace.writes
+    if trace.updates:
+        writes = _follow_updates(trace, happened)
+    writes = writes[happened[writes] != NEVER]
+    rank = np.full(len(trace), NOTHING)
+    rank[writes[np.argsort(happened[writes], kind="stable")]] = np.arange(len(writes))
     return rank
 
 
-def explains_all_reads(trace: ReadTrace, rules: Rules, rank: Column) -> int | None:
-    """Try to confirm that the order of writes given by `rank` explains every read.
+def _follow_updates(trace: ReadTrace, happened: Column) -> Column:
+    """Lower `happened` in place, to agree with the chains. Returns the writes in the order that breaks ties."""
+    updates = trace.updates
+    time = happened[updates.items]
+    np.minimum.at(time, updates.stop[updates.readers] - 1, trace.response[updates.readers])
+    # An acknowledged update that no read reflects comes after the chains of its key, unless it can be overwritten.
+    is_unread = ~trace.reads
+    is_unread[updates.items] = False
+    first_unread = np.full(len(trace.accesses.keys), int(trace.response[updates.readers].max()))
+    is_last = is_unread & ~np.isin(trace.key, trace.key[trace.overwrites])
+    np.minimum.at(first_unread, trace.key[is_last], happened[is_last])
+    time = np.minimum(time, first_unread[trace.key[updates.items]])
+    np.minimum.at(happened, updates.items, -running_max(updates.chain[::-1], -time[::-1])[::-1])
+    position = np.where(is_last, len(updates.items), -1)
+    position[updates.items] = np.arange(len(updates.items)) - updates.chain
+    return trace.writes[argsort_groups(position[trace.writes] + 1)]
 
-    Returns:
-        The number of reads that must observe some write, or None if the order is not confirmed. None proves nothing.
-    """
+
+def explains_all_reads(trace: ReadTrace, rules: Rules, rank: Column) -> bool:
+    """Try to confirm that the order of writes given by `rank` explains every read. False proves nothing."""
     writes = trace.writes[rank[trace.writes] > NOTHING]
-    if not _respects_versions(trace, writes, rank):
-        return None
-    finished = writes[trace.response[writes] != NEVER]
-    reads = np.flatnonzero(trace.source != UNKNOWN)
-    source = trace.source[reads]
-    returned_rank = np.where(source == INITIAL, NOTHING, rank[source])
-    across_keys = (MW in rules or WFR in rules) and not rules.definition.per_key
-
-    def newest_written(group: Column, ops: Column) -> Column:
-        """For each operation, the newest write of its group that had ended before it began."""
-        return find_newest_ranks(
-            group[finished], trace.response[finished], rank[finished], group[ops], trace.invoke[ops]
-        )
-
-    def newest_read(group: Column, ops: Column) -> Column:
-        """For each operation, the newest write that its group had read before it began."""
-        return find_newest_ranks(group[reads], trace.response[reads], returned_rank, group[ops], trace.invoke[ops])
+    if not _respects_versions(trace, writes, rank) or not _are_updates_consecutive(trace, writes, rank):
+        return False
+    known = _KnownRanks(trace, rank)
 
     # Every write must be newer than all that has to precede it.
     if rules.definition.order == "real-time":
-        # Without cross-key guarantees, per-key orders that respect real time can always be merged.
-        scope = np.zeros_like(trace.key) if across_keys else trace.key
-        if np.any(newest_written(scope, writes) >= rank[writes]):
-            return None
-    elif MW in rules and np.any(newest_written(trace.session, writes) >= rank[writes]):
-        return None
-    if WFR in rules and np.any(newest_read(trace.session, writes) >= rank[writes]):
-        return None
+        # Without cross-key guarantees, per-key versions that respect real time can always be merged.
+        is_by_key = rules.definition.per_key or (rank is trace.version and MW not in rules and WFR not in rules)
+        scope = trace.whole_key if is_by_key else np.zeros_like(trace.key)
+        if np.any(known.newest(scope, writes, written=True, read=False) >= rank[writes]):
+            return False
+    follows_writes = MW in rules and rules.definition.order != "real-time"
+    if np.any(known.newest(trace.session, writes, written=follows_writes, read=WFR in rules) >= rank[writes]):
+        return False
+    return not np.any(known.newest_visible(rules, known.reads) > known.returned)
 
-    # No read may be older than the newest write of its key up to T; see the module docstring.
-    group = trace.session if across_keys else _session_and_key(trace, rules)
-    must_see = np.full(len(reads), NOTHING)
-    if RYW in rules:
-        must_see = newest_written(group, reads)
-    if MR in rules:
-        must_see = np.maximum(must_see, newest_read(group, reads))
-    if across_keys:
-        must_see = _newest_of_key(trace.key, rank, writes, reads, must_see)
-    if np.any(must_see > returned_rank):
-        return None
-    return int(np.count_nonzero(must_see > NOTHING))
+
+def find_known_ranks(trace: ReadTrace, rules: Rules, rank: Column, reads: Column) -> Column:
+    """For some reads, find the rank of the newest write of their key up to T; see the module docstring."""
+    return _KnownRanks(trace, rank).newest_visible(rules, reads)
+
+
+class _KnownRanks:
+    """The ranks of the writes that sessions have completed and read.
+
+    Attributes:
+        reads, returned: The traced reads, and the rank of the last write that each reflects.
+    """
+
+    def __init__(self, trace: ReadTrace, rank: Column) -> None:
+        self._trace = trace
+        self._rank = rank
+        self._finished = trace.writes[trace.response[trace.writes] != NEVER]
+        self.reads = np.flatnonzero(trace.source != UNKNOWN)
+        last = trace.source.copy()
+        last[trace.updates.readers] = trace.updates.items[trace.updates.stop[trace.updates.readers] - 1]
+        self.returned = np.where(last[self.reads] == INITIAL, NOTHING, rank[last[self.reads]])
+
+    def newest(self, group: Column, accesses: Column, *, written: bool, read: bool) -> Column:
+        """For each access, the newest write that its group had completed or read before it began."""
+        if not written and not read:
+            return np.full(len(accesses), NOTHING)
+        trace = self._trace
+        writes = self._finished if written else self._finished[:0]
+        earlier = np.append(writes, self.reads) if read else writes
+        ranks = np.append(self._rank[writes], self.returned) if read else self._rank[writes]
+        return find_newest_ranks(
+            group[earlier], trace.response[earlier], ranks, group[accesses], trace.invoke[accesses]
+        )
+
+    def newest_visible(self, rules: Rules, reads: Column) -> Column:
+        """For each read, the newest write of its key up to T."""
+        trace = self._trace
+        if MW not in rules and WFR not in rules:
+            return self.newest(pair_codes(trace.session, trace.key), reads, written=RYW in rules, read=MR in rules)
+        newest = self.newest(trace.session, reads, written=RYW in rules, read=MR in rules)
+        if trace.accesses.elements:
+            newest_of_view = np.full(int(trace.view[-1]) + 1, NOTHING)
+            np.maximum.at(newest_of_view, trace.view[self.reads], self.returned)
+            newest = np.maximum(newest, newest_of_view[trace.view[reads]])
+        return _newest_of_key(trace.key, self._rank, trace.writes[self._rank[trace.writes] > NOTHING], reads, newest)
+
+
+def _are_updates_consecutive(trace: ReadTrace, writes: Column, rank: Column) -> bool:
+    """Whether the updates of each read are the writes of its key that directly follow its source."""
+    updates = trace.updates
+    if not updates:
+        return True
+    ordered = writes[np.argsort(pair_codes(trace.key[writes], rank[writes]))]
+    previous = np.empty(len(trace), np.int64)
+    previous[ordered] = np.where(np.diff(trace.key[ordered], prepend=-1) == 0, np.roll(ordered, 1), INITIAL)
+    expected = np.roll(updates.items, 1)
+    expected[updates.start[updates.readers]] = trace.source[updates.readers]
+    return np.array_equal(previous[updates.items], expected)
 
 
 def find_stale_reads(trace: ReadTrace, rules: Rules) -> Column:
     """Find the reads that returned something older than their own session had written or read on that key.
 
-    For read-your-writes and monotonic reads, this finds every read that a single write proves stale.
+    For read-your-writes and monotonic reads, this finds every read that a single write proves stale. The trace must
+    have no updates.
     """
     reads = np.flatnonzero(trace.source != UNKNOWN)
     source = trace.source[reads]
-    group = _session_and_key(trace, rules)
+    group = pair_codes(trace.session, trace.key)
 
     # A write is newer than a read's source if it began after the source had ended, or if its version is greater.
     # Every event comes after NOTHING, and neither an event nor a version comes after NEVER.
@@ -123,13 +176,6 @@ def find_stale_reads(trace: ReadTrace, rules: Rules) -> Column:
         traced = reads[source >= 0]
         is_stale |= knew_newer(shown_by=traced, writes=trace.source[traced])
     return reads[is_stale]
-
-
-def _session_and_key(trace: ReadTrace, rules: Rules) -> Column:
-    """Give each pair of session and key a number, for every operation."""
-    if rules.definition.per_key:
-        return trace.session  # see `ReadTrace.split_by_key`
-    return pair_codes(trace.session, trace.key)
 
 
 def _respects_versions(trace: ReadTrace, writes: Column, rank: Column) -> bool:
@@ -162,22 +208,11 @@ def find_newest_ranks(group: Column, ended: Column, rank: Column, query_group: C
     ranks = np.zeros(size, np.int64)
     ranks[ended] = rank + 1
     events = np.flatnonzero(group_at >= 0)
-    events = events[_argsort_groups(group_at[events])]
+    events = events[argsort_groups(group_at[events])]
     # Raising each group above the previous one makes a single accumulate restart at every group.
     floor = group_at[events] * (int(rank.max(initial=0)) + 2)
     ranks[events] = np.maximum.accumulate(floor + ranks[events]) - floor
     return ranks[begun] - 1
-
-
-def _argsort_groups(groups: Column) -> Column:
-    """A stable order by group, 16 bits at a time: NumPy sorts these in linear time."""
-    order = np.arange(len(groups))
-    bits = max(1, int(groups.max(initial=0)).bit_length())
-    # Invariant: `order` sorts the groups by their lowest `shift` bits.
-    for shift in range(0, bits, 16):
-        digits = (groups[order] >> shift & 0xFFFF).astype(np.uint16)
-        order = order[np.argsort(digits, kind="stable")]
-    return order
 
 
 def _newest_of_key(key: Column, rank: Column, writes: Column, reads: Column, limit: Column) -> Column:

@@ -1,8 +1,8 @@
 """Explains why a read had to see a write, in the fewest steps.
 
-returned        the read returned the write
+returned        the read reflects the write
 own-write       the session of the read had completed the write                         read-your-writes
-earlier-read    an earlier read of the session returned it                             monotonic-reads
+earlier-read    an earlier read of the session reflects it                             monotonic-reads
 earlier-write   the session of the previous write had completed this one                monotonic-writes
 read-before     the session of the previous write had read this one                    writes-follow-reads
 
@@ -57,7 +57,7 @@ def find_path(trace: ReadTrace, rules: Rules, start: int, wanted: int | Callable
 def find_earlier_read(trace: ReadTrace, write: int, source: int) -> int:
     """Find a read that returned the write `source`, and that the session of `write` had completed before it wrote."""
     earlier = _earlier_in_session(trace, write, rule="read-before", since=0, scanned={})
-    return next(other for other in earlier if trace.source[other] == source)
+    return next(other for other in earlier if source in trace.list_reflected(other))
 
 
 def _next_hops(
@@ -76,10 +76,11 @@ def _next_hops(
                 yield Hop(rule=by_writes, write=other)
     if GUARANTEE_OF_RULE[by_reads] in rules:
         for other in _earlier_in_session(trace, here, by_reads, since, scanned):
-            if trace.source[other] >= 0:
-                yield Hop(rule=by_reads, write=int(trace.source[other]), read=other)
-    if trace.source[here] >= 0:
-        yield Hop(rule=RETURNED, write=int(trace.source[here]), read=here)
+            for write in reversed(trace.list_reflected(other)):
+                yield Hop(rule=by_reads, write=write, read=other)
+    for part in range(*np.searchsorted(trace.view, [trace.view[here], trace.view[here] + 1])):
+        for write in reversed(trace.list_reflected(part)):
+            yield Hop(rule=RETURNED, write=write, read=part)
 
 
 def _earlier_in_session(

@@ -25,7 +25,7 @@ from splitbrain.base.deadline import with_deadline_checks
 from splitbrain.checkers.certificates.token import verify_token
 from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.json_values import to_token
-from splitbrain.checkers.core.protocol import Budget, CheckerInfo
+from splitbrain.checkers.core.protocol import REGISTER_MODELS, Budget, CheckerInfo
 from splitbrain.checkers.core.wording import format_key, format_plain, format_version
 from splitbrain.history import History
 from splitbrain.history.op import Op, Version
@@ -66,6 +66,7 @@ class Token:
 
     info = CheckerInfo(
         name="token",
+        models=REGISTER_MODELS,
         kinds=KINDS,
         polls_budget=True,
         cost="O(n log n)",

@@ -1,100 +1,124 @@
-"""A history of registers in columns: what each operation read or wrote, and which write each read returned.
+"""The accesses of a history in columns, and the writes that each read reflects.
 
-    operation                                            counts as
-    read that succeeded                                  a read
-    write that succeeded or is indeterminate             a write
-    cas [old, new] that succeeded or is indeterminate    a write of `new`
-    cas that failed, if the header says "returned"       a read of the current value, which it returned
+`checkers.sessions.models` splits operations into accesses. A read reflects its *source*, which is an overwrite or the
+initial value, and the *updates* after that. This module traces the reads of registers, which have only a source: the
+one write of their value that had begun before they ended. `elements` and `counters` trace the others.
 
-A read returned the one write of its value that had begun before the read ended. Three types of reads are always wrong:
+These reads are always wrong:
 
-    garbage-read    the value was never written
-    aborted-read    the only writes of the value that had begun failed
-    future-read     the read ended before the write began
+    garbage-read         the value was never written
+    aborted-read         the only writes of the value that had begun failed
+    intermediate-read    the transaction that wrote the value overwrote it
+    future-read          the read ended before the write began
+    duplicate-element    a list has an element more often than it was appended
+    impossible-count     no increments that had begun add up to the value of a counter
 
 Versions. A system may return the version of a key that an operation wrote or read. The versions of a key are trusted
 if every successful operation on it has one, no two writes share one, and every read has the version of the write that
 it returned. Then they order the writes of the key, and show which of several writes of one value a read returned.
-Otherwise they are ignored.
+Otherwise they are ignored. The session checkers also accept a write without a version, which gets that of its reads,
+and a read of the initial value without one.
 
-A timeline is a sequence of non-overlapping operations by one process of a session. It ends with an indeterminate write,
-because the next operation of the session may overlap it.
+A timeline is a sequence of accesses of one session. Each had ended when the next began, unless both belong to one
+operation. It has at most one write of each operation, and it ends with an indeterminate write.
 
 Cost: O(n) if each value is written once and there are no versions; else O(n log n).
-Limitations: if several writes can explain a read, it is ambiguous, and its source is unknown.
 """
 
 from __future__ import annotations
 
+import heapq
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any, Final, NamedTuple
 
 import numpy as np
-from numpy.typing import NDArray
 
 from splitbrain.checkers.core.json_values import Token, to_token
+from splitbrain.checkers.sessions import models
+from splitbrain.checkers.sessions.columns import (
+    Column,
+    Mask,
+    argsort_groups,
+    expand_ranges,
+    pair_codes,
+    running_max,
+    split_groups,
+)
 from splitbrain.checkers.sessions.obligations import AccessColumns
+from splitbrain.checkers.sessions.updates import Chain, Updates
 from splitbrain.history import History
-from splitbrain.history.operations import FAIL, NEVER, OK, Operations
+from splitbrain.history.operations import NEVER
 
-Column = NDArray[np.int64]
-"""A one-dimensional array of int64."""
-Mask = NDArray[np.bool_]
-"""A one-dimensional array of bool."""
 INITIAL: Final = -1
 """The source of a read that returned the initial value."""
 UNKNOWN: Final = -2
 """The source of a read that cannot be traced to one write."""
 NOTHING: Final = -1
 """The version of the initial value, and of a write whose version is unknown."""
+PART_FACTOR: Final = 10**10
+"""A certificate names an access by the index of its invocation, plus its part times this."""
 
 
 class ImpossibleRead(NamedTuple):
-    """A read that no write explains. For a future read, `write` is the write that began too late; otherwise -1."""
+    """A read that no writes explain, with the value or element at fault. `write_row` is a write of that, or -1."""
 
     read: int
     rule: str
-    write: int
+    value: Any
+    write_row: int = -1
 
 
 @dataclass(frozen=True)
 class ReadTrace:
     """Completed reads, and writes that happened or may have, numbered in the order of their invocations.
 
-    The arrays from `row` to `version` have the shape (operations,). `reads` is bool, and the others are int64. If one
-    session writes 5 and then reads it, without versions:
+    The arrays from `row` to `version` have the shape (accesses,). If one session writes 5 and then reads it, without
+    versions:
 
         number   row   reads   invoke   response   source    version
         0        0     False   0        1          UNKNOWN   NOTHING
         1        1     True    2        3          0         NOTHING
 
     Attributes:
+        accesses: What the model made of the history, including the accesses that had no effect.
         row: The row in `history.operations`.
-        reads: True for a read, False for a write.
-        invoke, response: Event indices. The response of an indeterminate write is NEVER.
-        session, process, key: Codes of `history.operations`. `split_by_key` renumbers the sessions.
-        source: For a read, the number of the write that it returned, INITIAL or UNKNOWN. UNKNOWN for a write.
-        version: For a write, a number that grows with its version. NOTHING where none is trusted or known.
-        trusted: Shape (keys,), bool: whether the versions of the key with this code are trusted.
-        ambiguous: The numbers of the reads that several writes can explain.
-        impossible: The reads that no write explains. Their source is UNKNOWN.
+        name: How certificates name the access.
+        reads, overwrites: Whether it is a read, and whether an overwrite. The other accesses are updates.
+        invoke, response: Distinct numbers in the order of the events: their indices, if each operation has one access.
+            The response of an indeterminate write is NEVER.
+        session: A code of `history.operations`. `split_by_key` renumbers the sessions.
+        key, code: The number of the object, and the code of the value, as in `accesses`.
+        source: For a read, the number of the overwrite that it reflects, INITIAL or UNKNOWN. UNKNOWN for a write.
+        version: A number that grows with the version of a write, or of an ambiguous read that cannot be of the initial
+            value. NOTHING where none is trusted or known.
+        updates: The other writes that each read reflects.
+        trusted: Shape (objects,), bool: whether the versions of the object are trusted.
+        ambiguous, impossible: The reads that several choices of writes explain, and those that none does.
+        missing_own_write: The reads that contradict their own transaction. All these have the source UNKNOWN.
         real_time: Whether the events are in real-time order.
     """
 
     history: History
+    accesses: models.ModelAccesses
     row: Column
+    name: Column
     reads: Mask
+    overwrites: Mask
     invoke: Column
     response: Column
     session: Column
-    process: Column
     key: Column
+    code: Column
     source: Column
     version: Column
+    updates: Updates
     trusted: Mask
     ambiguous: Column
     impossible: tuple[ImpossibleRead, ...]
+    missing_own_write: Column
     real_time: bool
 
     def __len__(self) -> int:
@@ -102,18 +126,37 @@ class ReadTrace:
 
     def without_versions(self) -> ReadTrace:
         """A copy in which versions do not order the writes."""
-        return replace(self, version=np.full_like(self.version, NOTHING), trusted=np.zeros_like(self.trusted))
+        return replace(self, version=np.full_like(self.version, NOTHING))
 
     def split_by_key(self) -> ReadTrace:
         """A copy in which each pair of session and key is a separate session."""
-        _, session = np.unique(pair_codes(self.session, self.key), return_inverse=True)
+        _, session = np.unique(pair_codes(self.session, self.whole_key), return_inverse=True)
         return replace(self, session=session)
+
+    def attribute(self, sources: Mapping[int, int], chains: Sequence[Chain]) -> ReadTrace:
+        """A copy in which some ambiguous reads have these sources and updates."""
+        source = self.source.copy()
+        source[list(sources)] = list(sources.values())
+        ambiguous = self.ambiguous[source[self.ambiguous] == UNKNOWN]
+        updates = self.updates.add(chains) if chains else self.updates
+        return replace(self, source=source, updates=updates, ambiguous=ambiguous)
+
+    def with_impossible(self, problems: Sequence[ImpossibleRead]) -> ReadTrace:
+        """A copy in which more reads are impossible."""
+        ambiguous = self.ambiguous[~np.isin(self.ambiguous, [problem.read for problem in problems])]
+        return replace(self, ambiguous=ambiguous, impossible=tuple(sorted([*self.impossible, *problems])))
 
     def access_columns(self) -> AccessColumns:
         """The input of `count_obligations`."""
-        node = self.history.operations.node[self.row]
+        operations = self.history.operations
         saw_write = self.reads & (self.source != INITIAL)
-        return AccessColumns(self.session, self.key, node, self.invoke, self.response, self.reads, saw_write)
+        saw_write[self.updates.readers] = True
+        node = operations.node[self.row]
+        invoke = operations.invoke[self.row]
+        response = operations.response[self.row]
+        return AccessColumns(self.session, self.key, node, invoke, response, self.reads, saw_write)
+
+    # ── objects and values ───────────────────────────────────────────────────────────────────────────────────────────
 
     @cached_property
     def writes(self) -> Column:
@@ -121,32 +164,141 @@ class ReadTrace:
         return np.flatnonzero(~self.reads)
 
     @cached_property
+    def writes_of(self) -> dict[int, Column]:
+        """The writes of each object that has any."""
+        return {int(self.key[writes[0]]): writes for writes in split_groups(self.writes, self.key)}
+
+    @cached_property
     def keys(self) -> Column:
-        """Codes of the keys that were used."""
+        """Numbers of the objects that were used."""
         return np.flatnonzero(np.bincount(self.key))
 
     @cached_property
+    def whole_key(self) -> Column:
+        """Like `key`, but the elements of a set belong to one object."""
+        whole = np.arange(len(self.accesses.keys))
+        for number, (key, _) in self.accesses.elements.items():
+            whole[number] = key
+        return whole[self.key]
+
+    def invocation(self, number: int) -> int:
+        """The index of the invocation that an access belongs to."""
+        return int(self.name[number]) % PART_FACTOR
+
+    def value(self, number: int) -> Any:
+        """The value that an access read or wrote."""
+        return self.accesses.values[self.code[number]]
+
+    # ── what reads reflect ───────────────────────────────────────────────────────────────────────────────────────────
+
+    @property
+    def shows_order(self) -> bool:
+        """Whether a read shows the order of its updates."""
+        return self.accesses.datatype in ("list", "string")
+
+    @cached_property
+    def deadline(self) -> Column:
+        """Shape (accesses,): a read can reflect only writes that began before this."""
+        return self.response if self.real_time else np.full(len(self), NEVER)
+
+    @cached_property
+    def view(self) -> Column:
+        """Shape (accesses,), ascending: equal for reads that see the same writes, as the parts of a read of a set do."""
+        return self.row if self.accesses.elements else np.arange(len(self))
+
+    def may_reflect(self, read: int, write: int) -> bool:
+        """Whether a write began in time for a read, and belongs to another operation."""
+        return bool(self.invoke[write] < self.deadline[read] and self.row[write] != self.row[read])
+
+    def list_reflected(self, read: int) -> list[int]:
+        """The writes that a read reflects, its source first."""
+        source = int(self.source[read])
+        updates = self.updates.of(read).tolist()
+        return [source, *updates] if source >= 0 else updates
+
+    @cached_property
+    def new_updates(self) -> tuple[Column, Column]:
+        """Pairs of a read and a position in `updates.items` that it is the first of its timeline to reflect."""
+        reads = self.updates.readers
+        group = pair_codes(self.timeline[reads], self.updates.start[reads])
+        order = np.argsort(group, kind="stable")
+        reads = reads[order]
+        stop = running_max(group[order], self.updates.stop[reads])
+        is_first = np.diff(group[order], prepend=-1) != 0
+        number, position = expand_ranges(np.where(is_first, self.updates.start[reads], np.roll(stop, 1)), stop)
+        return reads[number], position
+
+    @cached_property
+    def revealed(self) -> tuple[Column, Column]:
+        """Pairs of a read and a write that it reflects. Each update occurs once for each timeline."""
+        with_source = np.flatnonzero(self.source >= 0)
+        reads, position = self.new_updates
+        writes = self.updates.items[position]
+        order = np.argsort(reads, kind="stable")
+        first = order[np.unique(pair_codes(self.timeline[reads], writes)[order], return_index=True)[1]]
+        return np.append(with_source, reads[first]), np.append(self.source[with_source], writes[first])
+
+    def classify_impossible(self, read: int, value: Any, late_write: int = -1) -> ImpossibleRead:
+        """Say why a read cannot have had a value or an element. `late_write` is a write of it that began too late."""
+        if late_write >= 0:
+            return ImpossibleRead(read, "future-read", value, int(self.row[late_write]))
+        operations = self.history.operations
+        rule, row = self._discarded_writes.get((int(self.key[read]), to_token(value)), ("", -1))
+        if not rule or (self.real_time and operations.invoke[row] > operations.response[self.row[read]]):
+            return ImpossibleRead(read, "garbage-read", value)
+        return ImpossibleRead(read, rule, value, row)
+
+    @cached_property
+    def _discarded_writes(self) -> dict[tuple[int, Token], tuple[str, int]]:
+        """By object and value, the first write without effect: the anomaly of reading it, and its row."""
+        accesses = self.accesses
+        writes: dict[tuple[int, Token], tuple[str, int]] = {}
+        for number in np.flatnonzero(np.isin(accesses.role, (models.ABORTED, models.INTERMEDIATE))).tolist():
+            rule = "aborted-read" if accesses.role[number] == models.ABORTED else "intermediate-read"
+            token = to_token(accesses.values[accesses.value[number]])
+            writes.setdefault((int(accesses.key[number]), token), (rule, int(accesses.row[number])))
+        return writes
+
+    # ── timelines ────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    @cached_property
     def timeline(self) -> Column:
-        """Shape (operations,): the timeline of each, such as [0, 1, 0] if a second process comes in between."""
-        owner = pair_codes(self.session, self.process)
-        order = np.argsort(owner, kind="stable")
-        has_new_owner = np.diff(owner[order]) != 0
+        """Shape (accesses,): the timeline of each, such as [0, 1, 0] if a second session comes in between."""
+        # First split each session into runs that could be timelines.
+        order = argsort_groups(self.session)
+        is_same_operation = np.diff(self.row[order]) == 0
         overlaps_previous = self.response[order][:-1] > self.invoke[order][1:]
         begins = np.ones(len(order), np.bool_)
-        begins[1:] = has_new_owner | overlaps_previous
+        begins[1:] = np.where(is_same_operation, ~self.reads[order][1:], overlaps_previous)
+        begins[1:] |= np.diff(self.session[order]) != 0
+        first = order[begins]
+        last = order[np.roll(begins, -1)]
+
+        # Then let each run continue a timeline of its session that has ended.
+        ends = defaultdict[int, list[tuple[int, int]]](list)  # by session, a heap of (last response, timeline)
+        timeline_of_run = []
+        count = 0
+        runs = zip(self.session[first].tolist(), self.invoke[first].tolist(), self.response[last].tolist(), strict=True)
+        for session, invoke, response in runs:
+            if ends[session] and ends[session][0][0] < invoke:
+                _, number = heapq.heappop(ends[session])
+            else:
+                number = count
+                count += 1
+            heapq.heappush(ends[session], (response, number))
+            timeline_of_run.append(number)
         timeline = np.empty(len(order), np.int64)
-        timeline[order] = np.cumsum(begins) - 1
+        timeline[order] = np.array(timeline_of_run)[np.cumsum(begins) - 1]
         return timeline
 
     @cached_property
     def timelines(self) -> list[Column]:
-        """The operations of each timeline, in order: [[0, 2], [1]] for the timelines [0, 1, 0]."""
-        order = np.argsort(self.timeline, kind="stable")
-        return np.split(order, np.flatnonzero(np.diff(self.timeline[order])) + 1)
+        """The accesses of each timeline, in order: [[0, 2], [1]] for the timelines [0, 1, 0]."""
+        return split_groups(np.arange(len(self)), self.timeline)
 
     @cached_property
     def place(self) -> Column:
-        """Shape (operations,): the position of each in its timeline: [0, 0, 1] for the timelines [0, 1, 0]."""
+        """Shape (accesses,): the position of each in its timeline: [0, 0, 1] for the timelines [0, 1, 0]."""
         place = np.empty(len(self), np.int64)
         for timeline in self.timelines:
             place[timeline] = np.arange(len(timeline))
@@ -160,146 +312,96 @@ class ReadTrace:
             timelines.setdefault(int(self.session[timeline[0]]), []).append(number)
         return timelines
 
-    def value(self, number: int) -> Any:
-        """The value that an operation read or wrote."""
-        operations = self.history.operations
-        row = int(self.row[number])
-        is_cas = operations.fs[operations.f[row]] == "cas"
-        if self.reads[number]:
-            return _returned_value(operations, row)
-        argument = operations.values[operations.argument[row]]
-        return argument[1] if is_cas else argument
 
+def build_trace(history: History, *, needs_all_versions: bool = True) -> ReadTrace:
+    """Trace every read of a register to its write. The reads of other objects are left ambiguous.
 
-def build_trace(history: History) -> ReadTrace:
-    """Trace every read of a history to its write; see the module docstring."""
+    Raises:
+        HistoryError: See `models.list_accesses`.
+    """
     operations = history.operations
-    real_time = history.header.order != "session"
-    effects = _parse_effects(history)
-    row = np.flatnonzero(effects.is_read | effects.is_write)
-    is_read = effects.is_read[row]
-    readers = np.flatnonzero(is_read)
-    writers = np.flatnonzero(~is_read)
+    accesses = models.list_accesses(history)
+    numbers = np.flatnonzero((accesses.role != models.IGNORED) & (accesses.role < models.ABORTED))
+    row = accesses.row[numbers]
+    role = accesses.role[numbers]
+    name = invoke = operations.invoke[row]
     response = operations.response[row]
-    values = _OperationValues(
-        key=operations.key[row].astype(np.int64),
-        value=effects.value[row],
-        begun=operations.invoke[row],
-        ended=response if real_time else np.full(len(row), NEVER),
+    if accesses.part is not None:
+        name = invoke + accesses.part[numbers] * PART_FACTOR
+        invoke, response = _separate_events(invoke, response)
+    untraced = ReadTrace(
+        history=history,
+        accesses=accesses,
+        row=row,
+        name=name,
+        reads=(role == models.READ) | (role == models.MISSES_OWN_WRITE),
+        overwrites=role == models.OVERWRITE,
+        invoke=invoke,
+        response=response,
+        session=operations.session[row].astype(np.int64),
+        key=accesses.key[numbers],
+        code=accesses.value[numbers],
+        source=np.full(len(row), UNKNOWN),
+        version=np.full(len(row), NOTHING),
+        updates=Updates.none(len(row)),
+        trusted=np.zeros(len(accesses.keys), np.bool_),
+        ambiguous=np.flatnonzero(role == models.READ),
+        impossible=(),
+        missing_own_write=np.flatnonzero(role == models.MISSES_OWN_WRITE),
+        real_time=history.header.order != "session",
     )
+    return untraced if accesses.is_collection.all() else _trace_registers(untraced, needs_all_versions)
+
+
+def _separate_events(invoke: Column, response: Column) -> tuple[Column, Column]:
+    """Renumber the events, so that each access has its own: [0, 0] and [1, 1] become [0, 1] and [2, 3]."""
+    order = np.argsort(np.append(invoke, response), kind="stable")
+    number = np.empty_like(order)
+    number[order] = np.arange(len(order))
+    return number[: len(invoke)], np.where(response == NEVER, NEVER, number[len(invoke) :])
+
+
+def _trace_registers(trace: ReadTrace, needs_all_versions: bool) -> ReadTrace:
+    operations = trace.history.operations
+    accesses = trace.accesses
+    readers = trace.ambiguous[~accesses.is_collection[trace.key[trace.ambiguous]]]
+    writers = np.flatnonzero(trace.overwrites)
+    values = _OperationValues(key=trace.key, value=trace.code, begun=trace.invoke, ended=trace.deadline)
 
     # First by values alone. The arrays from here on have one entry for each read.
     candidates = values.candidates(writers, readers)
-    is_initial = values.value[readers] == effects.initial
+    is_initial = trace.code[readers] == accesses.initial[trace.key[readers]]
+    if accesses.part is not None:  # a transaction cannot read what it writes later
+        candidates.in_time[(candidates.in_time == 1) & (trace.row[candidates.first] == trace.row[readers])] = 0
     source = candidates.only_source(is_initial)
-    is_ambiguous = np.where(is_initial, candidates.in_time > 0, candidates.in_time > 1)
+    is_unexplained = ~is_initial & (candidates.in_time == 0)
 
     # Then by versions, where several writes have the value.
-    versions = _ReportedVersions(
-        values,
-        reported=_rank_versions(operations.generation[row], operations.log_index[row]),
-        ended=response != NEVER,
-        readers=readers,
-        writers=writers,
-        source=source,
-    )
-    resolvable = np.flatnonzero(is_ambiguous & versions.trusted[values.key[readers]])
-    if len(resolvable):
-        source[resolvable] = versions.sources(readers[resolvable], is_initial[resolvable])
-        is_ambiguous[resolvable] = source[resolvable] == UNKNOWN
+    if accesses.has_versions is not None:
+        reported = _rank_versions(operations.generation[trace.row], operations.log_index[trace.row])
+        is_binding = trace.response != NEVER
+        if not needs_all_versions:
+            is_optional = trace.overwrites.copy()
+            is_optional[readers] = source == INITIAL
+            has_any = np.bincount(trace.key[is_binding & (reported != NOTHING)], minlength=len(accesses.keys)) > 0
+            is_binding &= (reported != NOTHING) | ~(is_optional & has_any[trace.key])
+        versions = _ReportedVersions(values, reported, is_binding, readers, writers, source)
+        versions.restrict(accesses.has_versions)
+        resolvable = np.flatnonzero((source == UNKNOWN) & ~is_unexplained & versions.trusted[trace.key[readers]])
+        if len(resolvable):
+            source[resolvable] = versions.sources(readers[resolvable], is_initial[resolvable])
+            unresolved = readers[resolvable[(source[resolvable] == UNKNOWN) & ~is_initial[resolvable]]]
+            versions.written[unresolved] = reported[unresolved]
+        trace = replace(trace, version=versions.written, trusted=versions.trusted)
 
-    unexplained = np.flatnonzero(~is_initial & (candidates.in_time == 0))
-    late_write = np.where(candidates.total[unexplained] > 0, candidates.first[unexplained], -1)
-    source_by_operation = np.full(len(row), UNKNOWN)
-    source_by_operation[readers] = source
-    return ReadTrace(
-        history=history,
-        row=row,
-        reads=is_read,
-        invoke=values.begun,
-        response=response,
-        session=operations.session[row].astype(np.int64),
-        process=operations.process[row].astype(np.int64),
-        key=values.key,
-        source=source_by_operation,
-        version=versions.written,
-        trusted=versions.trusted,
-        ambiguous=readers[is_ambiguous],
-        impossible=tuple(_classify_impossible(history, row, readers[unexplained], late_write)),
-        real_time=real_time,
-    )
-
-
-def pair_codes(major: Column, minor: Column) -> Column:
-    """Combine two columns of codes into one that sorts like the pairs: [0, 1, 1] and [2, 0, 2] give [2, 3, 5]."""
-    return major * (int(minor.max(initial=0)) + 1) + minor
-
-
-class _Effects(NamedTuple):
-    """The classification of each row of `history.operations`. The arrays have the shape (rows,).
-
-    Attributes:
-        value: The code of the value that was read or written. Equal values have equal codes.
-        initial: The code of the initial value, or -1 if it does not occur.
-    """
-
-    is_read: Mask
-    is_write: Mask
-    value: Column
-    initial: int
-
-
-def _parse_effects(history: History) -> _Effects:
-    operations = history.operations
-    calls_read = _calls(operations, "read")
-    is_read = calls_read & (operations.status == OK)
-    is_write = _calls(operations, "write") & (operations.status != FAIL)
-    value = np.where(calls_read, operations.result, operations.argument).astype(np.int64)
-    initial = to_token(history.header.initial)
-    if "cas" not in operations.fs:
-        return _Effects(is_read=is_read, is_write=is_write, value=value, initial=_find_code(operations, initial))
-
-    # The values of a compare-and-set are inside a list, so they may have no code yet.
-    codes: dict[Token, int] = {}
-    for known in operations.values:
-        codes.setdefault(to_token(known), len(codes))
-    for row in np.flatnonzero(_calls(operations, "cas")).tolist():
-        argument = operations.values[operations.argument[row]]
-        result = operations.values[operations.result[row]]
-        if not isinstance(argument, list) or len(argument) != 2:
-            continue
-        if operations.status[row] != FAIL:
-            is_write[row] = True
-            value[row] = codes.setdefault(to_token(argument[1]), len(codes))
-        elif isinstance(result, list) and len(result) == 3 and history.returns_state(row):
-            is_read[row] = True
-            value[row] = codes.setdefault(to_token(result[2]), len(codes))
-    return _Effects(is_read=is_read, is_write=is_write, value=value, initial=codes.get(initial, -1))
-
-
-def _calls(operations: Operations, f: str) -> Mask:
-    """Mark the rows that call the function `f`."""
-    if f not in operations.fs:
-        return np.zeros(len(operations.f), np.bool_)
-    marks: Mask = operations.f == operations.fs.index(f)
-    return marks
-
-
-def _find_code(operations: Operations, token: Token) -> int:
-    """The code of a value, or -1 if it does not occur."""
-    if token is None:
-        return 0  # null has this code in every history
-    for code, value in enumerate(operations.values):
-        if to_token(value) == token:
-            return code
-    return -1
-
-
-def _returned_value(operations: Operations, row: int) -> Any:
-    """The value that a read or a failed compare-and-set found."""
-    result = operations.values[operations.result[row]]
-    is_cas = operations.fs[operations.f[row]] == "cas"
-    return result[2] if is_cas else result
+    trace.source[readers] = source
+    late_writes = np.where(candidates.total[is_unexplained] > 0, candidates.first[is_unexplained], -1)
+    impossible = [
+        trace.classify_impossible(read, trace.value(read), late_write)
+        for read, late_write in zip(readers[is_unexplained].tolist(), late_writes.tolist(), strict=True)
+    ]
+    ambiguous = trace.ambiguous[trace.source[trace.ambiguous] == UNKNOWN]
+    return replace(trace, ambiguous=ambiguous).with_impossible(impossible)
 
 
 class _CandidateWrites(NamedTuple):
@@ -374,29 +476,39 @@ class _ReportedVersions:
     """
 
     def __init__(
-        self, values: _OperationValues, reported: Column, ended: Mask, readers: Column, writers: Column, source: Column
+        self,
+        values: _OperationValues,
+        reported: Column,
+        is_binding: Mask,
+        readers: Column,
+        writers: Column,
+        source: Column,
     ) -> None:
-        """`reported` and `ended` have an entry for each operation, and `source` has one for each of `readers`."""
+        """Check the versions.
+
+        Args:
+            reported, is_binding: For each access, its version, and whether it must have one.
+            source: For each of `readers`.
+        """
         self.values = values
         self.reported = reported
         self.writers = writers
-        self.ended = ended
+        self.is_binding = is_binding
         key = values.key
         self.trusted = np.ones(int(key.max(initial=-1)) + 1, np.bool_)
         self.written = np.full(len(reported), NOTHING)
 
-        # Every successful operation must have a version.
-        self._distrust(np.flatnonzero(ended & (reported == NOTHING)))
+        self._distrust(np.flatnonzero(is_binding & (reported == NOTHING)))
         if not self.trusted[key].any():
             return
 
-        # A read must have the version of its write. An indeterminate write gets its version from a read.
-        self.written[writers] = np.where(ended[writers], reported[writers], NOTHING)
+        # A read must have the version of its write. A write without one gets it from a read.
+        self.written[writers] = np.where(is_binding[writers], reported[writers], NOTHING)
         is_traced = source >= 0
         reads = readers[is_traced]
         sources = source[is_traced]
-        is_indeterminate = ~ended[sources]
-        self.written[sources[is_indeterminate]] = reported[reads[is_indeterminate]]
+        is_unversioned = ~is_binding[sources]
+        self.written[sources[is_unversioned]] = reported[reads[is_unversioned]]
         self._distrust(reads[self.written[sources] != reported[reads]])
 
         # No two writes of a key may share a version. Sorted by key * span + version, they would be neighbours.
@@ -412,7 +524,11 @@ class _ReportedVersions:
         others = readers[~is_traced]
         write = self._of_version(others)
         self._distrust(others[(write >= 0) & (values.value[write] != values.value[others])])
-        self.written[~self.trusted[key]] = NOTHING
+
+    def restrict(self, has_versions: Mask) -> None:
+        """Stop trusting the versions of the objects that are not marked."""
+        self.trusted &= has_versions[: len(self.trusted)]
+        self.written[~self.trusted[self.values.key]] = NOTHING
 
     def _distrust(self, numbers: Column) -> None:
         """Stop trusting the versions of the keys of some operations."""
@@ -430,9 +546,9 @@ class _ReportedVersions:
     def sources(self, reads: Column, is_initial: Mask) -> Column:
         """Use the versions to find the sources of reads whose value was written more than once."""
         write = self._of_version(reads)
-        # A version that no write reported can only belong to an indeterminate write, or to the initial value.
-        indeterminate = self.writers[~self.ended[self.writers]]
-        fallback = self.values.candidates(indeterminate, reads).only_source(is_initial)
+        # A version that no write reported can only belong to a write without one, or to the initial value.
+        unversioned = self.writers[~self.is_binding[self.writers]]
+        fallback = self.values.candidates(unversioned, reads).only_source(is_initial)
         source = np.where(write >= 0, write, fallback)
         learned = (source >= 0) & (self.written[source] == NOTHING)
         self.written[source[learned]] = self.reported[reads[learned]]
@@ -452,32 +568,3 @@ def _rank_versions(generation: Column, index: Column) -> Column:
     level = np.empty(len(order), np.int64)
     level[order] = np.append(0, np.cumsum(grows))
     return np.where(reported, level, NOTHING)
-
-
-def _classify_impossible(history: History, row: Column, reads: Column, late: Column) -> list[ImpossibleRead]:
-    """Classify reads that no write explains as future, aborted or garbage reads."""
-    if not len(reads):
-        return []
-    operations = history.operations
-    failed_writes: dict[tuple[int, Token], int] = {}  # by key and value, the first invocation
-    for failed in np.flatnonzero(operations.status == FAIL).tolist():
-        f = operations.fs[operations.f[failed]]
-        key = int(operations.key[failed])
-        argument = operations.values[operations.argument[failed]]
-        if f == "write":
-            failed_writes.setdefault((key, to_token(argument)), int(operations.invoke[failed]))
-        elif f == "cas" and isinstance(argument, list) and len(argument) == 2:
-            failed_writes.setdefault((key, to_token(argument[1])), int(operations.invoke[failed]))
-    problems = []
-    for read, write in zip(reads.tolist(), late.tolist(), strict=True):
-        key = int(operations.key[row[read]])
-        value = _returned_value(operations, int(row[read]))
-        end = NEVER if history.header.order == "session" else int(operations.response[row[read]])
-        if write >= 0:
-            rule = "future-read"
-        elif failed_writes.get((key, to_token(value)), NEVER) < end:
-            rule = "aborted-read"
-        else:
-            rule = "garbage-read"
-        problems.append(ImpossibleRead(read=read, rule=rule, write=write))
-    return problems

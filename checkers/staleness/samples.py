@@ -13,7 +13,8 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.checkers.sessions.trace import NOTHING, UNKNOWN, Column, ReadTrace, build_trace
+from splitbrain.checkers.sessions.columns import Column
+from splitbrain.checkers.sessions.trace import NOTHING, UNKNOWN, ReadTrace, build_trace
 from splitbrain.checkers.staleness.missed import CompletedWrites, MissedCounts, ReadsToCheck, count_missed
 from splitbrain.checkers.staleness.zones import FOREVER, KeyOperations
 from splitbrain.history import History

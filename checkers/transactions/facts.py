@@ -23,7 +23,6 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.checkers.transactions.scans import get_initial
 from splitbrain.checkers.transactions.table import (
     APPEND,
     INLINE_LIMIT,
@@ -38,6 +37,7 @@ from splitbrain.checkers.transactions.table import (
     find_offsets,
     mark_run_starts,
 )
+from splitbrain.history.header import get_initial
 from splitbrain.history.operations import FAIL, INFO, OK
 from splitbrain.history.scans import select_rows
 from splitbrain.verdicts.guarantees import ATOMIC, COMMITTED, PARALLEL, UNCOMMITTED

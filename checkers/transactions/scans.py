@@ -19,7 +19,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from splitbrain.history.op import encode_canonical
+from splitbrain.history.header import get_initial
 from splitbrain.history.scans import SCANS, is_in_range, matches
 
 MICRO_OPS_MAX: Final = 2_000_000
@@ -27,14 +27,6 @@ MICRO_OPS_MAX: Final = 2_000_000
 MicroOp = Sequence[Any]
 _NUMBER: Final = re.compile(r"0|-?[1-9][0-9]{0,99}")
 """An integer as JSON writes it."""
-
-
-def get_initial(initial: Any, key: Any) -> Any:
-    """Return a key's initial value. `initial` is one value for all keys, or an object such as {"x": 1, "7": 2}."""
-    if not isinstance(initial, dict):
-        return initial
-    name = key if isinstance(key, str) else encode_canonical(key).decode()
-    return initial.get(name)
 
 
 @dataclass

@@ -18,9 +18,9 @@ from splitbrain.checkers.core.wording import add_retry_note
 from splitbrain.checkers.transactions.cycles import Cycle, CycleEdge
 from splitbrain.checkers.transactions.dependencies import FORCED, RT, RW, SO, WR, WW, WW_UNLESS_LOST
 from splitbrain.checkers.transactions.facts import Facts, MicroOpAnomaly
-from splitbrain.checkers.transactions.scans import get_initial
 from splitbrain.checkers.transactions.solver import NoOrderProof, WriterPair
 from splitbrain.checkers.transactions.table import APPEND, READ
+from splitbrain.history.header import get_initial
 from splitbrain.history.operations import OK
 from splitbrain.verdicts.guarantees import ATOMIC, CAUSAL, MONOTONIC, Level
 from splitbrain.verdicts.verdict import Anomaly

@@ -6,6 +6,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
+from splitbrain.history.op import encode_canonical
 from splitbrain.verdicts.fault_facts import FaultFacts
 
 FailedCas = Literal["drop", "mismatch", "returned"]
@@ -75,3 +76,11 @@ class Header(msgspec.Struct, frozen=True, omit_defaults=True):
     def returns_state(self, error: str | None) -> bool:
         """Whether the third element in the value of such a compare-and-set is the state that it observed."""
         return self.fail_cas == "returned" and self.is_mismatch(error)
+
+
+def get_initial(initial: Any, key: Any) -> Any:
+    """Return a key's initial value. `initial` is one value for all keys, or an object such as {"x": 1, "7": 2}."""
+    if not isinstance(initial, dict):
+        return initial
+    name = key if isinstance(key, str) else encode_canonical(key).decode()
+    return initial.get(name)

@@ -4,11 +4,13 @@ from collections import Counter
 from random import Random
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.sessions import Definition, Sessions
+from splitbrain.checkers.sessions import Causal, Definition, Sessions
 from splitbrain.checkers.sessions.trace import build_trace
 from splitbrain.history import Header, History
 from tests.support.oracle import guarantees as oracle
+from tests.support.oracle import session_models
 from tests.support.oracle.guarantees import SUBSETS
+from tests.support.oracle.lagging_store import LaggingStore
 from tests.support.oracle.replicas import Sessions as Replicas
 from tests.support.oracle.verification import verify
 
@@ -65,4 +67,47 @@ def compare(seeds, subset=None, versions=None):
 
 def compare_guarantees(seeds, versions):
     answers = compare(seeds, versions=versions)
+    seeds.note(answers[False], answers.total())
+
+
+def record_small_history(workload, random):
+    """A history with at most five writes and four reads, which brute force can decide."""
+    while True:
+        store = LaggingStore(
+            workload,
+            seed=random.getrandbits(64),
+            values=random.choice((0, 1, 2, 2, 3)),
+            is_sticky=random.random() < 0.5,
+            chaos=random.choice((0.1, 0.5, 1)),
+            errors=0.1,
+            keys=random.choice((1, 1, 2)),
+            sessions=random.choice((1, 2, 2, 3)),
+            clients=3,
+            lag=2,
+        )
+        history = store.record(random.randint(4, 9), order="session" if random.random() < 0.15 else "")
+        is_read = Counter(step.f in session_models.READS for step in session_models.list_steps(history.events))
+        if 2 <= is_read[False] <= 5 and 2 <= is_read[True] <= 4:
+            return history
+
+
+def compare_model(seeds, workload):
+    """Compare a model on histories with repeated values, indeterminate writes and overlapping requests."""
+    answers = Counter()
+    for seed in seeds:
+        random = Random(seed)
+        history = record_small_history(workload, random)
+        order = random.choice((*ORDERS, "causal"))
+        asked = SUBSETS[-1] if order == "causal" else random.choice(SUBSETS)
+        per_key = order != "causal" and random.random() < 0.2
+        checker = Causal() if order == "causal" else Sessions(asked, Definition(order, per_key))
+        header = history.header
+        holds = session_models.holds(
+            header.model, history.events, asked, order, timed=not header.order, per_key=per_key
+        )
+        verdict = checker.check(history, Budget(60))
+        assert verdict.answer == ("valid" if holds else "invalid"), (seed, checker)
+        assert verify(history, verdict) == [], (seed, checker)
+        answers[holds] += 1
+    assert min(answers[True], answers[False]) > 0.03 * answers.total(), answers
     seeds.note(answers[False], answers.total())

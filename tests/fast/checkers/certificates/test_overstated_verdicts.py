@@ -65,7 +65,7 @@ def test_real_time_proves_nothing_in_a_history_without_it():
     history = own_write_is_missed()
     verdict = check(ReadYourWrites(), history)
     [problem] = verify(with_header(history, order="session"), verdict)
-    assert "need not come before" in problem
+    assert "some order of writes explains" in problem
 
 
 @pytest.mark.parametrize("versions", [(None, None), ((1, 1), (1, 2))])
@@ -81,7 +81,7 @@ def test_a_cycle_that_needs_an_order_of_writes_does_not_refute_causal_consistenc
     anomaly = next(anomaly for part in flatten_verdicts([verdict]) for anomaly in part.anomalies)
     forged = replace(verdict, parts=(), anomalies=(replace(anomaly, guarantee="causal"),))
     [problem] = verify(history, forged, Causal())
-    assert "causal consistency does not guarantee" in problem
+    assert "some order of writes explains" in problem
 
 
 def test_a_causal_certificate_has_one_variant_and_a_known_form():

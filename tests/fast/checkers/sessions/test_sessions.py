@@ -2,7 +2,8 @@
 
 import pytest
 
-from tests.support.comparisons.sessions import compare_guarantees
+from tests.support.comparisons.sessions import compare_guarantees, compare_model
+from tests.support.oracle.lagging_store import WORKLOADS
 from tests.support.torture import sample
 
 
@@ -10,3 +11,9 @@ from tests.support.torture import sample
 @pytest.mark.parametrize("versions", ["none", "global"])
 def test_histories_match_the_definition(seeds, versions):
     compare_guarantees(seeds, versions)
+
+
+@sample(80)
+@pytest.mark.parametrize("workload", WORKLOADS)
+def test_each_model_matches_the_definition(seeds, workload):
+    compare_model(seeds, workload)

@@ -87,7 +87,7 @@ def test_every_verdict_names_its_definition():
         (Definition("weak", per_key=True), "n order of writes for each session, each key independently"),
     ):
         for example in (script, broken):
-            assert phrase in check(Sessions(definition=definition), example).summary
+            assert phrase in check(Sessions(definition=definition), example).definition
 
 
 def test_a_history_without_real_time_is_held_to_a_weaker_definition():
@@ -100,7 +100,7 @@ def test_a_history_without_real_time_is_held_to_a_weaker_definition():
     script.write(3, 3)
     verdict = check(Sessions(("read-your-writes", "monotonic-reads")), script)
     assert verdict.answer == "valid"
-    assert "regardless of real time" in verdict.summary
+    assert "regardless of real time" in verdict.definition
     assert check(Sessions(), script).answer == "invalid"  # monotonic writes order 1 before 2
 
 
@@ -227,7 +227,7 @@ def test_the_initial_value_after_a_write_is_shown_by_two_operations():
     assert anomaly.sentence == "p3 wrote 17, then read null from n4, as if nothing had been written."
 
 
-def test_repeated_values_without_versions_are_undecided_only_if_timing_is_ambiguous():
+def test_repeated_values_without_versions_are_decided():
     script = Script()
     script.write(1, 5)
     script.read(1, 5)
@@ -235,8 +235,8 @@ def test_repeated_values_without_versions_are_undecided_only_if_timing_is_ambigu
     assert check(Sessions(), script).answer == "valid"
     script.read(1, 5)
     verdict = check(Sessions(), script)
-    assert verdict.answer == "unknown"
-    assert "1 read can be explained by several writes of one value: 5 at k" in verdict.reason
+    assert verdict.answer == "valid"
+    assert verdict.certificate["attribution"]["sources"] == [4]
     script.read(2, 99)
     assert check(Sessions(), script).answer == "invalid"
 
@@ -369,7 +369,7 @@ def test_a_read_of_a_causally_overwritten_value_is_explained():
 def test_a_history_without_registers_is_undecided():
     script = Script()
     script.event(1, "invoke", "txn", [])
-    assert check(RYW, script).reason == "no operation is a read, a write or a cas."
+    assert check(RYW, script).reason == "no read succeeded, and no write can have."
 
 
 def test_a_hundred_anomalies_are_listed_and_all_are_counted():
