@@ -117,7 +117,7 @@ class Txn:
 
     def precedes_in_session(self, other: Txn) -> bool:
         """Whether it committed, and comes before another transaction of its session."""
-        return self.kind == "ok" and self.session == other.session and self.invoke < other.invoke
+        return self.kind == "ok" and self.session == other.session and self.response < other.invoke
 
     def conflicts_with(self, other: Txn) -> bool:
         """Whether both write some key."""

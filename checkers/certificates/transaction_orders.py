@@ -102,12 +102,13 @@ def _check_placement(facts: TxnHistory, placed: Sequence[_PlacedTxn], order: str
 
 
 def _find_session_predecessors(txns: Iterable[Txn]) -> dict[Txn, Txn | None]:
-    """For each transaction, the last one before it in its session that ended ok."""
+    """For each transaction, the last one of its session that had ended ok when it began."""
     predecessors = {}
     last_of_session: dict[Any, Txn] = {}
-    for txn in sorted(txns, key=lambda txn: txn.invoke):
-        predecessors[txn] = last_of_session.get(txn.session)
-        if txn.kind == "ok":
+    for index, txn in timeline(txns):
+        if index == txn.invoke:
+            predecessors[txn] = last_of_session.get(txn.session)
+        elif txn.kind == "ok":
             last_of_session[txn.session] = txn
     return predecessors
 

@@ -48,7 +48,12 @@ def check_all(history: History, checkers: Sequence[Checker], budget: Budget) -> 
 
 
 def run_checker(history: History, checker: Checker, budget: Budget) -> Verdict:
-    """Run one checker. The verdict is "unknown" if it raises, or runs for CHECKER_HARD_LIMIT times its budget."""
+    """Run one checker. The verdict is "unknown" if it raises, or runs for CHECKER_HARD_LIMIT times its budget.
+
+    It is also "unknown" if the checker does not understand every operation, since skipping one could turn the verdict.
+    """
+    if unknown := checker.info.list_unknown(history.header.model, history.operations.functions()):
+        return build_unknown_verdict(checker.info, f"it does not know the operation {unknown[0]}.")
     if is_cooperative(checker, history.header):
         return check_in_process(history, checker, budget)
     from splitbrain.checkers.core.separate_process import check_isolated

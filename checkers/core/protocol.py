@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Set
 from dataclasses import KW_ONLY, dataclass, field
 from typing import Final, Protocol, get_args
 
 from splitbrain.base import deadline
 from splitbrain.history import History
+from splitbrain.history.validate import find_functions
 from splitbrain.verdicts.verdict import AnomalyKind, Role, Verdict
 
 SEARCH_HARD_LIMIT: Final = 1.1
@@ -98,7 +99,8 @@ class CheckerInfo:
         checks_prefixes: Whether a violation in a prefix of a history is also a violation in the whole history.
             Pending operations count as indeterminate, and versions are left out. If so, the checker can
             stop a run: see `checkers.core.watching`.
-        models: The models that it supports; () for all.
+        models: The models that it supports. It is not run on a history with other functions than theirs. () leaves it
+            to the checker to reject a function that it does not know.
         unsupported: Functions of these models that it cannot check.
         needs_unique_writes: Whether it may be unable to decide if a key gets the same value twice.
         needs_dequeues: Whether each `drain` of a queue must be expanded into dequeues before it checks a file.
@@ -138,6 +140,14 @@ class CheckerInfo:
     def checked(self) -> tuple[str, ...]:
         """The guarantees, with the default filled in."""
         return self.guarantees or ()
+
+    def list_unknown(self, model: str, functions: Set[str]) -> list[str]:
+        """List the functions of a history with this model that the checker does not understand.
+
+        A history whose model is not among `models`, such as a plugin's, must fit the first of them.
+        """
+        known = find_functions(model if model in self.models else self.models[0]) if self.models else {}
+        return sorted(f for f in functions if f in self.unsupported or (known and f not in known))
 
 
 class Checker(Protocol):

@@ -47,8 +47,8 @@ def format_name(key: Any) -> str:
 
 
 def format_version(version: Version) -> str:
-    """Format generation 2, index 14 as "2.14"."""
-    return f"{version[0]}.{version[1]}"
+    """Format generation 2, index 14 as "2.14". A version that is one number has the generation 0."""
+    return f"{version[0]}.{version[1]}" if version[0] else str(version[1])
 
 
 def format_times(count: int) -> str:

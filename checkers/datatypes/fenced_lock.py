@@ -63,6 +63,7 @@ class FencedLock(PerKeyChecker):
 
     info = CheckerInfo(
         name="fenced-lock",
+        models=("lock", "fenced-lock"),
         polls_budget=True,
         cost="O(n log n)",
         source="increasing fencing tokens, disjoint critical sections",

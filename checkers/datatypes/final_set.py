@@ -44,7 +44,7 @@ class FinalSet:
         name="set-final",
         polls_budget=True,
         models=("grow-set", "set", "set-final", "set-full"),
-        unsupported=("remove",),
+        unsupported=("remove", "contains"),
         cost="O(n)",
         source="the set test of Jepsen",
     )

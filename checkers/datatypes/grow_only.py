@@ -93,7 +93,7 @@ class SetFull(PerKeyChecker):
         name="set-full",
         polls_budget=True,
         models=("grow-set", "set", "set-final", "set-full"),
-        unsupported=("remove",),
+        unsupported=("remove", "contains"),
         cost="O(size of reads)",
         source="the set-full test of Jepsen, also counts duplicates",
     )

@@ -50,16 +50,21 @@ class UniqueIds:
         f: The function that issues IDs.
     """
 
-    info = CheckerInfo(
-        name="unique-ids",
-        kinds=KINDS,
-        needs_real_time=False,
-        polls_budget=True,
-        cost="O(n)",
-        source="the unique ids test of Jepsen",
-    )
     verify = staticmethod(verify_unique_ids)
     f: str = "generate"
+
+    @property
+    def info(self) -> CheckerInfo:
+        """With another `f`, it checks one function of any model."""
+        return CheckerInfo(
+            name="unique-ids",
+            models=("unique-ids",) if self.f == "generate" else (),
+            kinds=KINDS,
+            needs_real_time=False,
+            polls_budget=True,
+            cost="O(n)",
+            source="the unique ids test of Jepsen",
+        )
 
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:

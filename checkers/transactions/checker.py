@@ -42,6 +42,7 @@ from splitbrain.checkers.transactions.dependency_graph import COMPONENTS_MAX, De
 from splitbrain.checkers.transactions.facts import Facts, MicroOpAnomaly
 from splitbrain.checkers.transactions.kinds import KINDS
 from splitbrain.checkers.transactions.missing_appends import find_missing_appends
+from splitbrain.checkers.transactions.overlaps import has_overlaps, split_sessions
 from splitbrain.checkers.transactions.phantoms import allow_phantoms
 from splitbrain.checkers.transactions.registers import RegisterCheck
 from splitbrain.checkers.transactions.strong import StrongCheck, StrongResult
@@ -141,13 +142,32 @@ class Transactions:
         level = self.choose_level(history.header)
         with gc_paused():
             table = history.table if isinstance(history, TabulatedHistory) else tabulate_history(history)
-            verdict = _IsolationCheck(self.info.name, history.header, table, level, budget).reach_verdict()
-            if verdict.answer != "valid" or not (level.allows_phantoms and table.scans):
+            if has_overlaps(table):
+                return self._check_overlapping(history.header, table, level, budget)
+            return self._check_table(history.header, table, level, budget)
+
+    def _check_table(self, header: Header, table: TransactionTable, level: Level, budget: Budget) -> Verdict:
+        verdict = _IsolationCheck(self.info.name, header, table, level, budget).reach_verdict()
+        if verdict.answer != "valid" or not (level.allows_phantoms and table.scans):
+            return verdict
+        # This checked only the rows that scans returned. Absent rows must still satisfy read committed.
+        committed = list_violated_levels(COMMITTED, level.order)[0]
+        with_absences = _IsolationCheck(self.info.name, header, table, committed, budget).reach_verdict()
+        return verdict if with_absences.answer == "valid" else with_absences
+
+    def _check_overlapping(self, header: Header, table: TransactionTable, level: Level, budget: Budget) -> Verdict:
+        """Check a history in which transactions of one session overlap; see `checkers.transactions.overlaps`."""
+        for follow_latest in (True, False):
+            split = split_sessions(table, follow_latest=follow_latest)
+            verdict = self._check_table(header, split, level, budget)
+            if verdict.answer != "valid" or level.order != SESSION:
                 return verdict
-            # This checked only the rows that scans returned. Absent rows must still satisfy read committed.
-            committed = list_violated_levels(COMMITTED, level.order)[0]
-            with_absences = _IsolationCheck(self.info.name, history.header, table, committed, budget).reach_verdict()
-            return verdict if with_absences.answer == "valid" else with_absences
+        for stricter_table, stricter_level in ((table, level), (split, STRICT)):
+            stricter = self._check_table(header, stricter_table, stricter_level, budget)
+            if stricter.answer == "valid":
+                return msgspec.structs.replace(verdict, certificate=stricter.certificate | {"level": level.name})
+        reason = "transactions of one session overlap. --check sessions decides the session guarantees even then."
+        return Verdict(self.info.name, "unknown", f"{level.name} could not be decided.", reason=reason)
 
     def choose_level(self, header: Header) -> Level:
         """Return the option's level, else the header's, else the strongest that can be checked.

@@ -52,6 +52,8 @@ class LongFork:
 
     info = CheckerInfo(
         name="long-fork",
+        models=("long-fork", "transactions", "rw-register", "list-append"),
+        unsupported=("read", "write", "append"),
         kinds=KINDS,
         polls_budget=True,
         cost="O(n g²) for reads of g keys",

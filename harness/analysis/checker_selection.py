@@ -6,7 +6,7 @@ Modules that only one option needs are imported lazily.
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from splitbrain.base.errors import UsageError
 from splitbrain.base.output import warn
@@ -20,7 +20,7 @@ from splitbrain.harness.analysis.models import reject_ignored_options, warn_of_i
 from splitbrain.harness.analysis.options import CheckOptions, parse_session_definition
 from splitbrain.history import Header, History
 from splitbrain.history.infer_model import guess_model
-from splitbrain.history.validate import MODELS
+from splitbrain.history.validate import MODELS, advise_names
 
 
 def choose_checkers(history: History, options: CheckOptions) -> list[Checker]:
@@ -43,7 +43,7 @@ def choose_unwrapped_checkers(history: History, options: CheckOptions) -> list[C
     if history.header.initial_unknown:
         _require_unknown_start(checkers, history.header.model)
     if options.sessions:
-        return _apply_session_definition(checkers, options.sessions, history.header.model)
+        return _apply_session_definition(checkers, options.sessions)
     return checkers
 
 
@@ -74,16 +74,15 @@ def warn_of_idle_pool(checkers: Sequence[Checker], options: CheckOptions) -> Non
 
 def _create_checkers(history: History, options: CheckOptions) -> list[Checker]:
     model = history.header.model
-    rows = history.operations
-    functions = {rows.fs[code] for code in rows.function_codes()}
+    functions = history.operations.functions()
+    chosen = suites.create_checkers(options.checkers or (), model)
     if is_model(model):
         warn_of_ignored_options(options, model)
-    if options.checkers:
-        chosen = suites.create_checkers(options.checkers)
+    elif not chosen or any(checker.info.models or "linearizability" in checker.info.checked for checker in chosen):
+        raise UsageError(f"{options.path}: which model? {_describe_missing_model(history, functions)}.")
+    if chosen:
         suites.require_fit(chosen, model, functions)
         return chosen
-    if not is_model(model):
-        raise UsageError(f"{options.path}: which model? {_describe_missing_model(history, functions)}.")
     reject_ignored_options(options, model)
     return suites.suite_of(history.header, functions)
 
@@ -112,16 +111,24 @@ def _describe_missing_model(history: History, functions: set[str]) -> str:
     some_model_fits = any(functions <= operations.keys() for operations in MODELS.values())
     if some_model_fits:
         return f"{left_open}; give --model, one of {all_models}"
-    names = ", ".join(sorted(functions))
-    return f"no built-in one has all of its operations ({names}); name one of `splitbrain list models` with --model"
+    closest = max(("register", "kv", *MODELS), key=lambda name: _count_similar(functions, MODELS[name]))
+    return (
+        f"no built-in one has all of its operations ({', '.join(named_functions)}). For example, --model {closest} has"
+        f" {', '.join(MODELS[closest])}; `splitbrain list models` has the others."
+        f" {advise_names(sorted(functions - MODELS[closest].keys()), MODELS[closest])}"
+    )
 
 
-def _apply_session_definition(checkers: Sequence[Checker], words: Sequence[str], model: str) -> list[Checker]:
+def _count_similar(functions: set[str], known: Collection[str]) -> int:
+    return sum((f in known) + any(name in f.lower() for name in known) for f in functions)
+
+
+def _apply_session_definition(checkers: Sequence[Checker], words: Sequence[str]) -> list[Checker]:
     """Give the definition from --sessions to the checkers of session guarantees. There must be one."""
     from splitbrain.checkers.sessions import Sessions
 
     if not any(isinstance(checker, Sessions) for checker in checkers):
-        raise UsageError(f"--sessions is about session guarantees, and a {model} has none: add --model session.")
+        raise UsageError("--sessions is about session guarantees, and none is checked: add --check sessions.")
     definition = parse_session_definition(words)
     configured = []
     for checker in checkers:

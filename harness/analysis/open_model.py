@@ -7,11 +7,13 @@ element that was never added is a violation either way. The user must choose a m
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 import msgspec
 
 from splitbrain.base.errors import UsageError
+from splitbrain.checkers.core.protocol import Checker
+from splitbrain.harness.analysis.suites import can_check
 from splitbrain.history import History
 from splitbrain.history.infer_model import guess_model
 from splitbrain.history.validate import ASKS, EventCheck, MalformedError, check_header
@@ -40,6 +42,16 @@ def check_by_any_model(history: History, check: Callable[[History], Checked]) ->
     except UsageError:  # an option suits only some of them
         return None
     return ordered, msgspec.structs.replace(result, notes=(*result.notes, note))
+
+
+def choose_model_for(history: History, checkers: Sequence[Checker]) -> History:
+    """Give a history without a model the first of its candidates that these checkers support, if there is one."""
+    guess = guess_model(history.events)
+    for model in guess.candidates if guess.is_ranked else ():
+        variant = _with_model(history, model)
+        if all(can_check(checker, model) for checker in checkers) and _is_well_formed(variant):
+            return variant
+    return history
 
 
 def _with_model(history: History, model: str) -> History:

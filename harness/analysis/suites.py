@@ -16,7 +16,7 @@ from splitbrain.base import registry
 from splitbrain.base.errors import PlanError, find_closest_name, suggest_name
 from splitbrain.history import Header
 from splitbrain.plan import Plan
-from splitbrain.verdicts.guarantees import LEVELS, is_isolation_level
+from splitbrain.verdicts.guarantees import LEVELS, TRANSACTIONS, is_isolation_level
 
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Checker
@@ -36,17 +36,21 @@ def check_guarantee_names(names: Sequence[str]) -> None:
         raise PlanError("--check names several isolation levels: keep the strongest.")
 
 
-def create_checkers(names: Sequence[str]) -> list[Checker]:
+def create_checkers(names: Sequence[str], model: str = "") -> list[Checker]:
     """Create the checkers that a user named, as in ["durability", "read-your-writes+monotonic-reads"].
 
-    Several session guarantees become one checker, so that they share one order of writes.
+    Several session guarantees become one checker, so that they share one order of writes. If the model has
+    transactions, "causal" is their isolation level.
 
     Raises:
         PlanError: There is no such checker.
     """
     checkers = []
     for name in dict.fromkeys(names):
-        checkers += [_create_registered(part) for part in name.split("+")]
+        if name == "causal" and model and is_transactional(model):
+            checkers.append(registry.load("checkers", TRANSACTIONS)(level=name))
+        else:
+            checkers += [_create_registered(part) for part in name.split("+")]
     if len(checkers) < 2:
         return checkers
     from splitbrain.checkers.sessions.checker import merge_session_checkers
@@ -111,7 +115,7 @@ def describe_all() -> dict[str, list[dict[str, str]]]:
 
 
 def can_check(checker: Checker, model: str) -> bool:
-    """Whether a checker understands a model. A plugin's model is trusted to fit."""
+    """Whether a checker understands a model. Of a plugin's model, only the functions in its history can tell."""
     from splitbrain.checkers import models
 
     return not models.is_built_in(model) or not checker.info.models or model in checker.info.models
@@ -130,9 +134,8 @@ def require_fit(checkers: Sequence[Checker], model: str, functions: Collection[s
         info = checker.info
         if not can_check(checker, model):
             raise PlanError(f"The checker {info.name} cannot check the model {model}, only {', '.join(info.models)}.")
-        for function in info.unsupported:
-            if function in functions:
-                raise PlanError(f"The checker {info.name} cannot check the operation {function}; linearizability can.")
+        if unknown := info.list_unknown(model, set(functions)):
+            raise PlanError(f"The checker {info.name} cannot check the operation {unknown[0]}; linearizability can.")
 
 
 def list_models() -> list[str]:

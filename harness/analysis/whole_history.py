@@ -21,9 +21,10 @@ from splitbrain.harness.analysis.analyze import analyze
 from splitbrain.harness.analysis.checker_selection import choose_checkers
 from splitbrain.harness.analysis.equal_times import check_with_ties
 from splitbrain.harness.analysis.loading import load_history, read_within
-from splitbrain.harness.analysis.open_model import check_by_any_model
+from splitbrain.harness.analysis.open_model import check_by_any_model, choose_model_for
 from splitbrain.harness.analysis.options import CheckOptions
 from splitbrain.harness.analysis.outcome import REFUTED
+from splitbrain.harness.analysis.suites import create_checkers
 from splitbrain.history import History
 from splitbrain.history.reader import find_run_directory
 from splitbrain.verdicts.result import Result
@@ -76,7 +77,9 @@ def _rank_by_severity(checked: tuple[History, Result]) -> tuple[bool, bool]:
 
 def _check_by_any_model(history: History, options: CheckOptions, budget: Budget) -> tuple[History, Result]:
     """Check a history. If its model is ambiguous and the candidates disagree, the user must specify one."""
-    if not history.header.model and not options.checkers:
+    if not history.header.model and options.checkers:
+        history = choose_model_for(history, create_checkers(options.checkers))
+    elif not history.header.model:
         checked = check_by_any_model(history, partial(check_by_options, options=options, budget=budget))
         if checked is not None:
             return checked

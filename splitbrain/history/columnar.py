@@ -731,6 +731,8 @@ def _pair_events(columns: _BlockColumns, is_fault: Mask, parser: _BlockParser, e
     session = process
     if "session" in columns.columns:
         own_session = columns["session"][invoke]
+        if np.any((own_session < 0) & (columns["session"][last_event] >= 0)):
+            return None  # the plain reader copies the session to the invocation
         session = np.where(own_session < 0, process, own_session)
     response_ns = columns.select("time", last_event)
     if "time" in columns.columns:

@@ -82,6 +82,8 @@ _USUAL_IN_RECORDS: Final = _USUAL_IN_EVENTS | {
 _TIME_ENDING: Final = r"(time|timestamp|ts|at)?(ns|nanos|us|micros|ms|millis|s)?"
 _START: Final = re.compile(r"(start|started|begin|call|called|invoke|invoked|invocation)" + _TIME_ENDING)
 _END: Final = re.compile(r"(end|ended|finish|finished|return|returned|complete|completed|completion)" + _TIME_ENDING)
+_SESSION: Final = re.compile(r"(\w+ )*(sess(ion)? ?(id|uuid|name|key|no|num|number)?|l?sid)")
+"""Matches the words of a name such as session_id, clientSession or ctx.sid."""
 
 
 def _words(text: str) -> frozenset[str]:
@@ -147,8 +149,8 @@ def parse_names(pairs: Iterable[str]) -> Names:
         else:
             raise UsageError(
                 f"--names takes pairs such as key=k, not {pair!r}. On the left is an operation such as get, or one of"
-                " process, type, f, key, value, time, index, start, end, input, output, old, new, invoke, ok, fail,"
-                " unknown, found, error and ignore."
+                " process, session, node, type, f, key, value, version, time, index, start, end, input, output, old,"
+                " new, invoke, ok, fail, unknown, found, error and ignore."
             )
     return Names(fields, functions, types)
 
@@ -217,7 +219,8 @@ def choose_roles(records: Sequence[Record], given: Names) -> dict[str, str]:
     """Return the role of each field that has one, by its name in the file.
 
     Raises:
-        MalformedError: `given` names a field that no record has, or only one of an operation's two times.
+        MalformedError: `given` names a field that no record has, or only one of an operation's two times. Or it is
+            not clear which field names the session.
     """
     names = sorted(set().union(*records))
     roles = dict(given.fields)
@@ -239,9 +242,31 @@ def choose_roles(records: Sequence[Record], given: Names) -> dict[str, str]:
         matches = [free_names[word] for word in usual.split() if word in free_names]
         if matches and role not in roles.values():
             roles[matches[0]] = role
+    if "session" not in roles.values():
+        roles |= _find_session(records, [name for name in names if name not in roles])
     if has_two_times(roles):  # these alone give the order
         return {name: role for name, role in roles.items() if role not in ("index", "time")}
     return roles
+
+
+def _find_session(records: Sequence[Record], names: Sequence[str]) -> dict[str, str]:
+    """Find the field that names the session, if there is one.
+
+    Raises:
+        MalformedError: A field may name it, but that is not certain.
+    """
+    certain = [name for name in names if _SESSION.fullmatch(" ".join(split_words(name)))]
+    possible = [name for name in names if name in certain or "session" in name.lower()]
+    possible = [name for name in possible if any(type(record.get(name)) in (int, str) for record in records)]
+    certain = [name for name in certain if name in possible]
+    if len(certain) == 1:
+        return {certain[0]: "session"}
+    if possible:
+        name = quote_name((certain or possible)[0])
+        raise MalformedError(
+            f"the field {name} may name the session; add --names session={name}, or --names ignore={name}"
+        )
+    return {}
 
 
 def _find_two_times(names: Sequence[str], taken: Collection[str]) -> dict[str, str]:

@@ -8,7 +8,8 @@ The reader applies these steps before `splitbrain.history.validate.EventCheck` v
 2. Names: give transactions the `f` that Elle's own files leave out.
 3. Keys: split Jepsen's `[key, value]` pairs. A read that is invoked with `[key, null]` shows that a file uses them.
 4. Invocations: if the file has only completions, start each operation when its process finished the previous one.
-5. Processes: if a client runs several operations concurrently, give each its own process. So too if none is named.
+5. Processes: if a client runs several operations concurrently, spread them over processes that share its session. If
+   neither a process nor a session is named, give each operation its own.
 
 No step guesses: an ambiguous file is rejected.
 """
@@ -16,6 +17,7 @@ No step guesses: an ambiguous file is rejected.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import count
 from typing import Any, Final
 
 import msgspec
@@ -23,7 +25,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.history.header import Header
-from splitbrain.history.op import NEMESIS
+from splitbrain.history.op import NEMESIS, process_name
 from splitbrain.history.ties import ABSENT, order_by_time
 from splitbrain.history.validate import (
     ASKS,
@@ -232,6 +234,18 @@ def is_ordered_by_time(events: Sequence[WrittenEvent]) -> bool:
     return all(event.index < 0 and event.time is not None and event.time >= 0 for event in events)
 
 
+def name_processes_by_session(events: list[WrittenEvent]) -> list[WrittenEvent]:
+    """Take the sessions for the processes, if all events of clients name only those."""
+    if any(event.process != ABSENT or event.session is None for event in events if event.process != NEMESIS):
+        return events
+    return [msgspec.structs.replace(event, process=event.session) if event.is_client() else event for event in events]
+
+
+def name_connection(client: Any, number: int) -> Any:
+    """Name a process for the overlapping operations of a client: the client itself for 0, then "p3.2", "p3.3"."""
+    return f"{process_name(client)}.{number + 1}" if number else client
+
+
 def lacks_processes(events: Sequence[WrittenEvent]) -> bool:
     """Whether there are invocations and completions, and no event of a client names its process."""
     if any(event.process not in (ABSENT, NEMESIS) for event in events):
@@ -310,14 +324,13 @@ def _without_results(value: Any) -> Any:
 
 
 def separate_overlaps(events: list[WrittenEvent]) -> list[WrittenEvent] | None:
-    """Move overlapping operations of one process to separate processes.
+    """Move overlapping operations of one process to separate processes of the same session.
 
     A completion belongs to the pending operation with the same function. If there are several, the value decides.
 
     Returns:
         None if a completion matches no operation or several, or if a process leaves several operations pending.
     """
-    next_process = 1 + max((event.process for event in events if isinstance(event.process, int)), default=-1)
     # By the process in the file: its pending invocations, each with the process that it was given.
     pending: dict[int | str, list[WrittenEvent]] = {}
     separated: list[WrittenEvent] = []
@@ -327,9 +340,11 @@ def separate_overlaps(events: list[WrittenEvent]) -> list[WrittenEvent] | None:
             continue
         invocations = pending.setdefault(event.process, [])
         if event.type == "invoke":
-            if invocations:
-                event = msgspec.structs.replace(event, process=next_process)
-                next_process += 1
+            busy = {invocation.process for invocation in invocations}
+            process = next(name for number in count() if (name := name_connection(event.process, number)) not in busy)
+            if process != event.process:
+                session = event.process if event.session is None else event.session
+                event = msgspec.structs.replace(event, process=process, session=session)
             invocations.append(event)
         else:
             position = _find_invocation(event, invocations)
@@ -345,6 +360,8 @@ def separate_overlaps(events: list[WrittenEvent]) -> list[WrittenEvent] | None:
 def _find_invocation(completion: WrittenEvent, pending: Sequence[WrittenEvent]) -> int | None:
     """Return the position of the only pending operation that matches a completion, or None."""
     matches = [index for index, op in enumerate(pending) if op.f == completion.f]
+    if completion.session is not None:
+        matches = [index for index in matches if pending[index].session in (None, completion.session)]
     if completion.key is not None:
         matches = [index for index in matches if pending[index].key == completion.key]
     if len(matches) > 1:

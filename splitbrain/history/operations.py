@@ -124,6 +124,10 @@ class Operations:
         codes: list[int] = np.flatnonzero(np.bincount(self.f)).tolist()
         return codes
 
+    def functions(self) -> set[str]:
+        """The functions that occur."""
+        return {self.fs[code] for code in self.function_codes()}
+
 
 def pair(events: Sequence[Op]) -> Operations:
     """Pair invocations with completions by process; fault events are left out.

@@ -151,7 +151,8 @@ def read_history(
     ignored_fields = _OWN_FIELDS if is_directory else ()
     try:
         file = _parse(path, raw.removeprefix(_BOM), names, ignored_fields)
-        return _build_history(file, override_header(path, file.header, changes), preferred)
+        ignored = [name for name, role in names.fields.items() if role == IGNORE]
+        return _build_history(file, override_header(path, file.header, changes), preferred, ignored)
     except _LineError as error:
         if is_directory and path.is_symlink():  # an untrusted link may point to a secret, which must not be quoted
             raise HistoryError(
@@ -547,8 +548,8 @@ def _read_text(path: Path, raw: bytes) -> _ParsedFile:
 # ── from events to a history ─────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _build_history(file: _ParsedFile, header: Header, preferred: Sequence[str]) -> History:
-    """Normalize and validate the events of a file.
+def _build_history(file: _ParsedFile, header: Header, preferred: Sequence[str], ignored: Sequence[str]) -> History:
+    """Normalize and validate the events of a file, without the operations that have an `ignored` name.
 
     Raises:
         _LineError: The history is malformed.
@@ -556,7 +557,13 @@ def _build_history(file: _ParsedFile, header: Header, preferred: Sequence[str]) 
     try:
         events, has_ties = normalize.sort_events(file.events, header)
         is_reordered = bool(file.broken) and any(event.index != position for position, event in enumerate(events))
-        events = normalize.name_transactions(events)
+        notes = file.notes
+        if ignored or not header.splitbrain:
+            from splitbrain.history.foreign.client_notes import remove_notes
+
+            events, skipped = remove_notes(events, header.model, ignored)
+            notes += skipped
+        events = normalize.name_processes_by_session(normalize.name_transactions(events))
         lacks_processes = normalize.lacks_processes(events)
         if lacks_processes:
             events = normalize.add_processes(events)
@@ -588,7 +595,8 @@ def _build_history(file: _ParsedFile, header: Header, preferred: Sequence[str]) 
     lines = []
     if file.lines:
         lines = [file.lines[event.index] for event in events]
-    notes = (*file.notes, _NO_PROCESSES) if lacks_processes else file.notes
+    if lacks_processes:
+        notes += (_NO_PROCESSES,)
     truncated = file.truncated or header.truncated
     return History(header, ops, truncated=truncated, unknown=unknown_writes, lines=lines, notes=notes)
 
@@ -611,6 +619,7 @@ def _validate(file: _ParsedFile, events: list[WrittenEvent], header: Header) -> 
     ops: list[Op] = []
     valueless_writes: dict[int | str, int] = {}  # by process, the position of a pending write without a value
     unknown_writes: list[int] = []
+    invocations: dict[int | str, int] = {}  # by process, the position of the latest
     for position, written in enumerate(with_deadline_checks(events)):
         try:
             event = check.take(written)
@@ -629,6 +638,11 @@ def _validate(file: _ParsedFile, events: list[WrittenEvent], header: Header) -> 
                 ops[invocation] = msgspec.structs.replace(ops[invocation], value=event.value)
             elif event.type != "fail":
                 unknown_writes.append(invocation)
+        if event.type == "invoke":
+            invocations[event.process] = position
+        elif event.session is not None and event.is_client() and ops[invocations[event.process]].session is None:
+            invocation = invocations[event.process]  # only the response names the session
+            ops[invocation] = msgspec.structs.replace(ops[invocation], session=event.session)
         ops.append(make_op(event, position))
     unknown_writes += valueless_writes.values()
     return ops, tuple(sorted(unknown_writes))

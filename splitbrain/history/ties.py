@@ -104,7 +104,7 @@ class Ties:
         """Return the history in which all operations at a tie overlap, even those of one process.
 
         Every precedence in it holds in all possible orders. An operation that overlaps an earlier
-        one of its process moves to a new process and session: from p0 to "p0+1", "p0+2" and so on.
+        one of its process moves to a new process of its session: from p0 to "p0+1", "p0+2" and so on.
         """
         events: list[Op] = []
         for tied in self._tied_events:
@@ -207,6 +207,7 @@ def _separate(events: Iterable[Op]) -> Iterator[Op]:
         else:
             number = used_numbers.popleft()
         if number:
-            yield replace(event, process=f"{process_name(event.process)}+{number}", session=None)
+            session = event.process if event.session is None else event.session
+            yield replace(event, process=f"{process_name(event.process)}+{number}", session=session)
         else:
             yield event

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, Literal, NamedTuple, TypeVar
 
@@ -72,7 +72,7 @@ class MalformedLine(NamedTuple):
 
 # ── fields ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
-_VERSION: Final = "two whole numbers, [generation, index]"
+_VERSION: Final = "a whole number, or two: [generation, index]"
 _NAME: Final = "a whole number or a name"
 _WANTED: Final[Mapping[str, str]] = {
     "index": "a whole number that fits in 64 bits",
@@ -149,6 +149,9 @@ def parse_event(fields: Any) -> WrittenEvent:
     for name in ("error", "node"):  # other tools put any JSON value here
         if not isinstance(fields.get(name), str | None):
             fields[name] = msgspec.json.encode(fields[name]).decode()
+    for name in ("version", "token", "applied"):
+        if type(fields.get(name)) is int:
+            fields[name] = (0, fields[name])
     time = fields.get("time")
     if isinstance(time, float) and math.isfinite(time):
         fields["time"] = int(time)
@@ -492,6 +495,15 @@ def find_functions(model: str) -> Functions:
     return dict.fromkeys(getattr(declared, "fs", ()), _UNCONSTRAINED)  # and so is one that is not a `Model`
 
 
+def advise_names(unknown: Sequence[str], known: Collection[str]) -> str:
+    """Say which option makes unknown functions fit a model that has the `known` ones. The text has no full stop."""
+    pairs = [f"{next((name for name in known if name in f.lower()), 'OPERATION')}={_shorten(f)}" for f in unknown]
+    return (
+        f"Map each operation with --names {','.join(pairs)}, or skip one that cannot affect the data with --names"
+        f" ignore={_shorten(unknown[0])}"
+    )
+
+
 # ── events, one after another ────────────────────────────────────────────────────────────────────────────────────────
 
 ASKS: Final = frozenset({"read", "get", "dequeue", "pop", "drain", "acquire"})
@@ -667,6 +679,6 @@ class EventCheck:
         # Prefer the models that also have every function of this one.
         supersets = [model for model in with_function if MODELS[model].keys() >= self.functions.keys()]
         others = supersets or with_function
-        hint = f"; --model {' or '.join(others)} has it" if others else ""
+        hint = f"; --model {' or '.join(others)} has it" if others else f". {advise_names([f], self.functions)}"
         known = ", ".join(self.functions)
         return f"the operation is called {quote_value(f.encode())}, but a {self.model} has only {known}{hint}"

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence, Set
-from typing import Final
+from collections.abc import Sequence
 
-import msgspec
 from msgspec.structs import replace
 
 from splitbrain.history import key_value, normalize
@@ -21,9 +19,6 @@ from splitbrain.history.header import Header
 from splitbrain.history.infer_model import EVENTUAL_MODELS, guess_model
 from splitbrain.history.op import NEMESIS
 from splitbrain.history.validate import WrittenEvent
-
-_INIT: Final = "init"
-"""The operation with which some of Jepsen's tests create their tables."""
 
 
 def adapt(events: list[WrittenEvent], header: Header, preferred: Sequence[str]) -> tuple[list[WrittenEvent], Header]:
@@ -45,9 +40,6 @@ def adapt(events: list[WrittenEvent], header: Header, preferred: Sequence[str]) 
     events = jepsen_nemesis.translate(events)
     header = replace(header, fault_kinds=jepsen_nemesis.list_facts(events) | header.fault_kinds)
     functions = {event.f for event in events if event.process != NEMESIS}
-    if _has_bare_init(events, functions):
-        events = [event for event in events if event.f != _INIT]
-        functions.remove(_INIT)
     if functions == {maelstrom.ECHO} and not model:
         raise maelstrom.reject_echo(events)
     if maelstrom.is_broadcast(functions, model):
@@ -75,10 +67,3 @@ def adapt(events: list[WrittenEvent], header: Header, preferred: Sequence[str]) 
     if model == "eventual-set":
         events = final_reads.unmark_repeated(events)
     return events, replace(header, model=model)
-
-
-def _has_bare_init(events: Sequence[WrittenEvent], functions: Set[str]) -> bool:
-    """Whether there are inits among other operations, and none is given a value, which it might store."""
-    if not functions > {_INIT}:
-        return False
-    return all(event.value in (None, msgspec.UNSET) for event in events if event.f == _INIT and event.type == "invoke")

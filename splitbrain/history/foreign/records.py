@@ -17,7 +17,7 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from fractions import Fraction
-from itertools import count, pairwise
+from itertools import count
 from typing import Any, Final, NamedTuple
 
 from splitbrain.base.deadline import with_deadline_checks
@@ -25,6 +25,7 @@ from splitbrain.history import fields
 from splitbrain.history.fields import NOT_FOUND, OUTCOMES, Names, Record, join_words
 from splitbrain.history.foreign.advice import NAME_OUTCOMES, Advice, advise
 from splitbrain.history.foreign.results import ResultReader, find_function, separate_fields
+from splitbrain.history.normalize import name_connection
 from splitbrain.history.outcomes import TAKES, means_empty
 from splitbrain.history.validate import ASKS, MalformedError, parse_event, quote_value
 
@@ -340,15 +341,24 @@ def _find_result(record: Record, f: str) -> Record:
 
 
 def _separate_processes(operations: Sequence[_EventPair]) -> None:
-    """Give each operation its own process, in place, if it has none or its client runs several concurrently."""
-    by_client = defaultdict(list)
-    for operation in operations:
-        by_client[repr(operation.invocation.get("process"))].append(operation)
+    """Spread the overlapping operations of a client over processes that share its session, in place.
+
+    The client defaults to the session. An operation that has neither gets its own process.
+    """
     clients = (operation.invocation.get("process") for operation in operations)
     unused = count(1 + max((client for client in clients if type(client) is int), default=-1))
-    for own in by_client.values():
-        times = sorted(operation.times for operation in own)
-        overlaps = any(start < end for (_, end), (start, _) in pairwise(times))
-        if overlaps or own[0].invocation.get("process") is None:
-            for invocation, completion in own:
-                invocation["process"] = completion["process"] = next(unused)
+    ends_by_client = defaultdict[str, list[int]](list)  # when each process of a client becomes free
+    for invocation, completion in sorted(operations, key=lambda operation: operation.times):
+        session = invocation.get("session")
+        client = session if invocation.get("process") is None else invocation["process"]
+        if client is None:
+            client = next(unused)
+        # An operation that begins just when another ends follows it, so it takes the same process.
+        ends = ends_by_client[repr(client)]
+        start = invocation["time"]
+        free = [number for number, end in enumerate(ends) if end <= start]
+        number = min(free, key=lambda number: ends[number] != start, default=len(ends))
+        ends[number : number + 1] = [completion["time"]]
+        invocation["process"] = completion["process"] = name_connection(client, number)
+        if number and session is None:
+            invocation["session"] = completion["session"] = client

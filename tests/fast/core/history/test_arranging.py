@@ -140,7 +140,7 @@ def test_in_any_other_file_a_completion_without_an_invocation_is_rejected(tmp_pa
 
 def test_each_operation_gets_its_own_process(tmp_path):
     rows = read(tmp_path, event(0, "invoke"), *WRITE, event(0, "ok", value=1))
-    assert list_processes(rows) == [0, 1, 1, 0]
+    assert list_processes(rows) == [0, "p0.2", "p0.2", 0]
 
 
 def test_values_distinguish_operations_of_one_function():
@@ -149,7 +149,7 @@ def test_values_distinguish_operations_of_one_function():
         WrittenEvent(process=0, type="invoke", f="write", value=2),
         WrittenEvent(process=0, type="ok", f="write", value=2),
     ]
-    assert [op.process for op in separate_overlaps(events)] == [0, 1, 1]
+    assert [op.process for op in separate_overlaps(events)] == [0, "p0.2", "p0.2"]
 
 
 def test_transactions_are_paired_regardless_of_their_read_results():
@@ -157,7 +157,7 @@ def test_transactions_are_paired_regardless_of_their_read_results():
     returned = ([["r", 2, [7]]], [["append", 1, 5]], [["r", 1, [5]]])
     events = [WrittenEvent(process=0, f="txn", value=value) for value in invoked]
     events += [WrittenEvent(process=0, type="ok", f="txn", value=value) for value in returned]
-    assert [op.process for op in separate_overlaps(events)] == [0, 1, 2, 2, 0, 1]
+    assert [op.process for op in separate_overlaps(events)] == [0, "p0.2", "p0.3", "p0.3", 0, "p0.2"]
 
 
 TWO_READS = [WrittenEvent(process=0, f="read")] * 2

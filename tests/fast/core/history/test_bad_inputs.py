@@ -24,7 +24,7 @@ JSON_LINES = [
     ),
     (
         HEAD + INVOKE + '{"process":0,"type":"ok","version":[1,2,3]}\n',
-        "line 3: the version must be two whole numbers, [generation, index], not [1,2,3].",
+        "line 3: the version must be a whole number, or two: [generation, index], not [1,2,3].",
     ),
     (
         HEAD + '{"process":0,"f":"read","session":[1]}\n',
@@ -77,7 +77,7 @@ EDN = [
     ("[1 2 3]\n", "line 1: an event is an object with fields such as process, type and f, not 1."),
     (
         EDN_INVOKE + "{:type :ok, :process 0, :version [1 2 3]}\n",
-        "line 2: the version must be two whole numbers, [generation, index], not [1,2,3].",
+        "line 2: the version must be a whole number, or two: [generation, index], not [1,2,3].",
     ),
     ("{:type :invoke}\n", "line 1: the event names neither its process nor what was done"),
 ]
@@ -121,7 +121,7 @@ ELLE = [
     (f"[{TXN}\n{TXN}]", "line 2: this is not a complete JSON array: expected ',' or ']'"),
     (
         '[{"process":0,"f":"txn","version":[1]}]',
-        "line 1: the version must be two whole numbers, [generation, index], not [1].",
+        "line 1: the version must be a whole number, or two: [generation, index], not [1].",
     ),
     ('[{"type":"invoke"}]', "line 1: the event names neither its process nor what was done"),
     ('[{"model":7},\n' + TXN + "]", "line 1: the model must be a name, not 7."),

@@ -273,7 +273,7 @@ def test_the_definition_of_session_guarantees_is_an_option_and_appears_in_the_ve
     text = '{"splitbrain":1,"model":"session"}\n' + events
     assert main(["check", str(save(tmp_path, text)), *options, "--json"]) == code
     verdicts = json.loads(capsys.readouterr().out)["verdicts"]
-    assert all(message in verdict["summary"] for verdict in verdicts if verdict["checker"] != "statistics")
+    assert all(message in verdict["definition"] for verdict in verdicts if verdict["checker"] != "statistics")
 
 
 @pytest.mark.parametrize("options", ["odd", "weak,convergent", "per-key,real-time,weak"])
@@ -359,10 +359,10 @@ def test_drains_count_for_delivery_and_are_rejected_for_order(tmp_path, capsys):
 @pytest.mark.parametrize(
     "checker", ["append-only", "counter", "durability", "fenced-lock", "set-full", "at-least-once", "transactions"]
 )
-def test_a_checker_that_has_nothing_to_check_says_so(checker, tmp_path, capsys):
+def test_a_named_checker_rejects_an_unknown_operation(checker, tmp_path, capsys):
     text = '{"process":0,"f":"ping"}\n{"process":0,"type":"ok","f":"ping"}\n'
-    assert main(["check", save(tmp_path, text), "--check", checker]) == 2
-    assert "no operation is a" in " ".join(capsys.readouterr().out.split())
+    assert main(["check", save(tmp_path, text), "--check", checker]) == 254
+    assert "--names ignore=ping" in capsys.readouterr().err
 
 
 def test_a_value_that_is_nested_too_deeply_gives_a_one_line_error(tmp_path, capsys):

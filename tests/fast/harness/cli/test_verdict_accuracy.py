@@ -64,8 +64,8 @@ def test_no_checker_flags_a_correct_history(model, operations):
 
 
 def test_a_run_rejects_a_checker_of_another_model(capsys):
-    assert main(["run", "--workload", "set", "--check", "monotonic-reads", "--time-limit", "1"]) == 254
-    assert "set workload tests none of --check monotonic-reads" in capsys.readouterr().err
+    assert main(["run", "--workload", "queue", "--check", "monotonic-reads", "--time-limit", "1"]) == 254
+    assert "queue workload tests none of --check monotonic-reads" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("name", registry.names("workloads"))
