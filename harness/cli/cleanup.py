@@ -16,6 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 from pkgutil import resolve_name
 
+from splitbrain.archive.store import resolve_latest
 from splitbrain.base import output
 from splitbrain.base.errors import UsageError
 from splitbrain.interfaces import arguments
@@ -58,7 +59,7 @@ def build_parser() -> Parser:
 
 def _parse_run_id(text: str) -> str:
     """A run's directory is named after its ID, and `latest` is a link to it."""
-    return Path(os.path.realpath(text)).name or text
+    return Path(os.path.realpath(resolve_latest(Path(text)))).name or text
 
 
 def _choose_environment() -> str:

@@ -15,7 +15,7 @@ from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.reproducing import DEFAULT_RUNS, Reproduction
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.cli.result_output import print_result
-from splitbrain.harness.cli.stored_runs import find_latest, find_run, open_trusted
+from splitbrain.harness.cli.stored_runs import find_latest, find_run, open_trusted, parse_run_path
 from splitbrain.harness.clients.choices import COMMANDS, with_commands
 from splitbrain.harness.publishing.counterexamples import read_result
 from splitbrain.harness.publishing.records import read_counterexample
@@ -35,7 +35,11 @@ def build_parser() -> Parser:
         epilog=_EXAMPLES,
     )
     parser.add_argument(
-        "run", type=Path, nargs="?", metavar="RUN", help="a run directory or its plan.json (default: the latest run)"
+        "run",
+        type=parse_run_path,
+        nargs="?",
+        metavar="RUN",
+        help="a run directory or its plan.json (default: the latest run)",
     )
     parser.add_argument("--trace", nargs=2, metavar=("FORM", "FILE"), help="also write a trace: text or chrome")
     parser.add_argument(

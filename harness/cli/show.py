@@ -18,7 +18,7 @@ from splitbrain.harness.cli.check_result import CheckResult
 from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.cli.runs.index import write_index
 from splitbrain.harness.cli.runs.listing import print_runs
-from splitbrain.harness.cli.stored_runs import find_latest, find_run, read_hunt
+from splitbrain.harness.cli.stored_runs import find_latest, find_run, parse_run_path, read_hunt
 from splitbrain.harness.publishing import counterexamples, overview, saving
 from splitbrain.interfaces import arguments
 from splitbrain.interfaces.arguments import Parser
@@ -47,7 +47,7 @@ def build_parser() -> Parser:
     parser = Parser(prog="splitbrain show", description=DESCRIPTION, epilog=EXAMPLES)
     parser.add_argument(
         "run",
-        type=Path,
+        type=parse_run_path,
         nargs="?",
         metavar="RUN",
         help="a run directory, a hunt, a store, or a history file (default: the latest run or hunt)",

@@ -20,7 +20,7 @@ from splitbrain.harness.campaigns.shrinking import (
 )
 from splitbrain.harness.cli.plan_arguments import warn_of_ignored
 from splitbrain.harness.cli.result_output import print_result
-from splitbrain.harness.cli.stored_runs import find_latest, find_run, open_trusted
+from splitbrain.harness.cli.stored_runs import find_latest, find_run, open_trusted, parse_run_path
 from splitbrain.harness.clients.choices import COMMANDS, with_commands
 from splitbrain.harness.runs.ignored_options import GivenSettings
 from splitbrain.harness.runs.resolve import Test, resolve, select
@@ -45,7 +45,7 @@ def build_parser() -> Parser:
     add(
         "run",
         nargs="?",
-        type=Path,
+        type=parse_run_path,
         metavar="RUN",
         help="a run directory or its plan.json, a hunt, or a plan file for sim (default: the latest run or hunt)",
     )

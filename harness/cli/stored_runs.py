@@ -9,11 +9,16 @@ from typing import Final
 import msgspec
 
 from splitbrain.archive import trust
-from splitbrain.archive.store import Run, find_runs, latest_run, open_run
+from splitbrain.archive.store import Run, find_directories, find_runs, latest_run, open_run, resolve_latest
 from splitbrain.base.errors import UsageError
 from splitbrain.verdicts.hunt import HuntReport
 
 REPORT: Final = "hunt.json"
+
+
+def parse_run_path(text: str) -> Path:
+    """Parse an argument that may name a stored run, or a file in one."""
+    return resolve_latest(Path(text))
 
 
 def find_latest(store: Path) -> Path:
@@ -22,7 +27,7 @@ def find_latest(store: Path) -> Path:
     Raises:
         UsageError: The store has neither.
     """
-    hunts = sorted(report.parent for report in store.glob(f"hunt/*/{REPORT}") if not report.parent.is_symlink())
+    hunts = find_directories(store, f"hunt/*/{REPORT}")
     if not hunts:
         return latest_run(store)
     if not find_runs(store):

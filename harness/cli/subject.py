@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, NoReturn
 
+from splitbrain.archive.store import resolve_latest
 from splitbrain.base import registry, system_files
 from splitbrain.base.errors import UsageError
 from splitbrain.interfaces.custom_build import make_absolute
@@ -98,7 +99,7 @@ def _set_system(subject: Subject, argument: str) -> None:
 
 def _add_argument(subject: Subject, argument: str) -> None:
     """Add a positional argument: a system, a plan, or a Compose file."""
-    path = Path(argument)
+    path = resolve_latest(Path(argument))
     if system_files.is_file(argument) or argument.partition("@")[0] in registry.names("systems"):
         _set_system(subject, argument)
     elif _is_compose_file(path):

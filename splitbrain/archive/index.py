@@ -27,7 +27,7 @@ from typing import IO, Final
 import msgspec
 
 from splitbrain.archive.record import Record, day_of
-from splitbrain.archive.store import Run
+from splitbrain.archive.store import LATEST, Run
 from splitbrain.base.errors import StoreError
 from splitbrain.base.memory import check_size
 from splitbrain.base.redaction import redact_file
@@ -156,14 +156,14 @@ def _without_report(record: Record) -> Record:
 
 
 def run_directories(store: Path) -> Iterator[os.DirEntry[str]]:
-    """Yield every directory `store/<family>/<run>`, except links."""
+    """Yield every directory `store/<family>/<run>`, except links and their copies."""
     for family in _list_subdirectories(store):
         yield from _list_subdirectories(family.path)
 
 
 def _list_subdirectories(directory: str | Path) -> list[os.DirEntry[str]]:
     with os.scandir(directory) as entries:
-        directories = [entry for entry in entries if entry.is_dir(follow_symlinks=False)]
+        directories = [entry for entry in entries if entry.is_dir(follow_symlinks=False) and entry.name != LATEST]
     return sorted(directories, key=lambda entry: entry.name)
 
 

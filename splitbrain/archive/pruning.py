@@ -29,6 +29,7 @@ from typing import Final, Literal
 from splitbrain.archive import index
 from splitbrain.archive.known_findings import KnownFinding
 from splitbrain.archive.record import Record
+from splitbrain.archive.store import LATEST
 from splitbrain.base import clock
 from splitbrain.base.errors import StoreError
 
@@ -159,7 +160,7 @@ def _measure_size(directory: Path) -> int:
 
 def _strip(directory: Path) -> None:
     """Remove everything but the record, and the link that calls this run the latest of its family."""
-    latest = directory.parent / "latest"
+    latest = directory.parent / LATEST
     if latest.is_symlink() and str(latest.readlink()) == directory.name:
         latest.unlink()
     for path in list(directory.iterdir()):

@@ -14,6 +14,9 @@ again. `history.jsonl` is the one file that grows in place; all others are writt
 A run directory may come from someone else, and a symbolic link in it could point to any file of this user. So links are
 never followed: readers get their path from `Run.file`, and writers use `Run.write`. Only the directory itself may be a
 link, as `store/latest` is.
+
+In a copy of a store, such as a CI artifact, `latest` may be missing or a second copy of its run. So nothing of that
+name counts as a run of the store, and `resolve_latest` finds the run that it stands for.
 """
 
 from __future__ import annotations
@@ -24,6 +27,7 @@ import os
 import re
 import secrets
 import shlex
+import shutil
 import stat
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -50,6 +54,7 @@ FORMAT: Final = 4
 """The version of a run directory's files. Raise it when a change would misread the runs that are already stored."""
 FORMAT_FILE: Final = "format"
 """Holds that number. A run directory without this file has format 1."""
+LATEST: Final = "latest"
 _MEMBERS_MAX: Final = 10_000
 """Readers of a plan make lists of its nodes and clients. No run has this many."""
 NO_ACCESS_TO_LOGS: Final = "no-access-to-logs"
@@ -302,7 +307,7 @@ def create_run(store: Path, plan: Plan, run_id: str = "") -> Run:
     """
     run = create_directory(store, f"{short_name(plan.system)}-{plan.workload}", run_id)
     run.write_plan(plan)
-    _update_link(run, store / "latest", Path(run.path.parent.name) / run.run_id)
+    _update_link(run, store / LATEST, Path(run.path.parent.name) / run.run_id)
     return run
 
 
@@ -320,7 +325,7 @@ def create_directory(store: Path, family: str, run_id: str = "") -> Run:
         run.path.mkdir(parents=True)
     except OSError as error:
         raise StoreError(f"{run.path}: the run directory cannot be made: {error.strerror}.") from error
-    _update_link(run, store / family / "latest", Path(name))
+    _update_link(run, store / family / LATEST, Path(name))
     return run
 
 
@@ -352,8 +357,14 @@ def reject_planted_link(output: Path) -> None:
 
 def find_runs(store: Path) -> list[Path]:
     """List the run directories of a store, newest last."""
-    directories = [plan.parent for plan in store.glob("*/*/plan.json") if not plan.parent.is_symlink()]
-    return sorted(directories, key=lambda directory: directory.name)
+    return find_directories(store, "*/*/plan.json")
+
+
+def find_directories(root: Path, *patterns: str) -> list[Path]:
+    """List the directories of the files that match a pattern, newest last, without links and their copies."""
+    found = {file.parent for pattern in patterns for file in root.glob(pattern)}
+    originals = [path for path in found if LATEST not in path.relative_to(root).parts and not path.is_symlink()]
+    return sorted(originals, key=lambda path: (path.name, path))
 
 
 def latest_run(store: Path) -> Path:
@@ -362,20 +373,64 @@ def latest_run(store: Path) -> Path:
     Raises:
         UsageError: The store has no run.
     """
-    if (store / "latest" / "plan.json").is_file():
-        return store / "latest"
-    directories = find_runs(store)  # the link may be gone, or the file system may have no links
-    if not directories:
-        raise UsageError(f"There is no run in {store} yet. Start one with `splitbrain run`, or name a directory.")
-    return directories[-1]
+    latest = store / LATEST
+    is_run = (latest / "plan.json").is_file()
+    if is_run and latest.is_symlink():
+        return latest
+    if directories := find_runs(store):
+        return _find_newest(directories)
+    if is_run:
+        return latest
+    raise UsageError(f"There is no run in {store} yet. Start one with `splitbrain run`, or name a directory.")
+
+
+def resolve_latest(path: Path) -> Path:
+    """Replace `latest` in a path with its run or hunt, if a copy of the store has followed or dropped that link."""
+    if LATEST not in path.parts:
+        return path
+    if path.name != LATEST:
+        return resolve_latest(path.parent) / path.name
+    if path.is_dir():
+        return _find_original(path) or path
+    targets = _list_targets(path)
+    return _find_newest(targets) if targets else path
+
+
+def _list_targets(link: Path) -> list[Path]:
+    """List the directories that a `latest` may stand for. Their names begin with a date."""
+    return find_directories(link.parent, "[0-9]*/plan.json", "[0-9]*/hunt.json", "*/[0-9]*/plan.json")
+
+
+def _find_newest(directories: list[Path]) -> Path:
+    """The names, by which `directories` are sorted, give only the second. Within it, the logs decide."""
+    second, _, _ = directories[-1].name.partition("-")
+    tied = [path for path in reversed(directories) if path.name.startswith(second)]
+    return max(tied, key=lambda path: str(Run(path).first_log_entry().get("at", "")))
+
+
+def _find_original(latest: Path) -> Path | None:
+    """Return the directory of which `latest` is a copy; None if it is a link, or the only copy."""
+
+    def identify(path: Path) -> tuple[object, ...]:
+        run = Run(path)
+        return run.first_log_entry(), run.read_optional("plan.json"), run.read_optional("hunt.json")
+
+    if latest.is_symlink() or not any(identity := identify(latest)):
+        return None
+    return next((path for path in reversed(_list_targets(latest)) if identify(path) == identity), None)
 
 
 def _update_link(run: Run, link: Path, target: Path) -> None:
     """Atomically point a symbolic link at a run. On file systems without links, there is no `latest`."""
     temporary = run.path / ".latest"
     with contextlib.suppress(OSError):
+        if _find_original(link) not in (None, run.path):
+            shutil.rmtree(link)
         temporary.symlink_to(target)
-        temporary.replace(link)
+        try:
+            temporary.replace(link)
+        finally:
+            temporary.unlink(missing_ok=True)
 
 
 def default_store() -> Path:
