@@ -37,7 +37,7 @@ from splitbrain.harness.health.coverage import Activity, count_errors, find_most
 from splitbrain.harness.health.statistics import Statistics, build_count_verdict
 from splitbrain.history import History
 from splitbrain.history.blocks import BlockReader, NeedsWholeFileError
-from splitbrain.history.events import EventSubset
+from splitbrain.history.events import EventSubset, shift_times
 from splitbrain.history.fault_effects import assess_faults
 from splitbrain.history.faults import FaultWindow
 from splitbrain.history.op import NEMESIS, Op
@@ -135,7 +135,12 @@ def _divide(reader: BlockReader, parts: Parts, budget: Budget) -> _Tally:
     counts = Counter[tuple[str, str]]()
     last_ns = 0
     fault_bytes = 0
+    origin_ns = 0 if reader.header.plan else None  # as in `History.with_relative_times`
     for events in reader.read_events():
+        if origin_ns is None:
+            origin_ns = min((op.time for op in events if op.time is not None and op.time >= 0), default=None)
+        if origin_ns:
+            events = shift_times(events, origin_ns)
         fault_count = len(parts.fault_events)
         parts.add(events)
         fault_bytes += len(msgspec.json.encode(parts.fault_events[fault_count:]))

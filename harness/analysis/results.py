@@ -108,7 +108,7 @@ def build_result(
         reason=decision.reason,
         without_expected=decision.without_expected,
         failure=decision.failure,
-        duration_ns=_get_last_event_ns(history),
+        duration_ns=history.last_ns,
         faults=_list_fault_evidence(history, faults, recovery_times),
         coverage=_count_fault_targets(faults, planned_kinds),
         truncated=history.truncated or " ".join(caveats),
@@ -128,12 +128,6 @@ def count_outcomes(operations: Operations) -> Counts:
         info=indeterminate - running,
         running=running,
     )
-
-
-def _get_last_event_ns(history: History) -> int:
-    if not len(history.events):
-        return 0
-    return history.events[-1].time or 0
 
 
 def _count_fault_targets(faults: Sequence[FaultWindow], planned_kinds: Sequence[str]) -> tuple[FaultHits, ...]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from bisect import bisect_right
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, BinaryIO, Final, overload
 from weakref import finalize
@@ -18,6 +18,15 @@ from splitbrain.history.op import Op
 
 _OPS: Final = msgspec.json.Decoder(Op)
 _CACHED_BLOCKS_MAX: Final = 4
+
+
+@gc_paused()
+def shift_times(events: Iterable[Op], origin_ns: int) -> list[Op]:
+    """Return the events with times that count from `origin_ns`. A negative time stands for none, and is kept."""
+    return [
+        op if op.time is None or op.time < 0 else msgspec.structs.replace(op, time=max(0, op.time - origin_ns))
+        for op in events
+    ]
 
 
 class Events(Sequence[Op]):
@@ -48,6 +57,15 @@ class Events(Sequence[Op]):
         self._stamp = self._read_stamp()
         finalize(self, file.close)
         self._cache: dict[int, list[Op]] = {}
+        self._origin_ns = 0
+
+    def with_origin(self, origin_ns: int) -> Events:
+        """Return the same events, with times that count from `origin_ns`."""
+        file = os.fdopen(os.dup(self._descriptor), "rb")
+        events = Events(self._path, file, self._starts, self._ends, self._firsts, self._count)
+        events._stamp = self._stamp
+        events._origin_ns = self._origin_ns + origin_ns
+        return events
 
     def __reduce__(self) -> tuple[Any, ...]:
         return list, (list(self),)  # another process does not have the file
@@ -89,7 +107,7 @@ class Events(Sequence[Op]):
         for index, op in enumerate(ops, first):
             if op.index != index:
                 ops[index - first] = msgspec.structs.replace(op, index=index)
-        return ops
+        return shift_times(ops, self._origin_ns) if self._origin_ns else ops
 
     def _read_stamp(self) -> tuple[int, int]:
         stat = os.fstat(self._descriptor)

@@ -3,20 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import Final
 
-from msgspec.structs import replace
+import numpy as np
 
+from splitbrain.history.events import Events, shift_times
 from splitbrain.history.header import Header
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.operations import Operations, pair
-
-SINCE_1970_NS: Final = 10**18
-"""No run lasts 31 years, so a time above this counts from 1970."""
-SHIFTED_EVENTS_MAX: Final = 500_000
-"""Longer histories keep their times: shifting turns columns into one object per event."""
 
 
 @dataclass(frozen=True)
@@ -62,15 +57,27 @@ class History:
         return max(last_invoke_ns, last_response_ns, *fault_times)
 
     def with_relative_times(self) -> History:
-        """If times count from 1970, return a copy in which they count from the earliest event."""
-        if len(self.events) > SHIFTED_EVENTS_MAX or self.last_ns < SINCE_1970_NS:
+        """Return the history with times that count from its first event, wherever its clock starts.
+
+        The history of a run is unchanged: its times count from the start of the run, as those of its logs do.
+        """
+        if self.header.plan:
             return self
-        start_ns = min(op.time for op in self.events if op.time is not None)
-        if start_ns < SINCE_1970_NS:  # the times come from different clocks
+        rows = self.operations
+        fault_times = np.array([op.time for op in self.fault_events if op.time is not None], np.int64)
+        known = (times[times != -1] for times in (rows.invoke_ns, rows.response_ns, fault_times))
+        origin_ns = min((int(times.min()) for times in known if len(times)), default=0)
+        if origin_ns <= 0:
             return self
-        events = []
-        for op in self.events:
-            if op.time is not None:
-                op = replace(op, time=op.time - start_ns)
-            events.append(op)
-        return History(self.header, events, self.truncated, self.unknown, self.lines, self.notes)
+        events = self.events
+        events = events.with_origin(origin_ns) if isinstance(events, Events) else shift_times(events, origin_ns)
+        shifted = replace(self, events=events)
+        # Fill two cached properties, which would otherwise decode every event.
+        shifted.__dict__["fault_events"] = shift_times(self.fault_events, origin_ns)
+        shifted.__dict__["operations"] = replace(
+            rows,
+            events=events,
+            invoke_ns=np.maximum(rows.invoke_ns - origin_ns, -1),
+            response_ns=np.maximum(rows.response_ns - origin_ns, -1),
+        )
+        return shifted
