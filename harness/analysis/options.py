@@ -61,10 +61,10 @@ class CheckOptions:
     verify: str = "quick"
 
     @classmethod
-    def of(cls, arguments: argparse.Namespace, pool: Pool | None = None) -> CheckOptions:
-        """Take the options from the parsed command line."""
-        names = [option.name for option in dataclasses.fields(cls) if option.name != "pool"]
-        return cls(pool=pool, **{name: getattr(arguments, name) for name in names})
+    def of(cls, arguments: argparse.Namespace, path: Path, pool: Pool | None = None) -> CheckOptions:
+        """Take the options for one history from the parsed command line."""
+        names = [option.name for option in dataclasses.fields(cls) if option.name not in ("path", "pool")]
+        return cls(path=path, pool=pool, **{name: getattr(arguments, name) for name in names})
 
     def fits_in_memory(self) -> bool:
         """Whether the whole history can be checked within --memory."""

@@ -1,17 +1,18 @@
-"""`splitbrain check`: check a history file, or a stored run again."""
+"""`splitbrain check`: check history files, or stored runs again."""
 
 from __future__ import annotations
 
 import argparse
 import sys
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from splitbrain.archive.store import open_run
-from splitbrain.base import system_files
-from splitbrain.base.errors import BudgetError, HistoryError
+from splitbrain.archive.store import LATEST, open_run, resolve_latest
+from splitbrain.base import shutdown, system_files
+from splitbrain.base.errors import BudgetError, HistoryError, SplitbrainError
 from splitbrain.base.output import escape_line
 from splitbrain.harness.analysis import suites
 from splitbrain.harness.analysis.options import CheckOptions, parse_session_definition
@@ -26,9 +27,9 @@ from splitbrain.harness.cli.check_result import (
     with_counterexample_of_excerpt,
     without_history,
 )
-from splitbrain.harness.cli.result_output import print_result
+from splitbrain.harness.cli.result_output import build_json, print_result
 from splitbrain.harness.publishing.progress import show_progress
-from splitbrain.history.reader import follow_latest
+from splitbrain.history.reader import list_histories
 from splitbrain.interfaces import arguments
 from splitbrain.interfaces.arguments import Parser
 from splitbrain.plan.flags import format_flag
@@ -41,9 +42,13 @@ if TYPE_CHECKING:
 
 
 def build_parser() -> Parser:
-    parser = Parser(prog="splitbrain check", description="Check a history file or a stored run.", epilog=_EXAMPLES)
+    parser = Parser(prog="splitbrain check", description="Check history files or stored runs.", epilog=_EXAMPLES)
     parser.add_argument(
-        "path", type=Path, nargs="?", help="a history file, or a run directory (docs/reference/histories.md)"
+        "paths",
+        type=Path,
+        nargs="*",
+        metavar="PATH",
+        help="history files or run directories, each checked separately (docs/reference/histories.md)",
     )
 
     add = parser.add_argument_group("history semantics (override the file's header)").add_argument
@@ -141,20 +146,70 @@ def build_parser() -> Parser:
 
 
 def main(argv: Sequence[str]) -> int:
-    """Check a history, and return the exit code of the outcome."""
+    """Check each history, and return the exit code of the worst outcome."""
     parser = build_parser()
-    args = parser.parse_args(argv)
-    if args.path is None:
+    args = parser.parse_intermixed_args(argv)
+    if not args.paths:
         parser.error("specify a history file or a run directory")
-    args.path = _find_path(args.path)
+    if len(args.paths) > 1 and (args.html or args.convert_to):
+        flag = "--html" if args.html else "--convert-to"
+        parser.error(f"{flag} writes one file, so it takes one history: run the command once for each")
     if args.convert_to is not None:
         return _convert(parser, args)
     _apply_check(parser, args)
-    if args.html is not None:
-        validate_report_path(args.html, args.path)
+    with _open_pool(args.jobs, args.executor) as pool:
+        if len(args.paths) > 1:
+            return _check_several(args, pool)
+        checked = _check_path(args.paths[0], args, pool)
+    _print_checked(checked, args)
+    return checked.result.exit_code
+
+
+def _check_several(args: argparse.Namespace, pool: Pool | None) -> int:
+    """Print a report for each history, and then a summary. No other outcome hides a violation."""
+    outcomes, codes = zip(*(_report_one_of_several(path, args, pool) for path in args.paths), strict=True)
+    if not args.json:
+        counts = ", ".join(f"{count} {outcome}" for outcome, count in Counter(outcomes).items())
+        sys.stdout.write(f"{len(outcomes)} histories: {counts}\n")
+        for path, outcome in zip(args.paths, outcomes, strict=True):
+            if outcome != "valid":
+                sys.stdout.write(f" {outcome:<12} {escape_line(str(path))}\n")
+    return 1 if 1 in codes else int(max(codes))
+
+
+def _report_one_of_several(path: Path, args: argparse.Namespace, pool: Pool | None) -> tuple[str, int]:
+    """Print the report of a history, or why there is none. Returns its outcome and its exit code."""
+    if not args.json:
+        sys.stdout.write(f"==> {escape_line(str(path))} <==\n")
+        sys.stdout.flush()  # before anything on standard error
     try:
-        with _open_pool(args.jobs, args.executor) as pool, show_progress("reading the history") as step:
-            options = CheckOptions.of(args, pool)
+        checked = _check_path(path, args, pool)
+    except SplitbrainError as error:
+        outcome, code = "inconclusive" if isinstance(error, BudgetError) else "rejected", error.exit_code
+        sys.stderr.write(f"splitbrain: {escape_line(str(error))}\n")
+        if args.json:
+            arguments.print_json({"path": str(path), "outcome": outcome, "exit_code": code, "reason": str(error)})
+    else:
+        outcome, code = checked.result.outcome, checked.result.exit_code
+        if code == 1:
+            shutdown.exit_code = 1
+        if args.json:
+            arguments.print_json({"path": str(path), **build_json(checked.run, checked.result, checked.counterexample)})
+        else:
+            _print_checked(checked, args)
+    if not args.json:
+        sys.stdout.write("\n")
+    return outcome, code
+
+
+def _check_path(path: Path, args: argparse.Namespace, pool: Pool | None) -> CheckResult:
+    """Check one path of the command line, and write its HTML report if that is requested."""
+    path = _find_path(path)
+    if args.html is not None:
+        validate_report_path(args.html, path)
+    try:
+        with show_progress("reading the history") as step:
+            options = CheckOptions.of(args, path, pool)
             checked = _check(options, step)
             if checked.warning:
                 sys.stderr.write(f"{checked.warning}\n")
@@ -164,14 +219,17 @@ def main(argv: Sequence[str]) -> int:
     except BudgetError as error:
         if not args.json:
             raise
-        checked = without_history(build_unchecked_result(args.path.name, str(error)))
+        checked = without_history(build_unchecked_result(path.name, str(error)))
     system_files.warn_unless_loaded(str(checked.result.plan.get("system", "")))
+    return checked
+
+
+def _print_checked(checked: CheckResult, args: argparse.Namespace) -> None:
     print_result(
         checked.run, checked.result, checked.counterexample, as_json=args.json, details=args.format == "details"
     )
     if args.html is not None and not args.json:
         sys.stdout.write(f" report      {args.html}\n")
-    return checked.result.exit_code
 
 
 def check(path: str | Path, *, model: str | None = None) -> Result:
@@ -191,7 +249,7 @@ def check(path: str | Path, *, model: str | None = None) -> Result:
     """
     if "\0" in str(path):
         raise HistoryError(f"{str(path)!r}: a path cannot contain a null character.")
-    options = CheckOptions(follow_latest(Path(path)), model=model)
+    options = CheckOptions(_follow_latest(Path(path)), model=model)
     return _check(options, progress=lambda _step: None).result
 
 
@@ -259,19 +317,28 @@ def _find_path(path: Path) -> Path:
     """Resolve `-` to standard input, and a directory of runs to its latest run."""
     if str(path) == "-":
         return Path("/dev/stdin")
-    latest = follow_latest(path)
+    latest = _follow_latest(path)
     if latest != path:
         sys.stderr.write(f"Using the latest run in this directory: {escape_line(str(latest))}\n")
     return latest
 
 
+def _follow_latest(path: Path) -> Path:
+    """Return the latest run of a directory of runs, ours or Jepsen's. Any other path stands for itself."""
+    path = resolve_latest(path)
+    if not path.is_dir() or list_histories(path):
+        return path
+    latest = resolve_latest(path / LATEST)
+    return latest if list_histories(latest) else path
+
+
 def _convert(parser: Parser, args: argparse.Namespace) -> int:
     """Convert the history instead of checking it. Options for checking are rejected."""
     for name, value in vars(args).items():
-        if name not in ("path", "convert_to", "names", "json") and value != parser.get_default(name):
+        if name not in ("paths", "convert_to", "names", "json") and value != parser.get_default(name):
             flag = "--check-timeout" if name == "budget" else format_flag(name)
             parser.error(f"--convert-to does not check the history: remove {flag}")
-    events = convert.convert(args.path, args.convert_to, args.names)
+    events = convert.convert(_find_path(args.paths[0]), args.convert_to, args.names)
     if args.json:
         arguments.print_json({"file": str(args.convert_to), "events": events})
     else:
@@ -283,6 +350,7 @@ _EXAMPLES: Final = """examples:
   splitbrain check history.jsonl --model register
   splitbrain check history.edn --model cas-register --json
   splitbrain check history.jsonl --html page.html
+  splitbrain check histories/*.jsonl
   splitbrain check store/latest
   splitbrain check store/latest --convert-to history.edn
 """

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -24,11 +24,16 @@ def print_result(
         details: Whether the text includes every checker's summary.
     """
     if as_json:
-        data = msgspec.json.decode(result.to_json())
-        data["run"] = str(run.path) if run else None
-        data["counterexample"] = msgspec.to_builtins(counterexample)
-        print_json(data)
+        print_json(build_json(run, result, counterexample))
         return
     from splitbrain.reports.terminal.report import print_verdict
 
     print_verdict(result, counterexample, run, details=details)
+
+
+def build_json(run: Run | None, result: Result, counterexample: Counterexample) -> dict[str, Any]:
+    """Build the document that --json prints."""
+    data: dict[str, Any] = msgspec.json.decode(result.to_json())
+    data["run"] = str(run.path) if run else None
+    data["counterexample"] = msgspec.to_builtins(counterexample)
+    return data

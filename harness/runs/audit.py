@@ -23,7 +23,6 @@ from typing import TYPE_CHECKING, Any, Final
 from msgspec.structs import replace
 
 from splitbrain.base.redaction import redact_report
-from splitbrain.harness.faults.schedule.script import AUDITING
 from splitbrain.harness.health.exemptions import may_stay_down
 from splitbrain.harness.runs.replicas import (
     BATCH_S,
@@ -45,7 +44,7 @@ from splitbrain.harness.runs.replicas import (
 from splitbrain.harness.runs.unrecorded import UnrecordedClients
 from splitbrain.history.audits import Audit, AuditState, Difference
 from splitbrain.history.faults import FaultWindow, fault_windows
-from splitbrain.history.op import NEMESIS, Op
+from splitbrain.history.op import AUDITING, NEMESIS, Op
 from splitbrain.history.recorder import Recorder
 from splitbrain.history.servers import find_unready, to_event
 from splitbrain.interfaces.lifecycle import Lifecycle

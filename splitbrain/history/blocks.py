@@ -37,6 +37,7 @@ from splitbrain.history.reader import (
     find_event_line,
     override_header,
     read_header,
+    reject_line,
 )
 from splitbrain.history.repeated_names import find_other_names
 from splitbrain.history.ties import ABSENT
@@ -195,7 +196,7 @@ class BlockReader:
             return find_event_line(file, self._first_line, position)
 
     def _make_error(self, line: int, problem: object) -> HistoryError:
-        return HistoryError(f"{self.path}, line {line}: {problem}.")
+        return reject_line(self.path, line, problem)
 
 
 def _require_order(events: Sequence[WrittenEvent]) -> None:

@@ -16,7 +16,7 @@ No step guesses: an ambiguous file is rejected.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from itertools import count
 from typing import Any, Final
 
@@ -224,6 +224,25 @@ def split_keys(events: list[WrittenEvent]) -> list[WrittenEvent]:
             raise ArrangementError(event, f"the value must be [key, value], as a {sample.f} asks for [key, null]")
         split.append(msgspec.structs.replace(event, key=keys.get(event.process), value=value))
     return split
+
+
+def reject_ambiguous_pairs(completions: Iterable[WrittenEvent]) -> None:
+    """Raise `MalformedError` if the values of a file without invocations may be `[key, value]`.
+
+    Only the invocation of a read distinguishes independent keys from values that are pairs.
+    """
+    functions = set()
+    for event in completions:
+        if event.process == NEMESIS or event.type != "ok" or event.value in (None, msgspec.UNSET):
+            continue
+        if event.key is not None or not is_pair(event.value) or isinstance(event.value[0], list | dict):
+            return
+        functions.add(event.f.lower())
+    if functions & ASKS and functions - ASKS:
+        raise MalformedError(
+            "every value is a pair, and no invocation shows whether it means [key, value]; if it does, move the key"
+            " into a field named key, and if not, give all operations the same key"
+        )
 
 
 # ── invocations and processes ────────────────────────────────────────────────────────────────────────────────────────

@@ -38,6 +38,8 @@ FINAL_READS: Final = "final-reads"
 """The `f` of the event after which clients only do the workload's last operations, on a cluster without faults."""
 FINAL_READS_TIMED_OUT: Final = "final-reads-cut"
 """The `f` of the event that records that the final reads timed out. Its value describes what was skipped."""
+AUDITING: Final = "auditing"
+"""The `f` of the event that says whether the next scenario is to wait for an audit: `{"running": true}`."""
 LEADER_SEEN: Final = "leader"
 """The `f` of the event that names a new leader: `{"node": "n2", "known_by": "traffic"}` (`faults/leaders.py`).
 

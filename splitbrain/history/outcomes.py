@@ -22,6 +22,8 @@ from splitbrain.history.op import Op, OpType
 
 Event = TypeVar("Event", bound=Op)
 
+NO_RESPONSE: Final = re.compile(r"time.?.?out|deadline|unknown|maybe|eof|reset|broken pipe", re.IGNORECASE)
+"""Many recorders call every error a failure. After these, the request may still have arrived."""
 TAKES: Final = ("dequeue", "pop")
 _INSERTS: Final = ("enqueue", "push")
 _LOCKS: Final = ("acquire", "release")

@@ -158,9 +158,15 @@ def read_history(
             raise HistoryError(
                 f"{path} is a link to a file that is not a valid history from line {error.line} on."
             ) from error
-        raise HistoryError(f"{path}, line {error.line}: {error}.") from error
+        raise reject_line(path, error.line, error) from error
     except MalformedError as error:
         raise HistoryError(f"{path}: {error}.") from error
+
+
+def reject_line(path: Path, line: int, problem: object) -> HistoryError:
+    """Build the error for a malformed line. If the problem names no option that fixes it, it points to the format."""
+    advice = "" if " --" in str(problem) else " See docs/reference/histories.md."
+    return HistoryError(f"{path}, line {line}: {problem}.{advice}")
 
 
 def override_header(path: Path, header: Header, changes: Mapping[str, Any]) -> Header:
@@ -265,21 +271,15 @@ def find_history_file(path: Path) -> Path:
     """Find the history file in a splitbrain or Jepsen run directory. Any other path is returned unchanged."""
     if not path.is_dir():
         return path
-    files = _list_histories(path)
+    files = list_histories(path)
     if not files:
         raise HistoryError(_describe_directory(path))
     # Jepsen writes its files at the end, so a run that was killed then may leave an empty one.
     return next((file for file in files if file.stat().st_size), files[0])
 
 
-def follow_latest(path: Path) -> Path:
-    """Return the run `latest` of a directory of runs. Any other path is returned unchanged."""
-    if path.is_dir() and not _list_histories(path) and _list_histories(path / "latest"):
-        return path / "latest"
-    return path
-
-
-def _list_histories(directory: Path) -> list[Path]:
+def list_histories(directory: Path) -> list[Path]:
+    """List the files of a run directory that may hold its history, the preferred one first."""
     return [directory / name for name in (*NAMES, *_TEXT_NAMES) if (directory / name).is_file()]
 
 
@@ -287,7 +287,7 @@ def _describe_directory(path: Path) -> str:
     """Describe what a directory without a history has instead."""
     try:
         inside = [*path.glob("*/"), *path.glob("*/*/")]
-        runs = [directory for directory in inside if not directory.is_symlink() and _list_histories(directory)]
+        runs = [directory for directory in inside if not directory.is_symlink() and list_histories(directory)]
     except OSError:
         runs = []
     if runs:
@@ -568,6 +568,8 @@ def _build_history(file: _ParsedFile, header: Header, preferred: Sequence[str], 
         if lacks_processes:
             events = normalize.add_processes(events)
         events, header = _interpret(events, header, preferred)
+        if not any(event.type == "invoke" and event.is_client() for event in events):
+            normalize.reject_ambiguous_pairs(events)
         count_before = len(events)
         events, is_unordered = normalize.add_invocations(events)
         has_new_invocations = len(events) > count_before

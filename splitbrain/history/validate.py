@@ -508,7 +508,12 @@ def advise_names(unknown: Sequence[str], known: Collection[str]) -> str:
 
 ASKS: Final = frozenset({"read", "get", "dequeue", "pop", "drain", "acquire"})
 """Functions whose invocation takes no argument."""
-NO_EVENT: Final = "the event names neither its process nor what was done; only the first line can be a header"
+NO_EVENT: Final = (
+    "the event names neither its process nor what was done; only the first line can be a header. If its fields have"
+    " other names, map them, as in --names process=FIELD,f=FIELD,type=FIELD; each needs a field of its own"
+    " (see docs/reference/other-formats.md)"
+)
+_NO_PROCESS: Final = "the event does not name its process. If another field does, add --names process=FIELD"
 _EVENT_TYPES: Final[tuple[OpType, ...]] = ("invoke", "ok", "fail", "info")
 _ALL_MICRO_OPS: Final = (*_ITEM_MICRO_OPS, *SCANS)
 
@@ -574,7 +579,7 @@ class EventCheck:
         if process == NEMESIS:
             return event
         if type(process) is int and process < 0:
-            raise MalformedError("the event does not name its process" if event.f else NO_EVENT)
+            raise MalformedError(_NO_PROCESS if event.f else NO_EVENT)
 
         # The sequence: each process alternates between invocations and completions.
         if event.type == "invoke":
@@ -627,7 +632,7 @@ class EventCheck:
     def describe_problem(self, event_type: OpType, f: str, value: Any) -> str:
         """Describe what is wrong with an event's function or value (UNSET if it has none); "" if nothing is."""
         if not f:
-            return "the event does not say what was done (field f)"
+            return "the event does not say what was done (field f). If another field does, add --names f=FIELD"
         if not self.functions:
             return ""
         function_rule = self.functions.get(f)

@@ -37,7 +37,7 @@ from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.schedule.pacing import HIDDEN_ELECTION_SHARE, Pace, to_ns
 from splitbrain.history.faults import NOTHING_TO_HEAL
 from splitbrain.history.functions import may_write
-from splitbrain.history.op import LEADER_SEEN, NEMESIS, Op
+from splitbrain.history.op import AUDITING, LEADER_SEEN, NEMESIS, Op
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.plan.script import PlannedFault
 
@@ -49,8 +49,6 @@ TRIGGERED: Final = "trigger"
 """The `f` of the event that announces a trigger. Its value holds the fault's index in the list."""
 WITHDRAWN: Final = "trigger-withdrawn"
 """Likewise, for a crash point whose fault did not start in time. The fault waits for its trigger again."""
-AUDITING: Final = "auditing"
-"""The `f` of the event that says whether the next scenario is to wait for an audit: `{"running": true}`."""
 
 Stage = Literal["waiting", "starting", "in force", "stopping", "over", "given up"]
 

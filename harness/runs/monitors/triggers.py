@@ -9,10 +9,9 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from splitbrain.base.errors import StoreError
 from splitbrain.generator import phases
 from splitbrain.harness.faults.crash_points import CrashPoints, counting_file_calls
-from splitbrain.harness.faults.schedule.script import AUDITING
 from splitbrain.harness.faults.schedule.triggers import POLL_S, TriggerWatch
 from splitbrain.harness.runs.monitors.monitor import Monitor
-from splitbrain.history.op import Op
+from splitbrain.history.op import AUDITING, Op
 
 
 class TriggerMonitor(Monitor):

@@ -58,7 +58,7 @@ class Advice(NamedTuple):
         sentences.append(f"Unresolved: {'; '.join(self.questions)}")
         if self.free:
             sentences.append(f"Unmapped fields: {_list_words(self.free)}")
-        return ". ".join(sentences)
+        return ". ".join([*sentences, "docs/reference/other-formats.md explains how to map them with --names"])
 
 
 def advise(records: Sequence[Record], given: Names) -> Advice:

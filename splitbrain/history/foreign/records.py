@@ -25,9 +25,9 @@ from splitbrain.history import fields
 from splitbrain.history.fields import NOT_FOUND, OUTCOMES, Names, Record, join_words
 from splitbrain.history.foreign.advice import NAME_OUTCOMES, Advice, advise
 from splitbrain.history.foreign.results import ResultReader, find_function, separate_fields
-from splitbrain.history.normalize import name_connection
-from splitbrain.history.outcomes import TAKES, means_empty
-from splitbrain.history.validate import ASKS, MalformedError, parse_event, quote_value
+from splitbrain.history.normalize import name_connection, reject_ambiguous_pairs
+from splitbrain.history.outcomes import NO_RESPONSE, TAKES, means_empty
+from splitbrain.history.validate import ASKS, MalformedError, WrittenEvent, parse_event, quote_value
 
 _TIME_ROLES: Final = ("time", "start", "end")
 _NANOSECONDS: Final = {"ns": 1, "nanos": 1, "us": 10**3, "micros": 10**3, "ms": 10**6, "millis": 10**6, "s": 10**9}
@@ -40,8 +40,6 @@ _OTHER_UNIT_RATIO: Final = 500
 _SAME_UNIT: Final = "rewrite the file with the unit at the end of each name, as in start_ms and end_ns"
 _WHOLE_NUMBER: Final = re.compile(r"[0-9]{1,19}")
 _FRACTION_OF_SECOND: Final = re.compile(r"(?<=:\d\d)[.,](\d+)")
-_NO_RESPONSE: Final = re.compile(r"time.? ?out|deadline|unknown|maybe|eof|reset|broken pipe", re.IGNORECASE)
-"""Many recorders call every error a failure. After these, the request may still have arrived."""
 _CIRCUMSTANCES: Final = ("process", "f", "key", "node", "session", "final?")
 """The fields that both events of an operation have."""
 
@@ -119,6 +117,11 @@ def _translate_records(records: Sequence[Record], roles: Mapping[str, str], give
         except MalformedError as error:
             raise RecordError(row, error) from error
     _reject_other_units(operations)
+    if "input" not in roles.values():
+        reject_ambiguous_pairs(
+            WrittenEvent(type=end["type"], f=str(end.get("f")), key=end.get("key"), value=end.get("value"))
+            for _, end in operations
+        )
     _separate_processes(operations)
     # Where times are equal, the events of a process keep the order in which they are listed.
     rows = sorted(range(len(operations)), key=lambda row: operations[row].times)
@@ -294,7 +297,7 @@ def _find_outcome(record: Record, f: str, *, has_end: bool) -> str:
         outcome = OUTCOMES.get(join_words(status))
         if outcome is None:
             raise MalformedError(f"the outcome must be ok, fail or unknown, not {quote_value(status)}; {NAME_OUTCOMES}")
-        if outcome == "fail" and _NO_RESPONSE.search(str(record.get("error"))):
+        if outcome == "fail" and NO_RESPONSE.search(str(record.get("error"))):
             return "info"
         if outcome != "ok":
             return outcome

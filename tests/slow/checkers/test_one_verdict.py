@@ -28,7 +28,8 @@ PARSER = command.build_parser()
 
 
 def parse_options(words: list[str]) -> CheckOptions:
-    return CheckOptions.of(PARSER.parse_args(words))
+    args = PARSER.parse_args(words)
+    return CheckOptions.of(args, args.paths[0])
 
 
 def read(path: Path, text: str, options: Any) -> History | Outcome:
