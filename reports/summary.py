@@ -129,10 +129,12 @@ def format_fault_name(fault: FaultEvidence) -> str:
 
 
 def summarize_verdict(verdict: Verdict) -> str:
-    """Return the checker's summary and what was not verified. For an inconclusive verdict, return the reason."""
+    """Return the checker's summary, its definition and what was not verified; or why it is inconclusive."""
     if verdict.answer == "unknown" and verdict.reason:
         return sanitize(verdict.reason, SENTENCE_LIMIT)
     summary = sanitize(verdict.summary or verdict.reason, SENTENCE_LIMIT)
+    if verdict.definition and verdict.definition not in summary:
+        summary += f" The check assumes {sanitize(verdict.definition, SENTENCE_LIMIT)}."
     return f"{summary} {describe_missing_verification(verdict)}".rstrip()
 
 

@@ -283,13 +283,19 @@ def _certify_by_search(anomaly: Anomaly, declared: Model, header: Header, calls:
 
 
 def _select_shown(anomalies: list[Anomaly]) -> tuple[Anomaly, ...]:
-    """Select the smallest anomalies of each rule: a thousand lost keys must not hide one lost update."""
+    """Select the smallest anomalies of each rule: a thousand lost keys must not hide one lost update.
+
+    The earliest of each name is always selected, since it may precede all faults.
+    """
     anomalies = sorted(anomalies, key=lambda anomaly: (len(anomaly.ops), anomaly.ops))
     counts = Counter[tuple[str, str]]()
     turns = []  # 1 for the first anomaly of each rule, 2 for the second, and so on
     for anomaly in anomalies:
         counts[anomaly.name, anomaly.rule] += 1
         turns.append(counts[anomaly.name, anomaly.rule])
+    latest_first = sorted(range(len(anomalies)), key=lambda index: -max(anomalies[index].ops, default=0))
+    for index in {anomalies[index].name: index for index in latest_first}.values():
+        turns[index] = 0
     chosen = sorted(range(len(anomalies)), key=turns.__getitem__)[:EXAMPLES_MAX]
     return tuple(anomalies[index] for index in sorted(chosen))
 

@@ -21,6 +21,7 @@ from splitbrain.history.foreign import LOG, RESULTS, Directory, list_first_value
 from splitbrain.history.op import encode_canonical
 from splitbrain.history.reader import find_run_directory
 from splitbrain.history.validate import quote_value
+from splitbrain.verdicts.anomalies import list_anomalies
 from splitbrain.verdicts.result import Result
 
 _OUR_OUTCOMES = {"valid": "valid", "invalid": "violation"}
@@ -118,7 +119,7 @@ def _list_unexplained(history: History) -> list[Any]:
 
 
 def explain_empty_start(history: History, violation: Result, path: Path, check: Callable[[History], Result]) -> Result:
-    """State in the reason of a violation if it rests on the assumption that keys start empty.
+    """State in the reason of a violation if it, or one of its anomalies, rests on the assumption that keys start empty.
 
     Args:
         history: A history whose initial state is unspecified.
@@ -136,13 +137,20 @@ def explain_empty_start(history: History, violation: Result, path: Path, check: 
     else:
         header = msgspec.structs.replace(history.header, initial_unknown=True)
         start, option = "with values of their own", "unknown"
+    assumption = "Keys are assumed to start empty, which the history does not say."
     try:
-        if check(dataclasses.replace(history, header=header)).outcome == "violation":
-            return violation
+        other = check(dataclasses.replace(history, header=header))
     except UsageError:  # the checkers need a known start
+        return msgspec.structs.replace(violation, reason=f"{assumption} If they do not, record the earlier writes.")
+    if other.outcome != "violation":
+        finding = "This is a violation only if keys start empty, which the history does not say. None is found"
+    elif _identify_anomalies(violation) - _identify_anomalies(other):
+        finding = f"{assumption} There is still a violation, but with other anomalies,"
+    else:
         return violation
-    reason = (
-        f"This is a violation only if keys start empty, which the history does not say. None is found if they"
-        f" start {start}: if they do, add --initial {option}."
-    )
+    reason = f"{finding} if they start {start}: if they do, add --initial {option}."
     return msgspec.structs.replace(violation, reason=reason)
+
+
+def _identify_anomalies(result: Result) -> set[tuple[str, int | None]]:
+    return {(numbered.anomaly.name, numbered.anomaly.culprit) for numbered in list_anomalies(result)}

@@ -4,22 +4,34 @@
 
 The stale read needs nothing later, so the kill cannot explain it. The loss does: until the kill, n2 may have had the
 write. A checker that sees the whole history may name only the final read, so it runs again on the prefix.
+
+Reports likewise check the prefix before the first fault, before they say that an anomaly needs none.
 """
 
 from __future__ import annotations
 
 import dataclasses
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from itertools import takewhile
+from typing import Final
 
 from msgspec.structs import replace
 
+from splitbrain.base.errors import UsageError
+from splitbrain.checkers.core.compose import run_checker
 from splitbrain.checkers.core.protocol import Budget, Checker
+from splitbrain.harness.analysis import suites
 from splitbrain.harness.analysis.exemptions import CheckedRun
 from splitbrain.harness.analysis.without_reads import UPDATES, VALUES, find_hidden_violations, find_violation
 from splitbrain.history import History
+from splitbrain.history.events import EventSubset
 from splitbrain.verdicts.anomalies import find_kind, number_anomalies
 from splitbrain.verdicts.verdict import Anomaly, Verdict
+
+PREFIX_S: Final = 10.0
+"""The time that a report may spend on checking the events before the first fault."""
+_ONLY_PREFIX: Final = "Only the beginning of the history is checked."
 
 
 def find_early_violations(
@@ -50,6 +62,30 @@ def find_early_violations(
                 break
 
 
+def name_anomalies_before(history: History, index: int, verdicts: Sequence[Verdict]) -> set[str]:
+    """Run the checkers of the invalid verdicts on the events before `index`, and name the anomalies that they find."""
+    events = EventSubset({op.index: op for op in takewhile(lambda op: op.index < index, history.events)}, index)
+    unknown = tuple(write for write in history.unknown if write < index)
+    prefix = History(history.header, events, truncated=_ONLY_PREFIX, unknown=unknown)
+    budget = Budget(PREFIX_S)
+    names: set[str] = set()
+    for verdict in verdicts:
+        if verdict.answer == "invalid" and (checker := _find_checker(verdict.checker, history)):
+            names.update(anomaly.name for anomaly in _list_anomalies(run_checker(prefix, checker, budget)))
+    return names
+
+
+def _find_checker(name: str, history: History) -> Checker | None:
+    """Return None if it is not installed, or if the verdict is about the run itself."""
+    with suppress(UsageError):
+        for checker in suites.suite_of(history.header, set(filter(None, history.operations.fs))):
+            if checker.info.name == name:
+                return checker
+    with suppress(UsageError):
+        return suites.create_checkers([name])[0]
+    return None
+
+
 def _list_starts(run: CheckedRun, verdict: Verdict) -> list[int]:
     """List the times during the run from which anomalies of a verdict are exempted, the latest first."""
     starts_ns = {
@@ -61,7 +97,7 @@ def _list_starts(run: CheckedRun, verdict: Verdict) -> list[int]:
 
 def _truncate(history: History, end_ns: int) -> History:
     events = list(takewhile(lambda op: (op.time or 0) < end_ns, history.events))
-    return History(history.header, events, truncated="Only the beginning of the history is checked.")
+    return History(history.header, events, truncated=_ONLY_PREFIX)
 
 
 def _keep_confirmed(early: Verdict, whole: Verdict) -> Verdict:

@@ -256,7 +256,7 @@ def _find_witness_s(run: Run, wanted: WantedAnomalies) -> tuple[float, float]:
     counterexample = build_run_counterexample(run, result)
     if counterexample.operations and wanted == choose_anomalies(result):
         # The counterexample has searched for the shortest example.
-        times_ns = [op.start_ns for op in counterexample.operations] + [op.stop_ns for op in counterexample.operations]
+        times_ns = [op.start_ns for op in counterexample.witness] + [op.stop_ns for op in counterexample.witness]
     else:
         anomalies = [numbered.anomaly for numbered in list_anomalies(result)]
         anomaly = next(anomaly for anomaly in anomalies if (anomaly.guarantee, anomaly.name) in wanted)

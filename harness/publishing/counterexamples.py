@@ -67,13 +67,21 @@ def build_run_counterexample(run: Run, result: Result) -> Counterexample:
     return build_counterexample(result, load_stored(run, result).sources)
 
 
-def _with_deviations(sources: CounterexampleSources, result: Result) -> CounterexampleSources:
-    """Let the counterexample use the checkers to find the smallest explanation."""
+def _with_checkers(sources: CounterexampleSources, result: Result) -> CounterexampleSources:
+    """Let the counterexample use the checkers to find the smallest explanation, and whether it needs a fault."""
     from splitbrain.harness.analysis.deviations import find_deviations
 
-    if sources.history is None:
+    history = sources.history
+    if history is None:
         return sources
-    return replace(sources, find_deviations=partial(find_deviations, sources.history, verdicts=result.verdicts))
+
+    def check_prefix(index: int) -> set[str]:
+        from splitbrain.harness.analysis.prefix_check import name_anomalies_before  # it loads what runs need
+
+        return name_anomalies_before(history, index, result.verdicts)
+
+    deviations = partial(find_deviations, history, verdicts=result.verdicts)
+    return replace(sources, find_deviations=deviations, check_prefix=check_prefix)
 
 
 def list_finished(finished: FinishedRun, anomaly: Anomaly | None) -> str:
@@ -91,7 +99,7 @@ def load_stored(run: Run, result: Result, system: System | None = None) -> RunCo
 
     system = system or find_system(str(result.plan.get("system", "")))
     contents = read_run_contents(run, result, system.events)
-    return contents._replace(sources=_with_deviations(contents.sources, result))
+    return contents._replace(sources=_with_checkers(contents.sources, result))
 
 
 def build_counterexample_within(limit_s: float | None, result: Result, history: History | None) -> Counterexample:
@@ -105,7 +113,7 @@ def build_counterexample_within(limit_s: float | None, result: Result, history: 
 
     try:
         with deadline_after(limit_s):
-            return build_counterexample(result, _with_deviations(CounterexampleSources(history), result))
+            return build_counterexample(result, _with_checkers(CounterexampleSources(history), result))
     except DeadlineExceeded:
         return build_counterexample(result, CounterexampleSources())
 

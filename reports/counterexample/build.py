@@ -8,7 +8,8 @@
 4. Choose the simplest example of the most serious group (`examples.py`).
 5. Name the smallest explanation of that example (`explanation.py`).
 6. Select the faults and elections that have to do with the example (`relations.py`), and number them (`steps.py`).
-7. State whether the analysis classified it as a bug or as expected.
+7. Add the deciding facts that the steps do not show (`deciding_facts.py`).
+8. State whether the analysis classified it as a bug or as expected.
 """
 
 from __future__ import annotations
@@ -29,6 +30,13 @@ from splitbrain.history.servers import Overrun
 from splitbrain.history.upgrades import find_upgrades
 from splitbrain.plan.plan import Service
 from splitbrain.reports.counterexample.calls import ClientCall, label_call
+from splitbrain.reports.counterexample.deciding_facts import (
+    NEEDS_NO_FAULT,
+    CheckPrefix,
+    is_proven_before_faults,
+    list_deciding_facts,
+    needs_no_fault,
+)
 from splitbrain.reports.counterexample.examples import AnomalyExample, choose_example, find_missed_writes
 from splitbrain.reports.counterexample.exchanges import list_disturbed, list_http_exchanges
 from splitbrain.reports.counterexample.explanation import FindDeviations, explain_example
@@ -85,6 +93,7 @@ class CounterexampleSources:
         needed_faults: The ids of the faults that were enough to reproduce the failure; None if it was not reproduced.
         slow_stops: The stops that ended with a kill.
         find_deviations: Tries single deviations on a key of the history. That takes checkers, which reports lack.
+        check_prefix: Checks the history before an event again, and returns the names of its anomalies.
     """
 
     history: History | None = None
@@ -93,6 +102,7 @@ class CounterexampleSources:
     needed_faults: Sequence[str] | None = None
     slow_stops: Sequence[Overrun] = ()
     find_deviations: FindDeviations = lambda _key: ()
+    check_prefix: CheckPrefix = lambda _index: ()
 
 
 @gc_paused()
@@ -139,6 +149,8 @@ def _build(result: Result, sources: CounterexampleSources) -> Counterexample:
     if example is None or history is None:
         anomaly = _find_first_anomaly(result, groups[0])
         summary = "" if anomaly is None else sanitize(anomaly.sentence, SENTENCE_LIMIT)
+        if anomaly is not None and history is not None and is_proven_before_faults(anomaly, worst_kind, history):
+            summary += f" {NEEDS_NO_FAULT}"
         is_posix_only = anomaly is not None and any(
             anomaly.key in fault.posix_only for fault in result.faults if fault.fault in anomaly.faults
         )
@@ -151,10 +163,14 @@ def _build(result: Result, sources: CounterexampleSources) -> Counterexample:
         if smallest.example is not example:
             relations = _relate(smallest.example, result, sources, history, nodes)
         counterexample = _describe_example(relations, smallest.text, groups[0], result, history)
+        facts = list(list_deciding_facts(relations.example, counterexample.moments, history))
+        if needs_no_fault(relations.example, worst_kind, history, sources.check_prefix):
+            facts.append(NEEDS_NO_FAULT)
+        sentences = [*facts, counterexample.explanation, advise(relations, groups[0].name)]
         counterexample = replace(
             counterexample,
             headline=smallest.headline or counterexample.headline,
-            explanation=f"{counterexample.explanation} {advise(relations, groups[0].name)}".strip(),
+            explanation=" ".join(filter(None, sentences)),
             exchanges=list_http_exchanges(counterexample.operations, history),
         )
         example = relations.example
@@ -288,9 +304,9 @@ def _choose_example(
         anomalies = early  # an exemption may cover any other example
     elif kind.is_lost_write and has_total_order:
         missing_since = partial(_find_loss_ns, lost_writes=set(group.ops), events=sources.events)
-        candidates += find_missed_writes(history, keys, missing_since)
+        candidates += find_missed_writes(history, kind, keys, missing_since)
     elif kind.witness == "missed change" and violates_linearizability and has_total_order:
-        candidates += find_missed_writes(history, keys, missing_since=lambda _: 0)
+        candidates += find_missed_writes(history, kind, keys, missing_since=lambda _: 0)
     own_anomalies = [anomaly for anomaly in anomalies if anomaly.name == group.name]
     candidates += find_slow_recoveries(history, own_anomalies, result.faults)
     if group.name == "no-recovery" and own_anomalies and result.plan.get("services"):
@@ -393,7 +409,7 @@ def _build_operations(
 ) -> tuple[CounterexampleOperation, ...]:
     step_numbers = {step.operation: step.number for step in steps}
     operations = []
-    for call in example.calls:
+    for call in example.shown_calls:
         is_decisive = call is example.decisive
         missing_value = example.value if is_decisive and call.result is not None else ""
         operation = CounterexampleOperation(
@@ -409,6 +425,7 @@ def _build_operations(
             start_ns=call.start_ns,
             stop_ns=call.stop_ns,
             decisive=is_decisive,
+            is_source=call in example.sources,
             lines=_find_file_lines(call, history),
         )
         operations.append(operation)

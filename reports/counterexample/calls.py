@@ -14,7 +14,8 @@ import msgspec
 from splitbrain.base.words import join_words
 from splitbrain.history import Operations
 from splitbrain.history.op import Version, process_name
-from splitbrain.history.operations import NEVER
+from splitbrain.history.operations import FAIL, NEVER
+from splitbrain.history.outcomes import NO_RESPONSE
 from splitbrain.history.scans import SCANS
 from splitbrain.reports.counterexample.delivery import describe_operation, describe_revision
 from splitbrain.reports.rows import read_status
@@ -29,6 +30,7 @@ from splitbrain.reports.text import (
 )
 
 VALUE_MAX: Final = 30
+ERROR_MAX: Final = 80
 LABEL_MAX: Final = 20
 MICRO_OPS_MAX: Final = 2
 """How many micro-operations of a transaction a sentence names, unless it is known which keys matter."""
@@ -63,6 +65,7 @@ class ClientCall(msgspec.Struct, frozen=True):
         node: The node that it was sent to; "" if that is unknown.
         start_ns, stop_ns: None if the history has no times. An indeterminate operation has no `stop_ns`.
         version: The (generation, log index) that the system reported, if any.
+        error: The error of an operation that failed; else "".
     """
 
     row: int
@@ -79,6 +82,7 @@ class ClientCall(msgspec.Struct, frozen=True):
     start_ns: int | None
     stop_ns: int | None
     version: Version | None
+    error: str
 
     @property
     def client(self) -> str:
@@ -98,6 +102,15 @@ class ClientCall(msgspec.Struct, frozen=True):
     def is_indeterminate(self) -> bool:
         """Whether it is unknown if it took effect."""
         return self.status not in ("ok", "fail")
+
+    @property
+    def is_doubtful_failure(self) -> bool:
+        """Whether it is recorded as failed, with an error such as a timeout."""
+        return NO_RESPONSE.search(self.error) is not None
+
+    def overlaps(self, other: ClientCall) -> bool:
+        """Whether neither operation had certainly ended when the other began."""
+        return self.index < other.response and other.index < self.response
 
 
 def read_call(operations: Operations, row: int) -> ClientCall:
@@ -120,7 +133,18 @@ def read_call(operations: Operations, row: int) -> ClientCall:
         start_ns=_none_if_negative(operations.invoke_ns.item(row)),
         stop_ns=None if response == NEVER else _none_if_negative(operations.response_ns.item(row)),
         version=version if min(version) >= 0 else None,
+        error=_read_error(operations, row),
     )
+
+
+def _read_error(operations: Operations, row: int) -> str:
+    if operations.status.item(row) != FAIL:
+        return ""
+    if operations.error is None:
+        error = operations.events[operations.completion.item(row)].error
+    else:
+        error = operations.errors[operations.error.item(row)]
+    return sanitize(str(error), ERROR_MAX) if error else ""
 
 
 def _none_if_negative(number: int) -> int | None:
@@ -299,7 +323,8 @@ def _describe_outcome(call: ClientCall) -> str:
     if call.status == "ok":
         return f", acknowledged{_optional(' by ', call.node)}."
     if call.status == "fail":
-        return ", but aborts." if call.f == "txn" else ", but the operation fails."
+        failure = "aborts" if call.f == "txn" else "the operation fails"
+        return f", but {failure}{_optional(': ', call.error.removesuffix('.'))}."
     return ", outcome unknown."
 
 

@@ -23,6 +23,7 @@ import numpy as np
 from splitbrain.base.deadline import check_deadline
 from splitbrain.history import History, Operations
 from splitbrain.history.faults import fault_windows
+from splitbrain.history.op import AUDITING, LEADER_SEEN, OBSERVATIONS, Op
 from splitbrain.history.operations import NEVER, Interner
 from splitbrain.reports.counterexample.calls import ClientCall, format_call_value, read_call
 from splitbrain.reports.rows import find_rows, list_dependencies
@@ -34,6 +35,7 @@ CALLS_MAX: Final = 5
 """The largest number of operations in an example."""
 MissingSince = Callable[[ClientCall], int | None]
 """Returns the time in nanoseconds from which reads may miss a write; None to ignore the write."""
+_ONLY_OBSERVED: Final = OBSERVATIONS | {AUDITING, LEADER_SEEN}
 _PLAIN_FUNCTIONS: Final = frozenset({"read", "write", "append", "add", "txn"})
 
 
@@ -54,8 +56,8 @@ class AnomalyExample:
         endings: As `ending`, for other operations, by the index of their invocation.
         last_seen, first_missing: If a loss is narrowed down, the operations just before and just after it.
         fault: For a slow recovery, the id of the fault that it followed.
-        source: The change that left what the decisive read returned, unless it is among `calls`. It gets a line, but
-            no place in the picture.
+        sources: Further changes whose values its reads returned. They are steps, but no fault or election is related
+            to them.
         repeated: The write that was applied again, if that is what the example shows.
         is_loss: Whether `missed` is known to be permanently lost.
     """
@@ -73,14 +75,25 @@ class AnomalyExample:
     last_seen: ClientCall | None = None
     first_missing: ClientCall | None = None
     fault: str = ""
-    source: ClientCall | None = None
+    sources: tuple[ClientCall, ...] = ()
     repeated: ClientCall | None = None
     is_loss: bool = False
+
+    @property
+    def shown_calls(self) -> tuple[ClientCall, ...]:
+        """The operations that are steps of the counterexample, by time."""
+        return sort_calls([*self.calls, *self.sources])
+
+    def ends_before(self, index: int) -> bool:
+        """Whether its operations had all begun before this event, and those with a response had received it."""
+        events = [call.index if call.is_indeterminate else call.response for call in self.calls]
+        return max([*events, *(self.anomaly.ops if self.anomaly else ())]) < index
 
 
 class _Complexity(NamedTuple):
     """How hard an example is to follow. As a sort key it puts the simplest first, and earlier fields count more."""
 
+    may_need_fault: bool
     has_unsuccessful_call: bool
     has_unusual_function: bool
     faults_between: int
@@ -92,8 +105,12 @@ class _Complexity(NamedTuple):
 
 
 class _Landmarks(NamedTuple):
-    """The event indexes at which the faults begin, in order, and at which the final reads do."""
+    """The event indexes at which the faults begin, in order, and at which the final reads do.
 
+    An example that ends before `first_fault` is preferred.
+    """
+
+    first_fault: int
     faults: Sequence[int]
     final_reads: int
 
@@ -106,7 +123,7 @@ def choose_example(
     for anomaly in anomalies:
         if anomaly.name == kind.name and (example := example_from_anomaly(history.operations, anomaly, kind)):
             examples.append(example)
-    return _find_simplest(examples, _find_landmarks(history))
+    return _find_simplest(examples, _find_landmarks(history, kind))
 
 
 def _find_simplest(examples: Iterable[AnomalyExample], landmarks: _Landmarks) -> AnomalyExample | None:
@@ -119,6 +136,7 @@ def _measure_complexity(example: AnomalyExample, landmarks: _Landmarks) -> _Comp
     faults = landmarks.faults
     first_ns = min((call.start_ns for call in calls if call.start_ns is not None), default=0)
     return _Complexity(
+        may_need_fault=not example.ends_before(landmarks.first_fault),
         has_unsuccessful_call=any(call.status != "ok" for call in calls),
         has_unusual_function=any(call.f not in _PLAIN_FUNCTIONS for call in calls),
         faults_between=bisect_left(faults, example.decisive.index) - bisect_left(faults, first_index),
@@ -130,9 +148,26 @@ def _measure_complexity(example: AnomalyExample, landmarks: _Landmarks) -> _Comp
     )
 
 
-def _find_landmarks(history: History) -> _Landmarks:
+def _find_landmarks(history: History, kind: AnomalyKind) -> _Landmarks:
     faults = sorted(window.start_index for window in fault_windows(history.fault_events))
-    return _Landmarks(faults=faults, final_reads=_find_final_reads(history.operations))
+    first = find_first_fault(history, kind)
+    return _Landmarks(
+        first_fault=0 if first is None else first.index,
+        faults=faults,
+        final_reads=_find_final_reads(history.operations),
+    )
+
+
+def find_first_fault(history: History, kind: AnomalyKind) -> Op | None:
+    """Return the event before which an anomaly of this kind needs no fault; None if the history cannot show that.
+
+    Any action of the nemesis counts, even an upgrade, a failed injection, or one that we do not know. A loss is proven
+    only at the end: until a fault, some node may have had the write.
+    """
+    is_loss = kind.witness == "lost change" or kind.cause == "missing at the end"
+    if is_loss or history.header.order == "session" or not fault_windows(history.fault_events):
+        return None
+    return next(op for op in history.fault_events if op.f not in _ONLY_OBSERVED)
 
 
 def _find_final_reads(operations: Operations) -> int:
@@ -185,10 +220,12 @@ def describe_delay(first: ClientCall, then: ClientCall) -> str:
 # ── reads of registers that missed a write ───────────────────────────────────────────────────────────────────────────
 
 
-def find_missed_writes(history: History, keys: Iterable[Any], missing_since: MissingSince) -> Iterator[AnomalyExample]:
+def find_missed_writes(
+    history: History, kind: AnomalyKind, keys: Iterable[Any], missing_since: MissingSince
+) -> Iterator[AnomalyExample]:
     """For each of these registers, yield the simplest read that missed an acknowledged write, if there is one."""
     initial = Interner.token(history.header.initial)
-    landmarks = _find_landmarks(history)
+    landmarks = _find_landmarks(history, kind)
     for calls in read_calls_by_key(history.operations, keys):
         simplest = _find_simplest(_search_register(calls, initial, missing_since), landmarks)
         if simplest is not None:

@@ -24,7 +24,13 @@ from rich.cells import cell_len
 from rich.text import Text
 
 from splitbrain.reports.counterexample.nodes import label_condition
-from splitbrain.reports.counterexample.structure import Counterexample, CounterexampleOperation, NodeFault, NodeRow
+from splitbrain.reports.counterexample.structure import (
+    Counterexample,
+    CounterexampleOperation,
+    NodeFault,
+    NodeRow,
+    Step,
+)
 from splitbrain.reports.summary import Glyph
 from splitbrain.reports.text import format_pause
 from splitbrain.verdicts.fault_facts import Family
@@ -34,9 +40,10 @@ SERVICE_WIDTH_MAX: Final = 16
 NAME_PADDING: Final = 3
 """One blank before the name of a row, and two after it."""
 NODES_MAX: Final = 3
-CLIENTS_MAX: Final = 3
+"""Further nodes get a row only if a step is about them."""
 IN_ROW: Final = ("off", "paused")
 """The conditions that are drawn in the node's own row."""
+LABEL_MIN: Final = 4
 LABEL_MAX: Final = 28
 GAP_MIN: Final = 5
 """The least number of columns between two steps."""
@@ -131,8 +138,8 @@ class _TextRow:
                 return
 
     def is_free(self, start: int, stop: int) -> bool:
-        """Whether these columns are inside the row and blank."""
-        return start >= 0 and stop <= self.width and not "".join(self.cells[start:stop]).strip()
+        """Whether these columns are blank, as far as they are inside the row."""
+        return not "".join(self.cells[max(0, start) : stop]).strip()
 
     def render(self, name_width: int, glyphs: Glyphs) -> Text:
         """Return the row with its name in front. In ASCII, any other character becomes a question mark."""
@@ -187,8 +194,12 @@ class Axis:
 
 
 def is_timed(counterexample: Counterexample) -> bool:
-    """Whether all operations of a counterexample have times. If not, pictures use the indices of events as times."""
-    return all(operation.start_ns is not None for operation in counterexample.operations)
+    """Whether all operations have times, and not all the same one. If not, pictures use the indices of events."""
+    operations = counterexample.operations
+    if any(operation.start_ns is None for operation in operations):
+        return False
+    times = {step.time_ns for step in counterexample.moments} | {operation.stop_ns for operation in operations}
+    return len(times - {None}) > 1 or any(step.operation is None for step in counterexample.moments)
 
 
 def find_span(operation: CounterexampleOperation, timed: bool) -> tuple[int, int | None]:
@@ -218,6 +229,53 @@ def build_axis(counterexample: Counterexample, width: int, gap: int = GAP_MIN) -
     return Axis.of(times, width, gap)
 
 
+def place_steps(counterexample: Counterexample, axis: Axis, spacing: int = 1) -> list[tuple[Step, int]]:
+    """Return each step with the column of its number. Simultaneous steps stand side by side, `spacing` apart."""
+    timed = is_timed(counterexample)
+    steps = counterexample.moments
+    placed = []
+    first_free = 0
+    for position, step in enumerate(steps, 1):
+        last_free = axis.width - 1 - spacing * (len(steps) - position)
+        column = axis.column((step.time_ns if timed else step.operation) or 0)
+        column = min(max(column, first_free), last_free)
+        placed.append((step, column))
+        first_free = column + spacing
+    return placed
+
+
+def limit_nodes(counterexample: Counterexample, rows: Sequence[NodeRow]) -> list[NodeRow]:
+    """Sort nodes by their place. Keep the first few, and each whose election, restart or the like is a step."""
+    events = [step for step in counterexample.moments if step.operation is None and not step.fault]
+    actors = {node for step in events for node in step.nodes[:1]}
+    ordered = sorted(rows, key=lambda row: row.place)
+    return [row for position, row in enumerate(ordered) if position < NODES_MAX or row.node in actors]
+
+
+def list_other_faults(counterexample: Counterexample, nodes: Sequence[NodeRow]) -> list[NodeFault]:
+    """Return the faults that are steps, but hit none of these nodes."""
+    known = {fault.fault: fault for row in counterexample.nodes for fault in row.troubles}
+    drawn = {fault.fault for row in nodes for fault in row.troubles}
+    return [
+        known.get(step.fault) or NodeFault("fault", step.time_ns or 0, step.stop_ns, step.fault)
+        for step in counterexample.moments
+        if step.form == "fault" and step.fault not in drawn
+    ]
+
+
+def group_by_client(counterexample: Counterexample) -> dict[str, list[CounterexampleOperation]]:
+    """Return the operations of each client, in order of appearance."""
+    by_client: dict[str, list[CounterexampleOperation]] = {}
+    for operation in counterexample.operations:
+        by_client.setdefault(operation.client, []).append(operation)
+    return by_client
+
+
+def shorten_label(label: str, length: int = LABEL_MAX) -> str:
+    """Truncate a label with dots, which every terminal can show."""
+    return label if len(label) <= length else f"{label[: length - 3]}..."
+
+
 def _choose_nodes(counterexample: Counterexample) -> list[NodeRow]:
     """Return the nodes that get a row in the counterexample's picture, in their order."""
     if not is_timed(counterexample):
@@ -227,15 +285,7 @@ def _choose_nodes(counterexample: Counterexample) -> list[NodeRow]:
         return []
     shown_faults = {step.fault for step in counterexample.moments}
     involved = [row for row in placed if row.roles or any(fault.fault in shown_faults for fault in row.troubles)]
-    return sorted(involved, key=lambda row: row.place)[:NODES_MAX]
-
-
-def _choose_clients(counterexample: Counterexample) -> list[str]:
-    """Return the clients that get a row, in order of appearance. The decisive one is kept."""
-    clients = list(dict.fromkeys(operation.client for operation in counterexample.operations))
-    decisive = {operation.client for operation in counterexample.operations if operation.decisive}
-    kept = sorted(clients, key=lambda client: client not in decisive)[:CLIENTS_MAX]
-    return [client for client in clients if client in kept]
+    return limit_nodes(counterexample, involved)
 
 
 def draw_counterexample(counterexample: Counterexample, width: int, glyphs: Glyphs = UNICODE) -> list[Text]:
@@ -245,26 +295,27 @@ def draw_counterexample(counterexample: Counterexample, width: int, glyphs: Glyp
         return []
     timed = is_timed(counterexample)
     nodes = _choose_nodes(counterexample)
-    clients = _choose_clients(counterexample)
+    clients = group_by_client(counterexample)
     involved = (nodes or [row for row in counterexample.nodes if row.place]) if timed else []
-    fault_names = [row.name for row in _draw_faults(involved, axis, glyphs)]
+    faults = _list_faults(involved) + list_other_faults(counterexample, nodes)
+    fault_names = [row.name for row in _draw_faults(faults, axis, glyphs)]
     name_width = _fit_name_width(nodes, [*clients, *fault_names])
     axis = Axis.of(axis.times, width - name_width - NAME_PADDING)
 
     node_rows = [_draw_node(row, axis, glyphs) for row in nodes]
-    client_rows = [_draw_client(client, counterexample.operations, axis, glyphs, timed) for client in clients]
+    client_rows = [row for operations in clients.values() for row in _draw_client(operations, axis, glyphs, timed)]
     rows = [_draw_ruler(counterexample, axis, glyphs, timed), *node_rows[:1], *client_rows, *node_rows[1:]]
-    rows += _draw_faults(involved, axis, glyphs)
+    rows += _draw_faults(faults, axis, glyphs)
     return [row.render(name_width, glyphs) for row in rows]
 
 
 def draw_run(counterexample: Counterexample, end_ns: int, width: int, glyphs: Glyphs = UNICODE) -> list[Text]:
     """Draw the nodes' roles from 0 to `end_ns`, to scale, in lines of `width` cells; [] if no roles are known."""
-    affected_nodes = [row for row in counterexample.nodes if row.troubles]  # including nodes whose roles are unknown
+    faults = _list_faults(counterexample.nodes)  # including nodes whose roles are unknown
     nodes = [row for row in counterexample.nodes if row.roles and (_was_down(row) or _has_led(row))]
     if not nodes or end_ns <= 0:
         return []
-    name_width = _fit_name_width(nodes, _list_fault_names(affected_nodes))
+    name_width = _fit_name_width(nodes, [_name_fault_row(fault) for fault in faults])
     columns = width - name_width - NAME_PADDING
     axis = Axis(times=(0, end_ns), columns=(0, columns - 1))
 
@@ -274,14 +325,14 @@ def draw_run(counterexample: Counterexample, end_ns: int, width: int, glyphs: Gl
     end = f" {format_pause(end_ns)}"
     ruler.write(columns - len(end), end, "time")
     nodes = [msgspec.structs.replace(row, marks=()) for row in nodes]  # hide harmless deletions
-    rows = [ruler, *(_draw_node(row, axis, glyphs) for row in nodes), *_draw_faults(affected_nodes, axis, glyphs)]
+    rows = [ruler, *(_draw_node(row, axis, glyphs) for row in nodes), *_draw_faults(faults, axis, glyphs)]
     return [row.render(name_width, glyphs) for row in rows]
 
 
 def draw_window(nodes: Sequence[NodeRow], axis: Axis, name_width: int) -> list[Text]:
     """Draw nodes and their faults between the two ends of an axis, for `splitbrain show`."""
     nodes = [msgspec.structs.replace(row, service="") for row in nodes]  # the names have a fixed width there
-    rows = [_draw_node(row, axis, UNICODE) for row in nodes] + _draw_faults(nodes, axis, UNICODE)
+    rows = [_draw_node(row, axis, UNICODE) for row in nodes] + _draw_faults(_list_faults(nodes), axis, UNICODE)
     return [row.render(name_width, UNICODE) for row in rows]
 
 
@@ -304,33 +355,29 @@ def _fit_name_width(nodes: Sequence[NodeRow], other_names: Sequence[str]) -> int
     return max([min(NAME_WIDTH_MAX, longest), *service_widths])
 
 
-def _list_fault_names(nodes: Sequence[NodeRow]) -> list[str]:
-    """Return the names of the rows that the faults on these nodes may get."""
-    return [_name_fault_row(fault) for row in nodes for fault in row.troubles if fault.condition not in IN_ROW]
+def _list_faults(nodes: Sequence[NodeRow]) -> list[NodeFault]:
+    """Return the faults on these nodes, except those shown in the nodes' own rows."""
+    return [fault for row in nodes for fault in row.troubles if fault.condition not in IN_ROW]
 
 
 def _name_fault_row(fault: NodeFault) -> str:
-    return "partition" if fault.condition == "cut off" else fault.condition
+    return "partition" if fault.condition == "cut off" else label_condition(fault.condition)
 
 
 def _draw_ruler(counterexample: Counterexample, axis: Axis, glyphs: Glyphs, timed: bool) -> _TextRow:
     """Draw the numbers of the steps, with the durations between them."""
     line = _TextRow("time" if timed else "", axis.width)
     line.fill(0, line.width, glyphs.ruler, "time")
-    numbers: dict[int, str] = {}  # by column; the first step in a column wins
-    for step in counterexample.moments:
-        time = step.time_ns if timed else step.operation
-        if time is not None:
-            numbers.setdefault(axis.column(time), str(step.number))
-    for column, number in numbers.items():
-        line.write(column, number, "bold")
+    for step, column in place_steps(counterexample, axis, spacing=2):
+        line.write(column, str(step.number), "bold")
     if not timed:
         return line
     for (start, stop), (left, right) in zip(pairwise(axis.times), pairwise(axis.columns), strict=True):
         duration = f" {format_pause(stop - start)} "
         spare_columns = right - left - 1 - len(duration)
-        if spare_columns > 0:
-            line.write(left + 1 + spare_columns // 2, duration, "time")
+        column = left + 1 + spare_columns // 2
+        if spare_columns > 0 and set(line.cells[column : column + len(duration)]) == {glyphs.ruler}:
+            line.write(column, duration, "time")
     return line
 
 
@@ -385,14 +432,12 @@ class _OperationBar(NamedTuple):
 
 
 def _draw_client(
-    client: str, operations: Sequence[CounterexampleOperation], axis: Axis, glyphs: Glyphs, timed: bool
-) -> _TextRow:
-    """Draw the operations of one client, each with its label where there is room."""
-    line = _TextRow(client, axis.width)
+    operations: Sequence[CounterexampleOperation], axis: Axis, glyphs: Glyphs, timed: bool
+) -> list[_TextRow]:
+    """Draw the operations of one client in a row. If that hides a bar or a label, each gets its own row."""
+    line = _TextRow(operations[0].client, axis.width)
     bars = []
     for operation in operations:
-        if operation.client != client:
-            continue
         start, stop = find_span(operation, timed)
         left = axis.column(start)
         right = line.width - 1 if stop is None else max(left, axis.column(stop))
@@ -402,33 +447,41 @@ def _draw_client(
         else:
             end = {"ok": glyphs.right, "fail": glyphs.failed}.get(operation.status, glyphs.open)
             line.write(left, glyphs.left + glyphs.line * (right - left - 1) + end, style)
-        bars.append(_OperationBar(left=left, right=right, label=operation.name or operation.text, style=style))
-    # The decisive operation has the first choice of free space.
-    for bar in sorted(bars, key=lambda bar: bar.style != "decisive"):
-        if len(bar.label) <= LABEL_MAX:
-            _place_label(line, bar)
-    return line
+        label = "".join(letter if cell_len(letter) == 1 else "?" for letter in operation.name or operation.text)
+        bars.append(_OperationBar(left=left, right=right, label=label, style=style))
+    if len(bars) == 1:
+        for length in range(LABEL_MAX, LABEL_MIN - 1, -1):
+            if _place_label(line, bars[0], length):
+                break
+        return [line]
+    are_apart = all(first.right <= then.left and first.left < then.left for first, then in pairwise(bars))
+    bars.sort(key=lambda bar: bar.style != "decisive")  # it has the first choice of free space
+    if are_apart and all(_place_label(line, bar, LABEL_MAX) for bar in bars):
+        return [line]
+    return [row for operation in operations for row in _draw_client([operation], axis, glyphs, timed)]
 
 
-def _place_label(line: _TextRow, bar: _OperationBar) -> None:
-    """Write a label to the left of its bar, or else to the right, or else inside it."""
-    length = len(bar.label)
+def _place_label(line: _TextRow, bar: _OperationBar, length_max: int) -> bool:
+    """Write a label to the left of its bar, or else to the right, or else inside it. Returns whether it fits."""
+    label = shorten_label(bar.label, length_max)
+    length = len(label)
     for start in (bar.left - length - 1, bar.right + 2):
-        if line.is_free(max(0, start - 1), start + length):
-            line.write(start, bar.label, bar.style)
-            return
-    if length + 6 <= bar.right - bar.left:  # with its blanks, and some of the bar on each side
-        line.write((bar.left + bar.right - length - 1) // 2, f" {bar.label} ", bar.style)
+        if 0 <= start <= line.width - length and line.is_free(start - 1, start + length + 1):
+            line.write(start, label, bar.style)
+            return True
+    fits_inside = length + 6 <= bar.right - bar.left  # with its blanks, and some of the bar on each side
+    if fits_inside:
+        line.write((bar.left + bar.right - length - 1) // 2, f" {label} ", bar.style)
+    return fits_inside
 
 
-def _draw_faults(nodes: Sequence[NodeRow], axis: Axis, glyphs: Glyphs) -> list[_TextRow]:
-    """Draw a row for each fault type that hit these nodes, except those shown in the nodes' own rows."""
+def _draw_faults(faults: Sequence[NodeFault], axis: Axis, glyphs: Glyphs) -> list[_TextRow]:
+    """Draw a row for each fault type."""
     lines: dict[str, _TextRow] = {}
-    for row in nodes:
-        for fault in row.troubles:
-            if fault.condition not in IN_ROW and (columns := _find_fault_columns(fault, axis)):
-                left, right = columns
-                name = _name_fault_row(fault)
-                line = lines.setdefault(name, _TextRow(name, axis.width))
-                line.fill(left, right + 1, glyphs.choose_fault(fault.family), "fault")
+    for fault in faults:
+        if columns := _find_fault_columns(fault, axis):
+            left, right = columns
+            name = _name_fault_row(fault)
+            line = lines.setdefault(name, _TextRow(name, axis.width))
+            line.fill(left, right + 1, glyphs.choose_fault(fault.family), "fault")
     return list(lines.values())

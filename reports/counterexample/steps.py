@@ -105,7 +105,7 @@ class StepBuilder:
 
     def build_steps(self) -> tuple[Step, ...]:
         """Return at most LINES_MAX steps, by time."""
-        calls = [*self.example.calls, *filter(None, [self.example.source])]
+        calls = self.example.shown_calls
         room = LINES_MAX - len(calls)
         context = sorted(self._draft_context(), key=lambda draft: -draft.weight)[:room]
         context = self._add_fault_ends(context, room - len(context))

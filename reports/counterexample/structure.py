@@ -90,6 +90,7 @@ class CounterexampleOperation(msgspec.Struct, frozen=True, omit_defaults=True, k
         start_ns, stop_ns: from the invocation to the response; stop is None when the outcome is unknown.
         start_event, stop_event: the same as event indices, for histories without times.
         decisive: whether it reveals the anomaly.
+        is_source: whether it only shows where a value came from.
         lines: the lines of its events in a file of Jepsen; empty for any other history.
     """
 
@@ -105,6 +106,7 @@ class CounterexampleOperation(msgspec.Struct, frozen=True, omit_defaults=True, k
     stop_ns: int | None = None
     stop_event: int | None = None
     decisive: bool = False
+    is_source: bool = False
     lines: tuple[int, ...] = ()
 
 
@@ -316,7 +318,7 @@ class Counterexample(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=Tr
         summary: the next line: what one client experienced; "" when the counterexample has no example.
         moments: the numbered lines, by time, at most seven.
         conclusion: one sentence that ends the counterexample; "" when the decisive step says what is wrong.
-        explanation: the single deviation with which the example's key is right; "" if there is none.
+        explanation: the deciding facts that no step shows, and the single deviation that explains the example's key.
         operations: the example's operations, by time.
         links: for a cycle of transactions, why each comes before the next.
         nodes: a row for each node of the cluster.
@@ -351,6 +353,11 @@ class Counterexample(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=Tr
     groups: tuple[AnomalyGroup, ...] = ()
     guarantees: tuple[GuaranteeRow, ...] = ()
     untested: tuple[str, ...] = ()
+
+    @property
+    def witness(self) -> tuple[CounterexampleOperation, ...]:
+        """The operations that show the anomaly, without the sources of their values."""
+        return tuple(operation for operation in self.operations if not operation.is_source)
 
     def to_json(self) -> bytes:
         """Encode the counterexample as canonical JSON: equal runs give equal bytes."""

@@ -5,6 +5,7 @@ T1 appends 1 to x, T2 appends 2 to x         the read that shows their order: p3
 T1 writes 2 to x, T2 reads x: 1              the write of 1, which came first
 a get that nothing explains                  the last change of its key that had finished
 a read of an older value                     the write or the cas that left this value
+a read of what a failed change wrote         that change, with its error
 a list that has an element twice             the append of that element
 a change without a response                   the read that shows that it happened
 """
@@ -20,7 +21,7 @@ import numpy as np
 from splitbrain.base.deadline import with_deadline_checks
 from splitbrain.history import Operations
 from splitbrain.history.functions import WRITES
-from splitbrain.history.operations import OK
+from splitbrain.history.operations import FAIL, OK
 from splitbrain.reports.counterexample.calls import ClientCall, normalize_micro_ops, read_call
 from splitbrain.reports.counterexample.examples import (
     CALLS_MAX,
@@ -44,10 +45,9 @@ def add_supporting_operations(operations: Operations, example: AnomalyExample) -
         for call in find(operations, example):
             if len(calls) < CALLS_MAX:
                 calls.setdefault(call.index, call)
-    source = _find_source(operations, example.decisive)
-    if source is not None and source.index in calls:
-        source = None
-    return replace(example, calls=tuple(calls[index] for index in sorted(calls)), source=source)
+    example = replace(example, calls=sort_calls(calls.values()))
+    sources = {call.index: call for call in _find_sources(operations, example) if call.index not in calls}
+    return replace(example, sources=tuple(sources.values())[: CALLS_MAX + 1 - len(calls)])
 
 
 def _find_repeated_append(operations: Operations, example: AnomalyExample) -> ClientCall | None:
@@ -63,22 +63,49 @@ def _find_repeated_append(operations: Operations, example: AnomalyExample) -> Cl
     return None
 
 
-def _find_source(operations: Operations, read: ClientCall) -> ClientCall | None:
-    """Return the operation that wrote what a read of a register returned, if only one can have."""
-    if read.f not in ("read", "get") or read.result is None:
-        return None
-    rows = np.flatnonzero(operations.key == operations.key[read.row])
-    if len(rows) > ROWS_MAX:
-        return None
+def _find_sources(operations: Operations, example: AnomalyExample) -> Iterator[ClientCall]:
+    """Yield the changes that wrote what the example's reads returned, the most important first.
+
+    The only source of the decisive read always matters. Any other does if it overlaps a change of the example.
+    """
+    changes = [call for call in example.calls if not call.is_read]
+    for read in sorted(example.calls, key=lambda call: call is not example.decisive):
+        if read.f not in ("read", "get") or read.result is None:
+            continue
+        rows = np.flatnonzero((operations.key == operations.key[read.row]) & (operations.invoke < read.response))
+        if len(rows) > ROWS_MAX:
+            continue
+        writes = _list_writes_of(read.result, operations, rows.tolist())
+        sources = [call for call in writes if call.status != "fail"]
+        is_decisive = read is example.decisive
+        if is_decisive and not any(call.status == "fail" for call in changes):
+            failed = (read_call(operations, row) for row in rows[operations.status[rows] == FAIL].tolist())
+            doubtful = [call for call in failed if call.is_doubtful_failure and _may_show(read, call)]
+            yield from doubtful[-1:] or ([] if sources else writes[-1:])
+        if is_decisive and len(sources) == 1:
+            changes += sources
+            yield from sources
+        elif not any(call in changes for call in sources):
+            yield from [call for call in sources if any(map(call.overlaps, changes))][-1:]
+
+
+def _list_writes_of(value: Any, operations: Operations, rows: list[int]) -> list[ClientCall]:
     arguments = [operations.values[code] for code in operations.argument[rows].tolist()]
     calls = [
         read_call(operations, row)
-        for row, argument in zip(rows.tolist(), arguments, strict=True)
-        if argument == read.result or (isinstance(argument, list | tuple) and read.result in argument)
+        for row, argument in zip(rows, arguments, strict=True)
+        if argument == value or (isinstance(argument, list | tuple) and value in argument)
     ]
-    changes = [call for call in calls if call.f in ("write", "put", "cas") and call.status != "fail"]
-    sources = [call for call in changes if written_value(call) == read.result and call.index < read.response]
-    return sources[0] if len(sources) == 1 else None
+    return [call for call in calls if call.f in ("write", "put", "cas") and written_value(call) == value]
+
+
+def _may_show(read: ClientCall, change: ClientCall) -> bool:
+    """Whether the result of a read may include a change to a register, a collection, a string or a counter."""
+    if change.f not in ("append", "add", "increment"):
+        return not change.is_read and written_value(change) == read.result
+    if isinstance(read.result, str):
+        return str(change.argument) in read.result
+    return not isinstance(read.result, list | tuple) or change.argument in read.result
 
 
 def _find_reads_of_indeterminate(operations: Operations, example: AnomalyExample) -> Iterator[ClientCall]:

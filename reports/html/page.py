@@ -302,7 +302,7 @@ def _find_counterexample_anomaly(
     """Return the anomaly that the counterexample is about, if any. Prefer one of the same type."""
     # Beside the transactions that it names, a counterexample may show reads that only bear witness.
     named = {operation.index for operation in counterexample.operations if operation.name}
-    required = named or {operation.index for operation in counterexample.operations}
+    required = named or {operation.index for operation in counterexample.witness}
     if not required:
         return None
     fitting = [numbered for numbered in numbered_anomalies if required <= set(numbered.anomaly.ops)]

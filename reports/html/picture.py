@@ -18,13 +18,16 @@ from markupsafe import Markup
 from splitbrain.base.words import format_number
 from splitbrain.reports.counterexample.nodes import label_condition
 from splitbrain.reports.counterexample.picture import (
-    CLIENTS_MAX,
     IN_ROW,
-    NODES_MAX,
     Axis,
     build_axis,
     find_span,
+    group_by_client,
     is_timed,
+    limit_nodes,
+    list_other_faults,
+    place_steps,
+    shorten_label,
 )
 from splitbrain.reports.counterexample.structure import (
     Counterexample,
@@ -32,7 +35,6 @@ from splitbrain.reports.counterexample.structure import (
     LogMark,
     NodeFault,
     NodeRow,
-    Step,
 )
 from splitbrain.reports.html.svg import element, format_share, group, join_classes
 from splitbrain.reports.text import format_pause
@@ -53,6 +55,8 @@ LETTER_PX: Final = 7.3
 AXIS_UNITS: Final = 1000
 GAP_UNITS: Final = 90
 """The axis is AXIS_UNITS long, and two steps are at least GAP_UNITS apart."""
+NUMBER_UNITS: Final = 70
+"""The width of a step's number on a phone."""
 BAR_SHARE_MIN: Final = 0.012
 """Even the shortest operation takes this fraction of the width, so that it can be seen."""
 LABEL_MARGIN_SHARE: Final = 0.02
@@ -112,22 +116,21 @@ def draw_counterexample(counterexample: Counterexample) -> CounterexamplePicture
         return None
     timed = is_timed(counterexample)
     involved = [row for row in counterexample.nodes if row.place and timed]
-    nodes = sorted(involved, key=lambda row: row.place)[:NODES_MAX]
-    clients = list(dict.fromkeys(operation.client for operation in counterexample.operations))[:CLIENTS_MAX]
-    faults = _select_faults(nodes, axis)
+    nodes = limit_nodes(counterexample, involved)
+    faults = _select_faults(counterexample, nodes, axis)
 
     # The clients stand between the first node and the others.
     picture = CounterexamplePicture()
-    picture.add(HEAD_ROW_PX, _draw_numbers(counterexample, axis, timed))
+    picture.add(HEAD_ROW_PX, _draw_numbers(counterexample, axis))
     node_tops = {}
-    client_tops = {}
+    operation_tops: dict[int, int] = {}
     for row in nodes[:1]:
         node_tops[row.node] = picture.height
         picture.add(NODE_ROW_PX, _draw_node(row, axis), *_name_node(row))
-    for client in clients:
-        client_tops[client] = picture.height
-        operations = [operation for operation in counterexample.operations if operation.client == client]
-        picture.add(CLIENT_ROW_PX, _draw_operations(operations, axis, timed), client, "client")
+    for client, own_operations in group_by_client(counterexample).items():
+        for operations in _split_into_rows(own_operations, axis, timed):
+            operation_tops |= {operation.index: picture.height for operation in operations}
+            picture.add(CLIENT_ROW_PX, _draw_operations(operations, axis, timed), client, "client")
     for row in nodes[1:]:
         node_tops[row.node] = picture.height
         picture.add(NODE_ROW_PX, _draw_node(row, axis), *_name_node(row))
@@ -136,8 +139,8 @@ def draw_counterexample(counterexample: Counterexample) -> CounterexamplePicture
 
     body_px = picture.height - HEAD_ROW_PX
     background = [_draw_rectangle(fault.extent, y=HEAD_ROW_PX, height=body_px, class_="band") for fault in faults]
-    background += _draw_rules(counterexample, axis, timed, body_px)
-    background += _draw_connectors(counterexample.operations, axis, timed, client_tops, node_tops)
+    background += _draw_rules(counterexample, axis, body_px)
+    background += _draw_connectors(counterexample.operations, axis, timed, operation_tops, node_tops)
     picture.parts.insert(0, group(background))
     picture.add(FOOT_ROW_PX, _draw_durations(axis, timed))
     return picture
@@ -185,27 +188,21 @@ def _label_bar(texts: Sequence[str], extent: _Extent, css_class: str, y: int) ->
 # ── steps ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _place_steps(counterexample: Counterexample, axis: Axis, timed: bool) -> Iterator[tuple[Step, str]]:
-    """Yield each step with its x coordinate."""
-    for step in counterexample.moments:
-        time = step.time_ns if timed else step.operation
-        if time is not None:
-            yield step, format_share(_position(axis, time))
-
-
-def _draw_numbers(counterexample: Counterexample, axis: Axis, timed: bool) -> Iterator[Markup]:
-    for step, x in _place_steps(counterexample, axis, timed):
+def _draw_numbers(counterexample: Counterexample, axis: Axis) -> Iterator[Markup]:
+    for step, column in place_steps(counterexample, axis, NUMBER_UNITS):
+        x = format_share(column / AXIS_UNITS)
         circle = element("circle", cx=x, cy=13, r=9)
         number = element("text", str(step.number), x=x, y=17)
         css_class = "n bad" if step.decisive else "n"
         yield group([circle, number], class_=css_class, data_n=step.number)
 
 
-def _draw_rules(counterexample: Counterexample, axis: Axis, timed: bool, height: int) -> Iterator[Markup]:
-    """Draw a vertical line below each number."""
+def _draw_rules(counterexample: Counterexample, axis: Axis, height: int) -> Iterator[Markup]:
+    """Draw a vertical line at the time of each step."""
     top = HEAD_ROW_PX - 8
     bottom = HEAD_ROW_PX + height
-    for step, x in _place_steps(counterexample, axis, timed):
+    for step, column in place_steps(counterexample, axis, spacing=0):
+        x = format_share(column / AXIS_UNITS)
         css_class = "rule bad" if step.decisive else "rule"
         yield element("line", x1=x, x2=x, y1=top, y2=bottom, class_=css_class, data_n=step.number)
 
@@ -273,20 +270,25 @@ def _draw_deletion(mark: LogMark, axis: Axis) -> Markup:
     return element("text", text, x=format_share(x), dx=5, y=13, class_="lost")
 
 
-def _select_faults(nodes: Sequence[NodeRow], axis: Axis) -> list[_DrawnFault]:
+def _select_faults(counterexample: Counterexample, nodes: Sequence[NodeRow], axis: Axis) -> list[_DrawnFault]:
+    """Select the first few faults on these nodes, and each that is a step and has no bar in a node's row."""
     by_id: dict[str, _DrawnFault] = {}
     for row in nodes:
         for fault, extent in _clip_faults(row, axis):
             if fault.condition not in IN_ROW:
                 drawn = by_id.setdefault(fault.fault, _DrawnFault(label_condition(fault.condition), extent, nodes=[]))
                 drawn.nodes.append(row.service or row.node)
-    return list(by_id.values())[:FAULT_ROWS_MAX]
+    for fault in list_other_faults(counterexample, nodes):
+        if visible := _clip(axis, fault.start_ns, fault.stop_ns):
+            by_id[fault.fault] = _DrawnFault(label_condition(fault.condition), visible, nodes=[])
+    kept = {*list(by_id)[:FAULT_ROWS_MAX], *(step.fault for step in counterexample.moments)}
+    return [drawn for fault_id, drawn in by_id.items() if fault_id in kept]
 
 
 def _draw_fault(fault: _DrawnFault) -> Iterator[Markup]:
     yield _draw_top_border()
     yield _draw_rectangle(fault.extent, y=5, height=FAULT_ROW_PX - 9, rx=2, class_="fault")
-    long_label = f"{' '.join(fault.nodes)} {fault.condition}"
+    long_label = " ".join([*fault.nodes, fault.condition])
     yield from _label_bar([long_label, fault.condition], fault.extent, "note ink", y=15)
 
 
@@ -311,26 +313,48 @@ def _measure_operation(operation: CounterexampleOperation, axis: Axis, timed: bo
     start, stop = find_span(operation, timed)
     left = _position(axis, start)
     if stop is None:
-        return _Extent(left, 1.0)
+        return _Extent(left, max(1.0, left + BAR_SHARE_MIN))
     return _Extent(left, max(_position(axis, stop), left + BAR_SHARE_MIN))
+
+
+def _split_into_rows(
+    operations: Sequence[CounterexampleOperation], axis: Axis, timed: bool
+) -> list[Sequence[CounterexampleOperation]]:
+    """Keep the operations of a client in one row, unless that hides a bar or a label."""
+    bars = [_measure_operation(operation, axis, timed) for operation in operations]
+    are_apart = all(first.right <= then.left for first, then in pairwise(bars))
+    if are_apart and len(_place_labels(operations, axis, timed)) == len(operations):
+        return [operations]
+    return [[operation] for operation in operations]
+
+
+def _label_operation(operation: CounterexampleOperation) -> str:
+    return shorten_label(f"{operation.name}: {operation.text}" if operation.name else operation.text)
+
+
+def _place_labels(operations: Sequence[CounterexampleOperation], axis: Axis, timed: bool) -> dict[int, _LabelSpot]:
+    """Return the spots of the labels that fit, by operation. The decisive one has the first choice."""
+    spots: dict[int, _LabelSpot] = {}
+    for operation in sorted(operations, key=lambda operation: not operation.decisive):
+        bar = _measure_operation(operation, axis, timed)
+        if spot := _find_label_spot(len(_label_operation(operation)), bar, list(spots.values())):
+            spots[operation.index] = spot
+    return spots
 
 
 def _draw_operations(operations: Sequence[CounterexampleOperation], axis: Axis, timed: bool) -> Iterator[Markup]:
     """Draw one client's operations, each with a label above or below it if there is room."""
     top = (CLIENT_ROW_PX - BAR_PX) // 2 + 2
     yield _draw_top_border()
-    taken: list[_LabelSpot] = []
-    # The decisive operation has the first choice of free space.
-    for operation in sorted(operations, key=lambda operation: not operation.decisive):
+    spots = _place_labels(operations, axis, timed)
+    for operation in operations:
         bar = _measure_operation(operation, axis, timed)
         status = "info" if operation.status == "running" else operation.status
         classes = join_classes("op", status, bad=operation.decisive)
         yield _draw_rectangle(bar, y=top, height=BAR_PX, rx=2, class_=classes, data_n=operation.moment)
 
-        text = f"{operation.name}: {operation.text}" if operation.name else operation.text
-        spot = _find_label_spot(len(text), bar, taken)
-        if spot is not None:
-            taken.append(spot)
+        if spot := spots.get(operation.index):
+            text = _label_operation(operation)
             x = bar.right if spot.is_right_aligned else bar.left
             y = top + BAR_PX + 13 if spot.is_below else top - 5
             classes = join_classes(
@@ -346,7 +370,7 @@ def _find_label_spot(letters: int, bar: _Extent, taken: Sequence[_LabelSpot]) ->
         length = letters * LETTER_PX / screen_px
         extent = _Extent(bar.right - length, bar.right) if is_right_aligned else _Extent(bar.left, bar.left + length)
         spot = _LabelSpot(extent, is_below, is_right_aligned, needs_wide_screen)
-        is_inside = extent.left >= -0.01 and extent.right <= 1.01
+        is_inside = extent.left >= -0.01 and extent.right <= 1 + BAR_SHARE_MIN
         if is_inside and not any(spot.collides_with(other) for other in taken):
             return spot
     return None
@@ -356,16 +380,16 @@ def _draw_connectors(
     operations: Sequence[CounterexampleOperation],
     axis: Axis,
     timed: bool,
-    client_tops: dict[str, int],
+    operation_tops: dict[int, int],
     node_tops: dict[str, int],
 ) -> Iterator[Markup]:
     """Draw a line from each operation to the node that served it."""
     for operation in operations:
-        if operation.client not in client_tops or operation.node not in node_tops:
+        if operation.node not in node_tops:
             continue
         bar = _measure_operation(operation, axis, timed)
         x = format_share((bar.left + bar.right) / 2)
-        client_y = client_tops[operation.client] + CLIENT_ROW_PX // 2
+        client_y = operation_tops[operation.index] + CLIENT_ROW_PX // 2
         node_y = node_tops[operation.node] + NODE_ROW_PX // 2
         top, bottom = sorted((client_y, node_y))
         yield element("line", x1=x, x2=x, y1=top, y2=bottom, class_="wire", data_n=operation.moment)

@@ -130,7 +130,7 @@ def list_examples(counterexample: Counterexample, numbered_anomalies: Sequence[N
         )
         for numbered in numbered_anomalies
     ]
-    counterexample_ops = tuple(operation.index for operation in counterexample.operations)
+    counterexample_ops = tuple(operation.index for operation in counterexample.witness)
     if not counterexample_ops:
         return anomalies
     decisive = next(

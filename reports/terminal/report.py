@@ -223,13 +223,13 @@ def _format_steps(counterexample: Counterexample, wrapper: _LineWrapper) -> list
         if time_width:
             lead += f"{time.rjust(time_width)}  "
         style = _FINDING if step.decisive else ""
-        wrapped = wrapper.wrap(lead, step.text, style, max_lines=3)
+        wrapped = wrapper.wrap(lead, step.text, style, max_lines=None)
         wrapped[0].stylize("dim not bold", 0, len(lead))
         lines += wrapped
     if counterexample.conclusion:
         lines += wrapper.wrap("    ", counterexample.conclusion, _FINDING, max_lines=12)
     if counterexample.explanation:
-        lines += wrapper.wrap("    ", counterexample.explanation, max_lines=5)
+        lines += wrapper.wrap("    ", counterexample.explanation, max_lines=None)
     return lines
 
 
@@ -438,12 +438,10 @@ class _ReportWriter:
         return self._wrapper.label("why", rest, "yellow", max_lines=8)
 
     def _format_notes(self) -> Iterator[Text]:
-        """List the caveats of the verdict, and the definition that each violation was checked against."""
+        """List the caveats of the verdict."""
         result = self._result
         label = self._wrapper.label
         for verdict in flatten_verdicts(result.verdicts):
-            if verdict.answer == "invalid" and verdict.definition:
-                yield from label("definition", sanitize(verdict.definition, SENTENCE_LIMIT), max_lines=2)
             if verdict.not_rechecked:
                 note = f"{sanitize(verdict.checker, LABEL_LIMIT)}: {describe_missing_verification(verdict)}"
                 yield from label("note", note, max_lines=2)
@@ -556,7 +554,7 @@ class _ReportWriter:
         wrapper = self._wrapper
         glyph = RESULT_GLYPHS[verdict.answer].choose(unicode=wrapper.unicode)
         lead = f" {glyph} {sanitize(verdict.checker, limit=30)}  "
-        lines = wrapper.wrap(lead, summarize_verdict(verdict) or verdict.answer, max_lines=3)
+        lines = wrapper.wrap(lead, summarize_verdict(verdict) or verdict.answer, max_lines=None)
         lines[0].stylize(_RESULT_STYLES[verdict.answer], 0, len(lead))
         yield from lines
         anomaly = next((anomaly for anomaly in verdict.anomalies if anomaly.before), None)

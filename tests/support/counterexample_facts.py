@@ -227,8 +227,10 @@ class CounterexampleOracle:
         completion = self.completions.get(index, {})
         outcome = completion.get("type", "info")
         text = moment["text"]
-        names = {operation["index"]: operation.get("name") or operation["client"] for operation in self._operations}
-        names.setdefault(index, f"p{invocation['process']}")  # the source of a value has only a line
+        names = {
+            operation["index"]: operation.get("name") or operation["client"]
+            for operation in self.counterexample["operations"]
+        }
         if moment["time_ns"] not in (invocation["time"], completion.get("time", invocation["time"])):
             return False
         if not text.startswith(f"{names[index]} "):
@@ -241,14 +243,14 @@ class CounterexampleOracle:
             return False
         if "outcome unknown" in text:
             return outcome == "info"
-        if invocation["f"] == "read" and text.endswith(", but the operation fails."):
-            return outcome == "fail"
+        if invocation["f"] == "read" and (failure := re.search(r", but the operation fails(?:: (.*?))?…?\.$", text)):
+            return outcome == "fail" and completion.get("error", "").startswith(failure[1] or "")
         return self._has_true_values(text, invocation, completion)
 
     @property
     def _operations(self) -> list[Json]:
         """The operations of the counterexample's example. If it is about a missed change, that comes first."""
-        return list(self.counterexample["operations"])
+        return [operation for operation in self.counterexample["operations"] if not operation.get("is_source")]
 
     def _has_true_values(self, text: str, invocation: Json, completion: Json) -> bool:
         argument: Any = invocation.get("value")

@@ -100,7 +100,9 @@ leader-follower / register on sim, seed 8842, 41.3 s, 5 operations
  time       1── 210 ms ───2── 30 ms ──3 10 ms ─4────────5── 55 ms ──6─ 25 ms ───
  p4               write 5 ├───────────────────────────────────────┤
  p7                           read: 5 ├───────────────────┤
- p2                                    read: 3 ├────────────┤       ├──────────┤
+ p2                                    read: 3 ├────────────┤
+ p2                                                         read: 3 ├──────────┤
+ p9                                             write 8 ├──────────────────────▷
  partition  ▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒
 
  found       at least 1 non-linearizable operation, served by a node that was
@@ -355,7 +357,7 @@ def test_a_full_block_still_says_what_held_under_which_faults() -> None:
     assert all(f"1 {fault.kind} fault" in text for fault in faults)
 
 
-def test_the_picture_keeps_the_client_that_saw_the_anomaly() -> None:
+def test_the_picture_has_a_row_for_every_client() -> None:
     operations = tuple(
         CounterexampleOperation(
             index=n, client=f"p{n}", text="read", status="ok", start_event=n, stop_event=9, decisive=n == 4
@@ -363,7 +365,7 @@ def test_the_picture_keeps_the_client_that_saw_the_anomaly() -> None:
         for n in range(5)
     )
     rows = draw_counterexample(Counterexample(headline="", summary="", operations=operations), 80)[1:]
-    assert [row.plain.split()[0] for row in rows] == ["p0", "p1", "p4"]
+    assert [row.plain.split()[0] for row in rows] == ["p0", "p1", "p2", "p3", "p4"]
 
 
 def test_the_picture_names_the_services() -> None:

@@ -7,6 +7,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from splitbrain.checkers.core.kinds import STALE_READ
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from splitbrain.randomness.streams import Random
@@ -29,7 +30,7 @@ def test_a_read_that_missed_an_acknowledged_write_is_not_linearizable(model: str
         shape = random_shape(random, model == "cas-register", "drop")
         events = random_events(random, shape, initial)
         history = recorded(events, Header(model=model, initial=initial))
-        examples = list(find_missed_writes(history, [None], lambda _: 0))
+        examples = list(find_missed_writes(history, STALE_READ, [None], lambda _: 0))
         if examples:
             with_examples += 1
             assert not linearizable(events, initial, "drop"), f"seed {seed}: {examples[0].summary}"

@@ -1,0 +1,81 @@
+"""States the facts that decide a violation, but that no step shows. They depend on the operations, not the checker."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Sequence
+from itertools import product
+from typing import Final
+
+from splitbrain.history import Header, History
+from splitbrain.history.validate import is_pair
+from splitbrain.reports.counterexample.calls import format_call_value
+from splitbrain.reports.counterexample.examples import AnomalyExample, find_first_fault, written_value
+from splitbrain.reports.counterexample.structure import Step
+from splitbrain.verdicts.verdict import Anomaly, AnomalyKind
+
+CheckPrefix = Callable[[int], Collection[str]]
+"""Takes the index of an event. Returns the names of the anomalies that the events before it show by themselves."""
+_NEVER_WRITTEN: Final = ("garbage-read", "invented-element", "unexpected")
+NEEDS_NO_FAULT: Final = "This happened before the first fault, so it needs no fault."
+
+
+def list_deciding_facts(example: AnomalyExample, steps: Sequence[Step], history: History) -> Iterator[str]:
+    """Yield sentences on an overlap that seems to explain the example, on doubtful failures, and on the start."""
+    numbers = {step.operation: step.number for step in steps}
+    decisive = example.decisive
+    changes = [call for call in example.shown_calls if not call.is_read]
+    sources = [call for call in changes if decisive.is_read and written_value(call) == decisive.result]
+
+    swaps = [call for call in sources if call.f == "cas" and call.status != "fail" and is_pair(call.argument)]
+    writes = [call for call in changes if call.f in ("write", "put", "cas") and call.status == "ok"]
+    for swap, write in product(swaps, writes):
+        if swap.overlaps(write) and written_value(write) not in swap.argument:
+            yield (
+                f"Step {numbers[swap.index]} overlaps step {numbers[write.index]}, but cannot directly follow it:"
+                f" it expects {format_call_value(swap.argument[0])}."
+            )
+            break
+
+    # Our own clients record a failure only if it is certain, as when a connection times out before the request.
+    doubtful = [call for call in changes if call.is_doubtful_failure and not history.header.plan]
+    for call in doubtful[:1]:
+        yield (
+            f"Step {numbers[call.index]} is recorded as fail, which means that it had no effect. If its error leaves"
+            " that open, record it as info."
+        )
+
+    if not any(call.index < decisive.response for call in sources):
+        yield from _describe_start(example, history.header)
+
+
+def _describe_start(example: AnomalyExample, header: Header) -> Iterator[str]:
+    """Name the initial value, unless the example does not depend on it, or one of our runs has set it up."""
+    decisive = example.decisive
+    if header.plan or header.initial_unknown:
+        return
+    if header.initial is not None:
+        yield f"The initial value is {format_call_value(header.initial)}."
+    elif "counter" in header.model and decisive.is_read:
+        yield "The counter is assumed to start at 0; --initial gives another value."
+    elif example.anomaly is not None and example.anomaly.name in _NEVER_WRITTEN:
+        yield "The data is assumed to start empty. If it did not, record the earlier writes, or use --initial."
+
+
+def needs_no_fault(example: AnomalyExample, kind: AnomalyKind, history: History, check_prefix: CheckPrefix) -> bool:
+    """Whether an example ended before the first fault, and the events until then prove the anomaly.
+
+    Its operations alone do not show that. For example, only a later read may put two of its writes into their order.
+    """
+    fault = find_first_fault(history, kind)
+    if fault is None or not example.ends_before(fault.index):
+        return False
+    if fault.time is not None and any((call.stop_ns or 0) >= fault.time for call in example.calls):
+        return False
+    names = check_prefix(fault.index)
+    return bool(names) if example.anomaly is None else example.anomaly.name in names
+
+
+def is_proven_before_faults(anomaly: Anomaly, kind: AnomalyKind, history: History) -> bool:
+    """Like `needs_no_fault`, for an anomaly without operations, such as a crash."""
+    fault = find_first_fault(history, kind)
+    return fault is not None and 0 < (anomaly.proven_ns or 0) < (fault.time or 0)
