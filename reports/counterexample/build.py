@@ -163,7 +163,7 @@ def _build(result: Result, sources: CounterexampleSources) -> Counterexample:
         if smallest.example is not example:
             relations = _relate(smallest.example, result, sources, history, nodes)
         counterexample = _describe_example(relations, smallest.text, groups[0], result, history)
-        facts = list(list_deciding_facts(relations.example, counterexample.moments, history))
+        facts = list(list_deciding_facts(relations.example, worst_kind, counterexample.moments, history))
         if needs_no_fault(relations.example, worst_kind, history, sources.check_prefix):
             facts.append(NEEDS_NO_FAULT)
         sentences = [*facts, counterexample.explanation, advise(relations, groups[0].name)]

@@ -8,18 +8,19 @@ from typing import Final
 
 from splitbrain.history import Header, History
 from splitbrain.history.validate import is_pair
-from splitbrain.reports.counterexample.calls import format_call_value
+from splitbrain.reports.counterexample.calls import ClientCall, format_call_value, normalize_micro_ops
 from splitbrain.reports.counterexample.examples import AnomalyExample, find_first_fault, written_value
 from splitbrain.reports.counterexample.structure import Step
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind
 
 CheckPrefix = Callable[[int], Collection[str]]
 """Takes the index of an event. Returns the names of the anomalies that the events before it show by themselves."""
-_NEVER_WRITTEN: Final = ("garbage-read", "invented-element", "unexpected")
 NEEDS_NO_FAULT: Final = "This happened before the first fault, so it needs no fault."
 
 
-def list_deciding_facts(example: AnomalyExample, steps: Sequence[Step], history: History) -> Iterator[str]:
+def list_deciding_facts(
+    example: AnomalyExample, kind: AnomalyKind, steps: Sequence[Step], history: History
+) -> Iterator[str]:
     """Yield sentences on an overlap that seems to explain the example, on doubtful failures, and on the start."""
     numbers = {step.operation: step.number for step in steps}
     decisive = example.decisive
@@ -45,10 +46,10 @@ def list_deciding_facts(example: AnomalyExample, steps: Sequence[Step], history:
         )
 
     if not any(call.index < decisive.response for call in sources):
-        yield from _describe_start(example, history.header)
+        yield from _describe_start(example, kind, history.header)
 
 
-def _describe_start(example: AnomalyExample, header: Header) -> Iterator[str]:
+def _describe_start(example: AnomalyExample, kind: AnomalyKind, header: Header) -> Iterator[str]:
     """Name the initial value, unless the example does not depend on it, or one of our runs has set it up."""
     decisive = example.decisive
     if header.plan or header.initial_unknown:
@@ -57,8 +58,16 @@ def _describe_start(example: AnomalyExample, header: Header) -> Iterator[str]:
         yield f"The initial value is {format_call_value(header.initial)}."
     elif "counter" in header.model and decisive.is_read:
         yield "The counter is assumed to start at 0; --initial gives another value."
-    elif example.anomaly is not None and example.anomaly.name in _NEVER_WRITTEN:
+    elif kind.cause == "corruption" and len(example.shown_calls) == 1 and _finds_data(decisive):
         yield "The data is assumed to start empty. If it did not, record the earlier writes, or use --initial."
+
+
+def _finds_data(call: ClientCall) -> bool:
+    """Whether an operation found a value or an element that was there before it."""
+    if call.f != "txn":
+        return call.f in ("read", "get", "cas", "dequeue", "pop") and not isinstance(call.result, dict | None)
+    first_accesses = {repr(key): (f, value) for f, key, value in reversed(normalize_micro_ops(call.result))}
+    return any(f == "r" and value not in (None, []) for f, value in first_accesses.values())
 
 
 def needs_no_fault(example: AnomalyExample, kind: AnomalyKind, history: History, check_prefix: CheckPrefix) -> bool:

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from splitbrain.checkers.core.kinds import STALE_READ
+from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from splitbrain.randomness.streams import Random
@@ -15,6 +15,8 @@ from splitbrain.reports.counterexample.examples import find_missed_writes
 from tests.support.oracle.linearizability import linearizable
 from tests.support.oracle.registers import random_events, random_shape
 from tests.support.torture import Seeds, some_and_many
+
+STALE_READ = next(kind for kind in COMMON_KINDS if kind.name == "stale-read")
 
 
 def recorded(events: list[Op], header: Header) -> History:

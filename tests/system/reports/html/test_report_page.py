@@ -35,7 +35,7 @@ def test_the_finding_and_its_counterexample_are_on_the_first_screen(opened) -> N
     assert steps.last.bounding_box()["y"] < 700
     assert steps.last.get_attribute("class") == "bad"
     assert "p902 reads k17 from n1: 3." in steps.last.inner_text()
-    assert page.locator(".picture .op").count() == 4
+    assert page.locator(".picture .op").count() == 5
 
 
 def test_a_line_of_the_counterexample_is_highlighted_in_the_picture(opened) -> None:
@@ -57,7 +57,7 @@ def test_the_html_report_makes_no_network_request(opened) -> None:
 def test_without_script_the_summary_is_complete(watched, run_of_6000) -> None:
     page = watched(java_script_enabled=False).open(run_of_6000[0], timeline=False)
     assert page.get_by_role("heading", level=1).is_visible()
-    assert page.locator(".picture .op").count() == 4
+    assert page.locator(".picture .op").count() == 5
     assert page.locator("#faults tbody tr").count() == 3
     assert page.locator(".checker").count() == 3
     assert page.get_by_text("needs JavaScript, which is disabled").is_visible()
