@@ -148,7 +148,8 @@ def build_parser() -> Parser:
 def main(argv: Sequence[str]) -> int:
     """Check each history, and return the exit code of the worst outcome."""
     parser = build_parser()
-    args = parser.parse_intermixed_args(argv)
+    # Options may stand between the paths. Python 3.11 then loses a "--".
+    args = parser.parse_args(argv) if "--" in argv else parser.parse_intermixed_args(argv)
     if not args.paths:
         parser.error("specify a history file or a run directory")
     if len(args.paths) > 1 and (args.html or args.convert_to):

@@ -38,7 +38,7 @@ def _files(tmp_path, monkeypatch):
     [
         ("good good", 0, "2 histories: 2 valid"),
         ("bad --model register good", 1, "2 histories: 1 violation, 1 valid violation bad"),
-        ("missing good", 254, "2 histories: 1 rejected, 1 valid rejected missing"),
+        ("-- -missing good", 254, "2 histories: 1 rejected, 1 valid rejected -missing"),
         ("pairs pairs-with-key", 1, "2 histories: 1 rejected, 1 violation rejected pairs violation pairs-with-key"),
     ],
 )
