@@ -28,6 +28,8 @@ from dataclasses import dataclass
 from itertools import combinations
 from typing import Any, Final
 
+import numpy as np
+
 from splitbrain.base.deadline import DeadlineExceeded, overtime
 from splitbrain.base.memory import gc_paused
 from splitbrain.base.words import format_count
@@ -230,7 +232,9 @@ class _SessionCheck:
         self.rules = rules
         self.is_out_of_time = is_out_of_time
         self.trace = trace.split_by_key() if rules.definition.per_key else trace
-        self.counts = {"reads": int(trace.reads.sum()), "writes": len(trace.writes), "keys": len(trace.keys)}
+        reads = np.count_nonzero(np.diff(trace.view[trace.reads], prepend=-1))
+        keys = np.count_nonzero(np.bincount(trace.whole_key))
+        self.counts = {"reads": int(reads), "writes": len(trace.writes), "keys": int(keys)}
         self.part_names: list[str] = []
         self.held: set[Rules] = set()  # subsets of the rules that are known to hold
         if len(rules.guarantees) > 1:
@@ -320,7 +324,7 @@ class _SessionCheck:
 
     def _report(self, explain: SessionExplainer, findings: Findings) -> Verdict:
         """Explain only the first stale reads, because each explanation needs a search."""
-        reads = findings.reads
+        reads = list({int(self.trace.view[read]): read for read in findings.reads}.values())
         anomalies = [record_proven(explain.anomaly(explain.read(findings, read))) for read in reads[:EXAMPLES_MAX]]
         anomalies += map(explain.anomaly, explain.others(findings))
         others = [(explain.guarantee, read) for read in reads[EXAMPLES_MAX:]]

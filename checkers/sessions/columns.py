@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Hashable, Sequence
+from itertools import count
+
 import numpy as np
 from numpy.typing import NDArray
 
@@ -14,6 +17,12 @@ Mask = NDArray[np.bool_]
 def pair_codes(major: Column, minor: Column) -> Column:
     """Combine two columns of codes into one that sorts like the pairs: [0, 1, 1] and [2, 0, 2] give [2, 3, 5]."""
     return major * (int(minor.max(initial=0)) + 1) + minor
+
+
+def number_tokens(tokens: Sequence[Hashable]) -> Column:
+    """Number each token by the position of its first occurrence: ["a", "b", "a"] gives [0, 1, 0]."""
+    first: dict[Hashable, int] = {}
+    return np.fromiter(map(first.setdefault, tokens, count()), np.int64, len(tokens))
 
 
 def list_offsets(lengths: Column) -> Column:

@@ -12,13 +12,12 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import replace
-from itertools import accumulate
+from itertools import accumulate, chain
 from typing import Final, NamedTuple
 
 import numpy as np
 
 from splitbrain.base.deadline import check_deadline
-from splitbrain.base.errors import HistoryError
 from splitbrain.checkers.sessions.columns import Column, argsort_groups, pair_codes, running_max
 from splitbrain.checkers.sessions.definition import MW, RYW, WFR, Rules
 from splitbrain.checkers.sessions.trace import INITIAL, ImpossibleRead, ReadTrace
@@ -29,20 +28,13 @@ TRIES_PER_VALUE: Final = 20
 """How much the guess may backtrack. This affects only the speed of a check."""
 SUM_BITS_MAX: Final = 1 << 28
 """The memory for the table of reachable sums in `list_subsets`."""
-TOTAL_MAX: Final = 1 << 53
 
 
 def list_amounts(trace: ReadTrace) -> Column:
-    """Shape (accesses,): what each write adds, and by how much each read exceeds the initial value; -1 for a fraction.
-
-    Raises:
-        HistoryError: The numbers are too large.
-    """
-    numbers = np.array([value if isinstance(value, int | float) else 0 for value in trace.accesses.values], np.float64)
+    """Shape (accesses,): what each write adds, and how far each read is above the initial value; -1 for a fraction."""
+    numbers = trace.accesses.numbers
     amounts = numbers[trace.code] - np.where(trace.reads, numbers[trace.accesses.initial[trace.key]], 0)
-    if max(np.abs(numbers).max(), amounts[trace.writes].sum()) >= TOTAL_MAX:
-        raise HistoryError("session guarantees need a counter that stays below 2^53.")
-    return np.where(amounts % 1, -1, amounts).astype(np.int64)
+    return np.where(amounts == np.floor(amounts), amounts, -1).astype(np.int64)
 
 
 def trace_counters(trace: ReadTrace) -> ReadTrace:
@@ -122,9 +114,30 @@ class _Increment(NamedTuple):
     number: int
 
 
-def guess_logs(trace: ReadTrace, rules: Rules) -> ReadTrace | None:
-    """Let the ambiguous reads of each counter reflect prefixes of one log. None, if that fails, proves nothing."""
+def guess_logs(trace: ReadTrace, rules: Rules) -> Iterator[ReadTrace]:
+    """Yield attributions in which the ambiguous reads of each counter reflect prefixes of one log."""
     amounts = list_amounts(trace)
+    source = trace.source.copy()
+    source[trace.ambiguous] = INITIAL
+    for updates in chain(_order_by_responses(trace, amounts), _order_by_urgency(trace, rules, amounts)):
+        yield replace(trace, source=source, updates=updates, ambiguous=trace.ambiguous[:0])
+
+
+def _order_by_responses(trace: ReadTrace, amounts: Column) -> Iterator[Updates]:
+    """Yield the logs in the order of the acknowledgements, if their sums fit the reads."""
+    reads = trace.ambiguous[argsort_groups(trace.key[trace.ambiguous])]
+    log = trace.writes[np.argsort(trace.response[trace.writes], kind="stable")]
+    log = log[argsort_groups(trace.key[log])]
+    sums = np.append(0, np.cumsum(amounts[log]))
+    start = np.searchsorted(trace.key[log], trace.key[reads])
+    stop = np.searchsorted(sums, sums[start] + amounts[reads])
+    had_begun = running_max(trace.key[log], trace.invoke[log])[stop - 1] < trace.deadline[reads]
+    if had_begun.all() and np.array_equal(sums[stop] - sums[start], amounts[reads]):
+        yield Updates.of_ranges(len(trace), log, reads, start, stop)
+
+
+def _order_by_urgency(trace: ReadTrace, rules: Rules, amounts: Column) -> Iterator[Updates]:
+    """Yield the logs of the search in the module docstring, if it succeeds."""
     reads = trace.ambiguous[np.lexsort((amounts[trace.ambiguous], trace.key[trace.ambiguous]))]
     is_new = (np.diff(amounts[reads], prepend=0) != 0) | (np.diff(trace.key[reads], prepend=-1) != 0)
     level = np.zeros(len(trace), np.int64)
@@ -155,17 +168,13 @@ def guess_logs(trace: ReadTrace, rules: Rules) -> ReadTrace | None:
     for end in [*np.flatnonzero(is_lowest)[1:].tolist(), len(levels)]:
         of_counter = _fill_levels(levels, range(len(batches), end), increments, in_real_time=in_real_time)
         if of_counter is None:
-            return None
+            return
         batches += of_counter
     sizes = np.fromiter(map(len, batches), np.int64, len(batches))
     items = np.array([increment.number for batch in batches for increment in batch], np.int64)
     items = items[np.lexsort((trace.response[items], np.repeat(np.arange(len(sizes)), sizes)))]
-    updates = Updates(items, np.zeros_like(level), np.zeros_like(level))
-    updates.start[reads] = np.maximum.accumulate(np.where(is_lowest, np.cumsum(sizes) - sizes, 0))[level[reads]]
-    updates.stop[reads] = np.cumsum(sizes)[level[reads]]
-    source = trace.source.copy()
-    source[reads] = INITIAL
-    return replace(trace, source=source, updates=updates, ambiguous=reads[:0])
+    start = np.maximum.accumulate(np.where(is_lowest, np.cumsum(sizes) - sizes, 0))
+    yield Updates.of_ranges(len(trace), items, reads, start[level[reads]], np.cumsum(sizes)[level[reads]])
 
 
 def _minimum_from_here(group: Column, score: Column) -> Column:

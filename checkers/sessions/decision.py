@@ -38,8 +38,7 @@ def trace_history(history: History) -> ReadTrace:
 def decide(trace: ReadTrace, rules: Rules, is_out_of_time: TimeoutCheck, method: Method) -> Decision:
     """Decide whether some attribution of the ambiguous reads passes `method`."""
     if trace.accesses.datatype == "counter" and len(trace.ambiguous):
-        guess = counters.guess_logs(trace, rules)
-        if guess is not None:
+        for guess in counters.guess_logs(trace, rules):
             findings, certificate = method(guess, rules, is_out_of_time, 1)
             if not findings:
                 return findings, certificate | _encode_attribution(trace, guess)

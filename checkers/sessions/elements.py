@@ -15,16 +15,27 @@ from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import replace
 from functools import partial
 from itertools import chain, islice
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 
 from splitbrain.base.deadline import check_deadline, with_deadline_checks
 from splitbrain.checkers.core.json_values import Token, to_token
-from splitbrain.checkers.sessions.columns import Column, expand_ranges, pair_codes, running_max, split_groups
+from splitbrain.checkers.sessions.columns import (
+    Column,
+    expand_ranges,
+    number_tokens,
+    pair_codes,
+    running_max,
+    split_groups,
+)
 from splitbrain.checkers.sessions.trace import INITIAL, ImpossibleRead, ReadTrace
 from splitbrain.checkers.sessions.updates import Chain, Updates
 from splitbrain.history.operations import NEVER
+from splitbrain.history.values import rank_numbers
+
+_NO_LIST: Final = {"is a list": False}
+"""Stands for the elements of a value that has none. It makes the read doubtful, since nobody writes it."""
 
 
 def trace_elements(trace: ReadTrace) -> ReadTrace:
@@ -76,30 +87,26 @@ def _trace_unique_elements(trace: ReadTrace) -> ReadTrace:
     is_plain[trace.key[trace.overwrites]] = False
     reads = trace.ambiguous[is_plain[trace.key[trace.ambiguous]]]
     values = list(trace.accesses.values)
-    reads = reads[[isinstance(values[code], list | None) for code in trace.code[reads].tolist()]]
     _, examples, state = np.unique(
-        pair_codes(trace.key[reads], trace.code[reads]), return_index=True, return_inverse=True
+        pair_codes(trace.code[reads], trace.key[reads]), return_index=True, return_inverse=True
     )
-    contents = _to_tokens([values[code] or [] for code in trace.code[reads[examples]].tolist()])
+    found = map(values.__getitem__, trace.code[reads[examples]].tolist())
+    contents = _to_tokens([value if type(value) is list else [] if value is None else [_NO_LIST] for value in found])
     chains = _build_chains(trace.key[reads[examples]], contents, is_set=trace.accesses.datatype == "set")
 
-    start = np.zeros(len(trace), np.int64)
-    stop = np.zeros(len(trace), np.int64)
-    start[reads] = chains.start[state]
-    stop[reads] = chains.stop[state]
     items = _find_only_writes(trace, values, chains)
     if (
         trace.accesses.datatype == "set"
     ):  # of the elements that appear together, the first to be acknowledged goes first
         batch = np.cumsum(np.bincount(chains.stop, minlength=len(items) + 1))[:-1]
         items = items[np.lexsort((items, trace.response[items], batch))]
-    updates = Updates(items, start, stop)
-    doubtful = _find_doubtful_reads(trace, updates)
-    traced = np.setdiff1d(reads, doubtful, assume_unique=True)
+    updates = Updates.of_ranges(len(trace), items, reads, chains.start[state], chains.stop[state])
+    traced = reads[~np.isin(reads, _find_doubtful_reads(trace, updates))]
+    updates = Updates.of_ranges(len(trace), updates.items, traced, updates.start[traced], updates.stop[traced])
     source = trace.source.copy()
     source[traced] = INITIAL
-    ambiguous = np.setdiff1d(trace.ambiguous, traced, assume_unique=True)
-    return replace(trace, source=source, updates=updates.without(doubtful), ambiguous=ambiguous)
+    ambiguous = trace.ambiguous[source[trace.ambiguous] != INITIAL]
+    return replace(trace, source=source, updates=updates, ambiguous=ambiguous)
 
 
 def _to_tokens(lists: list[list[Any]]) -> list[list[Token]]:
@@ -111,7 +118,7 @@ def _to_tokens(lists: list[list[Any]]) -> list[list[Token]]:
 class _ElementChains(NamedTuple):
     """Like `Updates`, with the key and the token of each item. `start` and `stop` have an entry for each value."""
 
-    keys: list[int]
+    keys: Column
     tokens: list[Token]
     start: Column
     stop: Column
@@ -138,20 +145,22 @@ def _build_chains(key: Column, contents: Sequence[list[Token]], *, is_set: bool)
         starts.append(start)
         stops.append(len(tokens))
     stop = np.array(stops, np.int64)
-    keys = np.repeat(key[order], np.diff(stop, prepend=0)).tolist()
+    keys = np.repeat(key[order], np.diff(stop, prepend=0))
     inverse = np.argsort(order)
     return _ElementChains(keys, tokens, np.array(starts, np.int64)[inverse], stop[inverse])
 
 
 def _find_only_writes(trace: ReadTrace, values: Sequence[Any], chains: _ElementChains) -> Column:
     """Return the write of each element in the chains, or -1 if it has none or several."""
-    writes = trace.writes
-    [tokens] = _to_tokens([[values[code] for code in trace.code[writes].tolist()]])
-    elements = list(zip(trace.key[writes].tolist(), tokens, strict=True))
-    write_of = dict(zip(elements, writes.tolist(), strict=True))
-    if len(write_of) < len(elements):
-        write_of |= {element: -1 for element, count in Counter(elements).items() if count > 1}
-    return np.array([write_of.get(element, -1) for element in zip(chains.keys, chains.tokens, strict=True)], np.int64)
+    writes = trace.writes[~trace.overwrites[trace.writes]]
+    written = [values[code] for code in trace.code[writes].tolist()]
+    [tokens] = _to_tokens([written])
+    codes = number_tokens(tokens + chains.tokens)
+    element, distinct = rank_numbers(pair_codes(np.append(trace.key[writes], chains.keys), codes))
+    write_of = np.full(len(distinct), -1)
+    write_of[element[: len(writes)]] = writes
+    write_of[np.bincount(element[: len(writes)], minlength=len(distinct)) > 1] = -1
+    return write_of[element[len(writes) :]]
 
 
 def _find_doubtful_reads(trace: ReadTrace, updates: Updates) -> Column:

@@ -334,7 +334,8 @@ class SessionExplainer:
         trace = self.trace
         operations = trace.history.operations
         row = int(trace.row[number])
-        text = self._format_content(number)
+        is_transaction = operations.fs[operations.f[row]] == "txn"
+        text = self._format_value(number) if is_transaction else self._format_content(number)
         if trace.trusted[trace.key[number]] and operations.generation[row] >= 0:
             version = (int(operations.generation[row]), int(operations.log_index[row]))
             text += f" (version {format_version(version)})"

@@ -17,7 +17,7 @@ def _list_combined_kinds() -> Iterator[AnomalyKind]:
             names = " with ".join(guarantee.replace("-", " ") for guarantee in guarantees)
             yield AnomalyKind(
                 name="+".join(guarantees),
-                headline="Session guarantees violated: no consistent write order",
+                headline="Session guarantees violated in combination",
                 one=f"violation of {names}",
                 many=f"violations of {names}",
                 cause="stale read",

@@ -21,18 +21,21 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import chain, compress
+from types import NoneType
 from typing import Any, Final, Literal
 
 import numpy as np
+from numpy.typing import NDArray
 
 from splitbrain.base.deadline import check_deadline, with_deadline_checks
 from splitbrain.base.errors import HistoryError
 from splitbrain.checkers.core.json_values import Token, to_token
 from splitbrain.checkers.core.protocol import REGISTER_MODELS
-from splitbrain.checkers.sessions.columns import Column, Mask, list_offsets, pair_codes
+from splitbrain.checkers.sessions.columns import Column, Mask, list_offsets, number_tokens, pair_codes
 from splitbrain.history import History
 from splitbrain.history.header import get_initial
 from splitbrain.history.operations import FAIL, OK, Interner, Operations
+from splitbrain.history.values import rank_numbers
 
 # The roles of an access.
 IGNORED: Final = 0
@@ -62,6 +65,7 @@ class ModelAccesses:
         datatype: The type of the objects that are not registers.
         has_versions: Shape (objects,): whether the versions in the responses may order its writes. None for no object.
         elements: For each object that is one element of a set, the object of that set, and the element.
+        numbers: For a counter, `values` as numbers.
     """
 
     row: Column
@@ -76,6 +80,7 @@ class ModelAccesses:
     datatype: Literal["list", "string", "set", "counter"] = "list"
     has_versions: Mask | None = None
     elements: Mapping[int, tuple[int, Any]] = field(default_factory=dict)
+    numbers: NDArray[np.float64] = field(default_factory=lambda: np.empty(0))
 
 
 def list_accesses(history: History) -> ModelAccesses:
@@ -186,13 +191,13 @@ def _list_list_accesses(history: History) -> ModelAccesses:
 def _list_counter_accesses(history: History) -> ModelAccesses:
     operations = history.operations
     accesses = _list_single_accesses(history, {"read": READ, "add": UPDATE, "increment": UPDATE}, _Values(operations))
-    for code in np.flatnonzero(np.bincount(accesses.value[accesses.role == UPDATE])).tolist():
-        amount = accesses.values[code]
-        if amount < 0 or amount % 1:
-            raise HistoryError(f"session guarantees need a counter that grows by whole numbers, not by {amount}.")
-        if not amount:
-            accesses.role[(accesses.role == UPDATE) & (accesses.value == code)] = IGNORED
-    accesses = replace(accesses, datatype="counter")
+    numbers = np.array([value if type(value) in (int, float) else 0 for value in accesses.values], np.float64)
+    writes = np.flatnonzero(accesses.role == UPDATE)
+    amounts = numbers[accesses.value[writes]]
+    if np.any((amounts < 0) | (amounts != np.floor(amounts))) or max(np.abs(numbers).max(), amounts.sum()) >= 2**53:
+        raise HistoryError("session guarantees need a counter that grows by whole numbers, and stays below 2^53.")
+    accesses.role[writes[amounts == 0]] = IGNORED
+    accesses = replace(accesses, datatype="counter", numbers=numbers)
 
     # Increments return the new count, unless all of them only repeat their argument.
     rows = np.flatnonzero(_mark_calls(operations, "increment") & (operations.status == OK))
@@ -228,15 +233,16 @@ def _list_set_accesses(history: History) -> ModelAccesses:
     accesses = replace(accesses, datatype="set", initial=np.zeros_like(accesses.initial))
     is_whole_read = _mark_calls(operations, "read")
     single_rows = np.flatnonzero(~is_whole_read & (accesses.role != IGNORED) & (accesses.role != ABORTED))
+    elements = np.sort(pair_codes(accesses.key[single_rows], accesses.value[single_rows]))
+    if np.all(accesses.role[single_rows] == UPDATE) and np.diff(elements).all() and not history.header.initial:
+        return accesses
+
     pairs = list(zip(accesses.key[single_rows].tolist(), operations.argument[single_rows].tolist(), strict=True))
     initial_codes = [values.code(element) for element in history.header.initial or ()]
     initial_pairs = [(key, code) for key in np.unique(accesses.key).tolist() for code in initial_codes]
     not_adds = compress(pairs, (accesses.role[single_rows] != UPDATE).tolist())
     uses = Counter(chain(initial_pairs, initial_pairs, pairs, not_adds))  # 1 only for an element that is added once
     registers = [pair for pair, count in uses.items() if count > 1]
-    if not registers:
-        return accesses
-
     object_of = {pair: len(accesses.keys) + number for number, pair in enumerate(registers)}
     absent = values.code(False)
     present = values.code(True)
@@ -285,39 +291,45 @@ def _list_transaction_accesses(history: History) -> ModelAccesses:
     operations = history.operations
     transactions = _list_transactions(operations)
     lengths = np.fromiter(map(len, transactions), np.int64, len(transactions))
-    micro_ops = list(chain.from_iterable(transactions))
+    fields = list(chain.from_iterable(chain.from_iterable(transactions)))
+    if len(fields) < 3 * lengths.sum():  # a read may be invoked without a value
+        fields = [item for micro_op in chain.from_iterable(transactions) for item in (*micro_op, None)[:3]]
     try:
-        role = np.array([_ROLE_OF_MICRO_OP[micro_op[0]] for micro_op in micro_ops], np.int64)
+        role = np.fromiter(map(_ROLE_OF_MICRO_OP.__getitem__, fields[::3]), np.int64)
     except KeyError:
         raise HistoryError("session guarantees do not cover range and predicate reads; use --check causal.") from None
     row = np.repeat(np.arange(len(operations)), lengths)
-    keys = Interner()
-    key = np.fromiter(keys.codes([micro_op[1] for micro_op in micro_ops]), np.int64, len(row))
-    contents = [micro_op[2] if len(micro_op) > 2 else None for micro_op in micro_ops]
+    key, first_uses = rank_numbers(_number_values(fields[1::3]))
+    keys = [fields[3 * number + 1] for number in first_uses.tolist()]
+    contents = fields[2::3]
     role = _apply_outcomes(role, operations.status[row])
     for numbers in with_deadline_checks(_group_repeated_keys(row, key)):
         _apply_own_writes(numbers, role, contents)
 
-    is_collection = np.ones(len(keys.values), np.bool_)
+    is_collection = np.ones(len(keys), np.bool_)
     is_collection[key[role == OVERWRITE]] = False
     is_collection[key[role == UPDATE]] = True
-    is_interned = ~is_collection[key]  # interning long lists would be slow
-    values = Interner()
-    initial = [values.code(get_initial(history.header.initial, name)) for name in keys.values]
-    value = np.empty(len(row), np.int64)
-    value[is_interned] = list(values.codes(list(compress(contents, is_interned.tolist()))))
-    value[~is_interned] = len(values.values) + np.flatnonzero(~is_interned)
+    # Each value is numbered by its position here. Only on registers must equal values share one; long lists are slow.
+    values = contents + [get_initial(history.header.initial, name) for name in keys]
+    code = np.arange(len(values))
+    is_shared = ~np.append(is_collection[key], is_collection)
+    code[is_shared] = code[is_shared][_number_values(list(compress(values, is_shared.tolist())))]
     return ModelAccesses(
         row=row,
         role=role,
         key=key,
-        value=value,
-        values=values.values + contents,
-        keys=keys.values,
-        initial=np.array(initial),
+        value=code[: len(row)],
+        values=values,
+        keys=keys,
+        initial=code[len(row) :],
         is_collection=is_collection,
         part=list_offsets(lengths),
     )
+
+
+def _number_values(values: list[Any]) -> Column:
+    are_tokens = set(map(type, values)) <= {int, str, NoneType}
+    return number_tokens(values if are_tokens else list(map(to_token, values)))
 
 
 def _list_transactions(operations: Operations) -> list[Any]:

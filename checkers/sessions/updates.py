@@ -44,6 +44,17 @@ class Updates:
         zeros = np.zeros(access_count, np.int64)
         return cls(np.empty(0, np.int64), zeros, zeros)
 
+    @classmethod
+    def of_ranges(cls, access_count: int, items: Column, reads: Column, start: Column, stop: Column) -> Updates:
+        """Let each of some reads reflect a range of the items. Those that none reflects are dropped."""
+        size = len(items) + 1
+        is_used = np.cumsum(np.bincount(start, minlength=size) - np.bincount(stop, minlength=size)) > 0
+        position: Column = np.cumsum(is_used) - is_used
+        updates = cls(items[is_used[:-1]], np.zeros(access_count, np.int64), np.zeros(access_count, np.int64))
+        updates.start[reads] = position[start]
+        updates.stop[reads] = position[stop]
+        return updates
+
     def __bool__(self) -> bool:
         return len(self.items) > 0
 
@@ -57,15 +68,6 @@ class Updates:
         stop[reads] = start[reads] + np.array([length for chain in chains for length in chain.lengths], np.int64)
         items = np.array([write for chain in chains for write in chain.writes], np.int64)
         return Updates(np.append(self.items, items), start, stop)
-
-    def without(self, reads: Column) -> Updates:
-        """Return a copy in which these reads reflect nothing."""
-        stop = self.stop.copy()
-        stop[reads] = self.start[reads]
-        size = len(self.items) + 1
-        is_used = np.cumsum(np.bincount(self.start, minlength=size) - np.bincount(stop, minlength=size)) > 0
-        position: Column = np.cumsum(is_used) - is_used
-        return Updates(self.items[is_used[:-1]], position[self.start], position[stop])
 
     def of(self, read: int) -> Column:
         """The updates that one read reflects."""
