@@ -103,7 +103,8 @@ def find_deviations(history: History, key: Any, verdicts: Sequence[Verdict] = ()
     culprit, witnesses = _find_anomaly_in_verdict(history, checker, calls, verdicts) or _find_anomaly(
         history, checker, calls
     )
-    if culprit is None:
+    # Session guarantees are checked where replicas lag. Without the nodes, lag cannot be told from a loss.
+    if culprit is None or (not culprit.node and any(verdict.obligations for verdict in verdicts)):
         return []
     source, missed = _find_missed(calls, culprit, header.initial)
     nearby = _select_nearby(calls, culprit, [*filter(None, [source]), *missed[-1:]])

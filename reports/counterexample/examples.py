@@ -319,7 +319,8 @@ def example_from_anomaly(operations: Operations, anomaly: Anomaly, kind: Anomaly
     others = [read_call(operations, row) for row in rows if row != decisive_row]
 
     if len(others) == 1:  # a change and the read that missed it get our own, shorter words
-        is_missed_write = kind.is_lost_write or anomaly.guarantee == "read-your-writes"
+        is_own_write = anomaly.guarantee == "read-your-writes" and others[0].f in ("write", "put", "cas")
+        is_missed_write = kind.is_lost_write or is_own_write
         if is_missed_write and anomaly.guarantee != "log-consistency" and others[0].f != "read":
             return replace(_describe_missed_write(others[0], decisive), anomaly=anomaly)
         if example := _describe_missing_element(anomaly, kind, others[0], decisive):
