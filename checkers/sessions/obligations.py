@@ -32,6 +32,7 @@ from splitbrain.verdicts.verdict import Obligations
 _Column = NDArray[np.int64]
 _Mask = NDArray[np.bool_]
 _NONE: Final = -1
+PREFIX_LENGTH: Final = 2_000
 
 
 class AccessColumns(NamedTuple):
@@ -56,7 +57,20 @@ class AccessColumns(NamedTuple):
 
 
 def count_obligations(history: History, accesses: AccessColumns, guarantees: Collection[str]) -> dict[str, Obligations]:
-    """Count the obligations under each guarantee, for `Verdict.obligations`."""
+    """Count the obligations under each guarantee, for `Verdict.obligations`.
+
+    Counting costs about half as much as checking, and only the reports of runs show the counts. So in any other
+    history, it stops after PREFIX_LENGTH accesses if these have tested each guarantee.
+    """
+    if not history.header.plan and len(accesses.key) > PREFIX_LENGTH:
+        counts = _count(history, AccessColumns._make(column[:PREFIX_LENGTH] for column in accesses), guarantees)
+        has_several_nodes = np.any(accesses.node != accesses.node[0])
+        if all(each.on_other_node if has_several_nodes else each.reads for each in counts.values()):
+            return counts
+    return _count(history, accesses, guarantees)
+
+
+def _count(history: History, accesses: AccessColumns, guarantees: Collection[str]) -> dict[str, Obligations]:
     end = next((op.index for op in history.fault_events if op.f == FINAL_READS), NEVER)
     search = _Search(accesses, end, has_real_time=history.header.order != "session")
     parts = {name: [part for part in list_implied(name) if part in GUARANTEES] for name in guarantees}

@@ -28,6 +28,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from splitbrain.base.deadline import overtime
 from splitbrain.checkers.certificates.sequential import verify_sequential
 from splitbrain.checkers.core.json_values import Token
@@ -36,7 +38,9 @@ from splitbrain.checkers.core.wording import format_key, format_plain
 from splitbrain.checkers.sessions.accesses import NOTHING, RegisterAccesses
 from splitbrain.checkers.sessions.guesses import guess_by_known_edges, guess_order
 from splitbrain.checkers.sessions.kinds import KINDS
+from splitbrain.checkers.sessions.obligations import count_obligations
 from splitbrain.checkers.sessions.saturation import PrecedenceEdge, Saturation
+from splitbrain.checkers.sessions.trace import build_trace
 from splitbrain.history import History
 from splitbrain.verdicts.verdict import Anomaly, Verdict
 
@@ -79,7 +83,11 @@ class Sequential:
         unwritten = _find_unwritten_value(accesses)
         if unwritten is not None:
             return self._invalid(accesses, unwritten, counts)
-        return self._decide(accesses, budget, counts)
+        verdict = self._decide(accesses, budget, counts)
+        if not history.header.plan:  # any read can violate it, but a run must also show that sessions moved
+            return verdict
+        obligations = count_obligations(history, build_trace(history).access_columns(), self.info.checked)
+        return replace(verdict, obligations=obligations)
 
     def _decide(self, accesses: RegisterAccesses, budget: Budget, counts: dict[str, int]) -> Verdict:
         """Try the three methods, the cheapest first. Only the search can cope with repeated values."""

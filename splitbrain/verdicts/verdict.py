@@ -229,7 +229,7 @@ class Symptom(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
 
 
 class Obligations(msgspec.Struct, frozen=True):
-    """The reads that could have violated a session guarantee.
+    """The reads that could have violated a session guarantee. For a long history file, these are lower bounds.
 
     Attributes:
         reads: How many reads had to reflect an earlier write.

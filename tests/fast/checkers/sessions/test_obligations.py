@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from splitbrain.checkers.sessions.definition import GUARANTEES, MR, MW, RYW, WFR
-from splitbrain.checkers.sessions.obligations import AccessColumns, count_obligations
+from splitbrain.checkers.sessions.obligations import PREFIX_LENGTH, AccessColumns, count_obligations
 from splitbrain.history import Header, History
 from splitbrain.history.op import FINAL_READS, NEMESIS, Op
 from splitbrain.history.operations import NEVER, UNKNOWN_NODE
@@ -54,3 +54,13 @@ def test_the_counts_agree_with_the_definition(header):
                 obliged += any(causes)
                 moved += any(len({cause.node, read.node} - {UNKNOWN_NODE}) == 2 for cause in causes if cause)
             assert counts[name] == Obligations(obliged, moved), (seed, name)
+
+
+@pytest.mark.parametrize(
+    ("plan", "write", "reads"), [("", 0, PREFIX_LENGTH - 1), ("", PREFIX_LENGTH, 9), ("digest", 0, PREFIX_LENGTH + 9)]
+)
+def test_a_long_file_is_counted_in_full_only_if_its_beginning_tests_nothing(plan, write, reads):
+    number = np.arange(PREFIX_LENGTH + 10)
+    zeros = np.zeros_like(number)
+    accesses = AccessColumns(zeros, zeros, zeros, 2 * number, 2 * number + 1, number != write, number > write)
+    assert count_obligations(History(Header(plan=plan), []), accesses, [RYW])[RYW].reads == reads
