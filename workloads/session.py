@@ -158,7 +158,7 @@ class SessionWorkload(Workload):
             keys=keys,
             nodes=plan.client_facing_nodes(),
             gap_ns=operations_per_visit / plan.rate * 1e9,
-            has_write_once_keys="durability" in plan.check,
+            has_write_once_keys=not plan.check or "durability" in plan.check,
         )
 
     def roles(self, plan: Plan) -> Roles:
