@@ -34,7 +34,7 @@ from msgspec.structs import replace
 from splitbrain.generator import BUSY, Context, Generator, Pending
 from splitbrain.generator.timing import SECOND_NS
 from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.harness.faults.schedule.pacing import HIDDEN_ELECTION_SHARE, Pace, to_ns
+from splitbrain.harness.faults.schedule.pacing import HIDDEN_ELECTION_SHARE, USUAL_OUTAGE_NS, Pace, to_ns
 from splitbrain.history.faults import NOTHING_TO_HEAL
 from splitbrain.history.functions import may_write
 from splitbrain.history.op import AUDITING, LEADER_SEEN, NEMESIS, Op
@@ -153,6 +153,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         Args:
             overlap: Whether faults of different types may be active at the same time, outside scenarios too.
             keeps_pauses: Whether a timed fault that ends late delays the next by as much, once every type has happened.
+                A system that is slow to recover from a scenario then also serves for longer than that took.
             is_real: Whether the nodes are real, so that pauses cost time (`pacing.py`).
         """
         in_scenarios = [index for index, fault in enumerate(faults) if fault.scenario]
@@ -327,6 +328,8 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         if ready_ns is None:
             ready_ns = self.healed_ns + self.pace.recover_ns
         pause_ns = max(to_ns(fault.at_s), self.pace.limit_rest_ns(self.recovered_ns))
+        if self.keeps_pauses and self.healed_ns and self.recovered_ns is not None:
+            pause_ns = max(pause_ns, 2 * (self.recovered_ns - self.healed_ns) - USUAL_OUTAGE_NS)
         start_ns = ready_ns + min(pause_ns, self.pace.wait_max_ns)
         if self.waits_for_audit:
             return max(start_ns, self.healed_ns + self.pace.wait_max_ns)

@@ -44,9 +44,9 @@ class FakeCluster:
     lagging_s: float = 0.0
     events: list[Op] = field(default_factory=list)
 
-    def run(self, faults, length_s):
+    def run(self, faults, length_s, **settings):
         """Play the faults against this cluster, one tick at a time. Returns their windows."""
-        script = FaultScript.of(faults, Lifecycle(elects=self.elects), length_s, is_real=self.is_real)
+        script = FaultScript.of(faults, Lifecycle(elects=self.elects), length_s, is_real=self.is_real, **settings)
         ctx = ThreadContext.start(1, Streams(0).stream("generator"), nemesis=True)
         generation = 0
         elected_s = 0.0  # when the election will end; None while there is a leader
@@ -219,3 +219,11 @@ def test_nodes_that_are_killed_in_turn_are_down_together_and_back_before_the_fol
     assert len(kills) == 3
     assert max(kill.start_ns for kill in kills) < min(kill.stop_ns for kill in kills)
     assert max(kill.stop_ns for kill in kills) < follow_up.start_ns
+
+
+@pytest.mark.parametrize(("keeps_pauses", "pause_s"), [(True, 11.0), (False, 3.0)])
+def test_a_default_run_serves_for_longer_than_a_slow_recovery_took(keeps_pauses, pause_s):
+    cluster = FakeCluster(election_s=0.5, recovery_s=6.0, is_real=True)
+    cut = PlannedFault(kind="partition", scenario="first", at_s=1.0, duration_s=1.0)
+    first, second = cluster.run([cut, replace(cut, scenario="second")], 90.0, keeps_pauses=keeps_pauses)
+    assert (second.start_ns - first.stop_ns) / 1e9 == pytest.approx(6.0 + pause_s, abs=0.35)
