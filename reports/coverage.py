@@ -6,14 +6,14 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from msgspec import ValidationError, convert
+from msgspec.structs import replace
 
 from splitbrain.base.words import join_words
 from splitbrain.history.circumstances import ELECTING, FOLLOWER, LEADER
 from splitbrain.plan.plan import Service
-from splitbrain.reports.text import LABEL_LIMIT, NOTE_LIMIT, sanitize
+from splitbrain.reports.text import LABEL_LIMIT, NOTE_LIMIT, SENTENCE_LIMIT, sanitize
 from splitbrain.verdicts.fault_facts import FaultFacts, find_facts, name_fault
-from splitbrain.verdicts.guarantees import OF_SESSIONS
-from splitbrain.verdicts.result import CoverageGap, RequirementResult, Result
+from splitbrain.verdicts.result import CoverageGap, GuaranteeRow, RequirementResult, Result
 
 FAMILIES: Final[Mapping[str, Callable[[FaultFacts], bool]]] = {
     "partition": lambda facts: facts.effect == "cuts",
@@ -32,10 +32,23 @@ class _Omission(NamedTuple):
     sentence: str
 
 
+def list_guarantee_rows(result: Result) -> tuple[GuaranteeRow, ...]:
+    """Return the rows of a result, safe to print."""
+    return tuple(
+        replace(
+            row,
+            guarantee=sanitize(row.guarantee, LABEL_LIMIT),
+            detail=sanitize(row.detail, SENTENCE_LIMIT),
+            checker=sanitize(row.checker, LABEL_LIMIT),
+            advice=sanitize(row.advice, SENTENCE_LIMIT),
+        )
+        for row in result.guarantees
+    )
+
+
 def list_met_requirements(result: Result) -> list[str]:
-    """Return a sentence for each coverage requirement that the run met, except those in the guarantee rows."""
-    claims = [claim for claim in result.claims if claim.name not in OF_SESSIONS]
-    return [sanitize(claim.shown, limit=800) for claim in claims if claim.shown]
+    """Return a sentence for each coverage requirement that the run met."""
+    return [sanitize(claim.shown, limit=800) for claim in result.claims if claim.shown]
 
 
 def list_untested(result: Result) -> list[str]:
@@ -52,11 +65,11 @@ def summarize_untested(result: Result) -> str:
 
 
 def list_coverage_notes(result: Result) -> list[str]:
-    """Return the caveats that neither `summarize_untested` nor a guarantee row reports."""
+    """Return the caveats that `summarize_untested` does not report."""
     notes = []
     for claim in result.claims:
         for gap in claim.gaps:
-            is_shown_elsewhere = gap.guarantees or gap.is_warning or _is_plain_missing_failover(claim, gap)
+            is_shown_elsewhere = gap.is_warning or _is_plain_missing_failover(claim, gap)
             if gap.is_tolerated and not is_shown_elsewhere:
                 notes.append(sanitize(gap.detail, limit=800))
         if claim.name == "servers" and "exited" in claim.shown:  # allowed, but worth knowing

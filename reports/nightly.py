@@ -95,12 +95,6 @@ class NightlyCombination:
         return [record for record in self.records if record.outcome in FAILED or record.failed_runs]
 
     @property
-    def untested(self) -> list[str]:
-        """The requested guarantees that none of the decided runs tested."""
-        by_run = [set(record.untested) for record in self.records if record.decided]
-        return sorted(set.intersection(*by_run)) if by_run else []
-
-    @property
     def state(self) -> str:
         """The state of the most urgent finding; "valid" without one."""
         return min((finding.state for finding in self.findings), key=STATES.index, default="valid")
@@ -228,8 +222,7 @@ class NightlySummary:
 
     def list_gaps(self) -> list[str]:
         """List the coverage gaps that have no separate entry."""
-        untested = Counter(name for combination in self.combinations() for name in combination.untested)
-        gaps = [f"{format_count(count, 'configuration')} did not test {name}." for name, count in untested.items()]
+        gaps = []
         hunts = [record.caveat for record in self.records if record.caveat]
         if len(hunts) == 1:
             gaps.append(f"A hunt {hunts[0]}.")

@@ -25,6 +25,7 @@ from splitbrain.harness.analysis.findings import (
     violates_guarantee,
 )
 from splitbrain.harness.analysis.prefix_check import find_early_violations
+from splitbrain.harness.analysis.rows import Scope
 from splitbrain.harness.analysis.verification import verify_verdicts
 from splitbrain.harness.analysis.without_reads import UndecidedError, find_hidden_violations
 from splitbrain.harness.health.availability import Availability
@@ -55,6 +56,7 @@ def analyze(
     budget: Budget,
     run: RunFacts | None = None,
     *,
+    named: Sequence[str] = (),
     title: str = "",
     verify: str = "quick",
 ) -> Result:
@@ -64,6 +66,7 @@ def analyze(
         budget: The time limit for all checkers and verifiers together.
         run: The run's plan and observations, if splitbrain recorded the history. Then the servers, the logs and the
             guarantees are checked too, and whether the run tested what it was meant to.
+        named: The guarantees that the user asked for. Unless each was tested, the result is not valid.
         title: The title of the result, such as the name of the file. A run has the title of its plan.
         verify: How many certificates to verify: "quick", "all" or "none". See `verify_verdicts`.
 
@@ -81,10 +84,10 @@ def analyze(
 
     # From here on, verdicts are only added, and never edited.
     if run is not None:
-        return _build_run_result(history, verdicts, run, checkers, budget)
+        return _build_run_result(history, verdicts, run, checkers, budget, named)
     why_untested = Coverage().check(history, Budget()).reason
     return results.build_history_result(
-        history, verdicts, assess_faults(history), title=title, why_untested=why_untested
+        history, verdicts, assess_faults(history), title=title, why_untested=why_untested, named=named
     )
 
 
@@ -105,7 +108,12 @@ def _choose_extra_checkers(run: RunFacts | None) -> list[Checker]:
 
 
 def _build_run_result(
-    history: History, verdicts: Sequence[Verdict], run: RunFacts, checkers: Sequence[Checker], budget: Budget
+    history: History,
+    verdicts: Sequence[Verdict],
+    run: RunFacts,
+    checkers: Sequence[Checker],
+    budget: Budget,
+    named: Sequence[str],
 ) -> Result:
     """Build the result of one of our runs, with verdicts on its servers and on the test itself."""
     plan = run.plan
@@ -114,8 +122,6 @@ def _build_run_result(
         plan=plan,
         servers=run.servers,
         unread_logs=run.unread_logs,
-        checked={name for verdict in verdicts if verdict.role == "guarantee" for name in verdict.guarantees},
-        untested_guarantees=run.untested_guarantees,
         caveats=list(dict.fromkeys(verdict.caveat for verdict in verdicts if verdict.caveat)),
     )
     requirements = check_requirements(recorded, run.requirements)
@@ -130,8 +136,7 @@ def _build_run_result(
     )
     checked = _find_masked_violations(checked, checkers, budget, compares_by_reading=run.compares_by_reading)
     findings = list_findings(checked)
-    untested = {name for requirement in requirements for gap in requirement.gaps for name in gap.guarantees}
-    decision = outcome.decide(checked.verdicts, findings, run.failure, untested=untested)
+    decision = outcome.decide(checked.verdicts, findings, run.failure, scope=Scope(named, run.unchecked, recorded))
 
     title = results.format_title(plan)
     unguaranteed = describe_unguaranteed(checked, findings)
@@ -146,7 +151,6 @@ def _build_run_result(
         plan=msgspec.to_builtins(plan.masked()),
         repeat=run.repeat,
         claims=requirements,
-        unchecked=tuple(run.unchecked),
         blind_spots=run.not_tested,
         errors=errors if decision.outcome == "untested" else (),
     )

@@ -1,4 +1,4 @@
-"""Combines the verdicts and findings of a history into one outcome. `results.py` builds the rest of the result.
+"""Combines the verdicts and findings of a history into one row per guarantee (`rows.py`), and one outcome.
 
 `decide` is the only place that makes an outcome from verdicts. The first of these that applies is the outcome:
 
@@ -7,6 +7,7 @@
     infrastructure   the environment failed
     inconclusive     the proof of a checker failed its verification
     untested         an anomaly is unclear, or evidence is missing, as when no fault took effect (`health/evidence.py`)
+    untested         a required guarantee was not tested
     inconclusive     a checker could not decide, usually because it timed out
     valid            at least one guarantee was checked, and all held
 """
@@ -16,8 +17,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from msgspec.structs import replace
+
 from splitbrain.base.output import escape_unencodable
 from splitbrain.base.words import join_words
+from splitbrain.harness.analysis.rows import Scope, build_rows
 from splitbrain.harness.health.coverage import Coverage, write_reason
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.verdicts.anomalies import count_anomalies
@@ -25,6 +29,7 @@ from splitbrain.verdicts.result import (
     ErrorCount,
     ExplainedOutcome,
     Finding,
+    GuaranteeRow,
     RequirementResult,
 )
 from splitbrain.verdicts.verdict import FAILED, MISSED_WRITES, Outcome, Verdict, flatten_verdicts
@@ -55,6 +60,7 @@ class Decision(NamedTuple):
     reason: str = ""
     without_expected: ExplainedOutcome | None = None
     failure: ExplainedOutcome | None = None
+    guarantees: tuple[GuaranteeRow, ...] = ()
 
 
 def build_coverage_verdict(
@@ -85,52 +91,67 @@ def decide(
     failure: Failure | None = None,
     *,
     why_untested: str = "",
-    untested: Collection[str] = (),
+    scope: Scope | None = None,
 ) -> Decision:
-    """Decide the outcome, and the outcome without expected anomalies.
+    """Decide the row of each guarantee, the outcome, and the outcome without expected anomalies.
 
     Args:
         findings: Those of the verdicts, with the exemptions applied.
         failure: How the run itself failed, if it did.
         why_untested: Why a history without coverage requirements is untested, or "".
-        untested: Guarantees that lack evidence. The headline does not name them beside those that have it.
+        scope: What was to be tested; by default, whatever the verdicts are about.
     """
+    rows = build_rows(verdicts, findings, scope or Scope())
     failed = None if failure is None else ExplainedOutcome(failure.outcome, escape_unencodable(failure.reason))
     invalid = [verdict for verdict in verdicts if verdict.answer == "invalid"]
     are_all_exempted = bool(findings) and all(finding.guaranteed is False for finding in findings)
     unclear = [finding for finding in findings if finding.is_unclear]
     is_violation = bool(invalid) and not (are_all_exempted and unclear)
 
+    gaps = [each.reason or each.summary for each in verdicts if each.role == "coverage" and each.answer == "unknown"]
+    if why_untested and not gaps:
+        gaps.append(why_untested)
+    if unclear and not is_violation:
+        gaps.insert(0, f"{unclear[0].headline}, but {unclear[0].reason}.")
+
+    decision = _decide_without_anomalies(verdicts, findings, rows, gaps)
     if failed is not None and not (is_violation and failed.outcome == "infrastructure"):
         clause = "The run failed" if failed.outcome in FAILED else INSUFFICIENT_COVERAGE
-        return Decision(failed.outcome, clause, failed.reason, failure=failed)
-    rest = _decide_without_anomalies(verdicts, findings, why_untested, untested)
-    if not is_violation:
-        return rest
-    return Decision(
-        outcome="violation",
-        clause=_describe_violated_guarantees(invalid, unclear={finding.kind.name for finding in unclear}),
-        reason="" if failed is None else failed.reason,
-        without_expected=(failed or ExplainedOutcome(rest.outcome, rest.reason)) if are_all_exempted else None,
-        failure=failed,
-    )
+        decision = Decision(failed.outcome, clause, failed.reason, failure=failed)
+    elif is_violation:
+        rest = failed or ExplainedOutcome(decision.outcome, decision.reason)
+        decision = Decision(
+            outcome="violation",
+            clause=_describe_violated_guarantees(invalid, unclear={finding.kind.name for finding in unclear}),
+            reason="" if failed is None else failed.reason,
+            without_expected=rest if are_all_exempted else None,
+            failure=failed,
+        )
+    lacks_evidence = bool(gaps or failed)
+    final_rows = (_limit_row(row, decision.outcome, lacks_evidence=lacks_evidence) for row in rows)
+    return decision._replace(guarantees=tuple(final_rows))
+
+
+def _limit_row(row: GuaranteeRow, outcome: Outcome, *, lacks_evidence: bool) -> GuaranteeRow:
+    """No row claims more than the run as a whole has shown."""
+    if row.outcome == "violation" and outcome != "violation":  # as after a failure of the harness
+        return replace(row, outcome="inconclusive")
+    if row.outcome == "valid" and lacks_evidence:
+        why = "the run failed" if outcome in FAILED else "no violation, but too little evidence"
+        return replace(row, outcome="untested", detail=f"Not tested: {why}.")
+    return row
 
 
 def _decide_without_anomalies(
-    verdicts: Sequence[Verdict], findings: Sequence[Finding], why_untested: str, untested: Collection[str]
+    verdicts: Sequence[Verdict], findings: Sequence[Finding], rows: Sequence[GuaranteeRow], gaps: Sequence[str]
 ) -> Decision:
-    """Decide as if no anomaly counted."""
+    """Decide as if no anomaly counted. `gaps` say why the history as a whole is no evidence."""
     if any(verdict.is_refuted for verdict in verdicts):
         return Decision(outcome="inconclusive", clause=REFUTED.removesuffix("."), reason=REFUTED)
-
-    reasons = [f"{finding.headline}, but {finding.reason}." for finding in findings if finding.is_unclear][:1]
-    for verdict in verdicts:
-        if verdict.role == "coverage" and verdict.answer == "unknown":
-            reasons.append(verdict.reason or verdict.summary)
-    if reasons:
-        return Decision(outcome="untested", clause=INSUFFICIENT_COVERAGE, reason=" ".join(reasons))
-    if why_untested:
-        return Decision(outcome="untested", clause="Insufficient test coverage", reason=why_untested)
+    if gaps:
+        return Decision(outcome="untested", clause=INSUFFICIENT_COVERAGE, reason=" ".join(gaps))
+    if missing := [row for row in rows if row.is_missing]:
+        return Decision(outcome="untested", clause=INSUFFICIENT_COVERAGE, reason=_explain_missing(missing))
 
     if doubts := list(_list_undecided_checkers(verdicts, findings)):
         names = format_guarantees([checker for checker, _ in doubts])
@@ -139,12 +160,19 @@ def _decide_without_anomalies(
 
     if findings:
         return Decision(outcome="valid", clause="No guarantee was violated")
-    confirmed = [name for verdict in verdicts for name in _list_confirmed_guarantees(verdict)]
+    untested = {row.guarantee for row in rows if row.outcome == "untested"}
+    confirmed = [name for verdict in verdicts for name in _list_confirmed_guarantees(verdict, untested)]
     if not confirmed:
         reason = "The checkers that ran only collect statistics."
         return Decision(outcome="untested", clause="No guarantee was checked", reason=reason)
-    tested = [name for verdict in verdicts for name in _list_confirmed_guarantees(verdict, untested)]
-    return Decision(outcome="valid", clause=f"{format_guarantees(tested or confirmed)} held")
+    return Decision(outcome="valid", clause=f"{format_guarantees(confirmed)} held")
+
+
+def _explain_missing(rows: Sequence[GuaranteeRow]) -> str:
+    """Say that these guarantees were not tested, and how to test them."""
+    names = format_guarantees([row.guarantee for row in rows])
+    advice = " ".join(dict.fromkeys(row.advice for row in rows))
+    return f"{names} {'was' if len(rows) == 1 else 'were'} not tested. {advice}"
 
 
 def _list_undecided_checkers(verdicts: Sequence[Verdict], expected: Sequence[Finding]) -> Iterator[tuple[str, str]]:
@@ -158,7 +186,7 @@ def _list_undecided_checkers(verdicts: Sequence[Verdict], expected: Sequence[Fin
             yield verdict.checker, f"it reports a violation without an anomaly: {verdict.summary}"
 
 
-def _list_confirmed_guarantees(verdict: Verdict, untested: Collection[str] = ()) -> list[str]:
+def _list_confirmed_guarantees(verdict: Verdict, untested: Collection[str]) -> list[str]:
     if verdict.answer != "valid" or verdict.role not in ("guarantee", "advisory") or not verdict.guarantees:
         return []
     tested = [name for name in verdict.guarantees if name not in untested]

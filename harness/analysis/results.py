@@ -13,6 +13,7 @@ from splitbrain.base.output import escape_unencodable
 from splitbrain.base.system_files import short_name
 from splitbrain.base.words import format_count, join_words
 from splitbrain.harness.analysis.outcome import Decision, decide, format_guarantees
+from splitbrain.harness.analysis.rows import Scope, build_rows
 from splitbrain.harness.health.availability import measure_faults
 from splitbrain.harness.health.recovery_times import FaultRecovery
 from splitbrain.history import History
@@ -50,6 +51,7 @@ def build_failed_result(plan: Plan, outcome: Outcome, reason: str, repeat: str) 
         title=format_title(plan),
         counts=Counts(operations=0, ok=0, fail=0, info=0),
         verdicts=(),
+        guarantees=tuple(build_rows((), (), Scope(omitted=plan.check))),
         reason=reason,
         plan=msgspec.to_builtins(plan.masked()),
         repeat=repeat,
@@ -77,10 +79,11 @@ def build_history_result(
     title: str,
     why_untested: str,
     failure: Failure | None = None,
+    named: Sequence[str] = (),
 ) -> Result:
     """Build the result of a standalone history. Without a plan, it has no exemptions and no coverage requirements."""
     findings = count_findings(verdicts)
-    decision = decide(verdicts, findings, failure, why_untested=why_untested)
+    decision = decide(verdicts, findings, failure, why_untested=why_untested, scope=Scope(named))
     result = build_result(history, verdicts, decision, title, faults)
     return msgspec.structs.replace(result, findings=tuple(findings), symptoms=tuple(count_symptoms(verdicts, findings)))
 
@@ -105,6 +108,7 @@ def build_result(
         title=escape_unencodable(title),
         counts=count_outcomes(history.operations),
         verdicts=tuple(verdicts),
+        guarantees=decision.guarantees,
         reason=decision.reason,
         without_expected=decision.without_expected,
         failure=decision.failure,
@@ -228,7 +232,7 @@ def _describe_outcome(decision: Decision, faults: Sequence[FaultWindow]) -> str:
     if decision.outcome not in ("valid", "violation"):
         return f"{decision.clause}."
     if decision.outcome == "valid":
-        faults = [fault for fault in faults if fault.had_effect]
+        faults = [fault for fault in faults if fault.adds_coverage]
     if not faults:
         return f"{decision.clause}. No fault took effect."
     kinds = Counter(fault.kind for fault in faults)

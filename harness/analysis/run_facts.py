@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
 from splitbrain.archive.store import MISSING_LOG, NO_ACCESS_TO_LOGS, Run
@@ -45,7 +45,6 @@ class RunFacts:
         compares_by_reading: See `System.compares_by_reading`.
         repeat: The command that reproduces the run.
         unchecked: Guarantees that the workload is usually checked by, and this run is not.
-        untested_guarantees: Declared guarantees that no checker checks, each with the options that would test it.
         not_tested: The classes of bugs that were not tested because the environment cannot trigger them, as sentences.
         requirements: The coverage requirements of its monitors, each with its name.
     """
@@ -59,7 +58,6 @@ class RunFacts:
     compares_by_reading: bool = False
     repeat: str = ""
     unchecked: Sequence[str] = ()
-    untested_guarantees: Mapping[str, str] = field(default_factory=dict)
     not_tested: tuple[str, ...] = ()
     requirements: Sequence[tuple[str, CoverageRequirement]] = ()
 

@@ -111,7 +111,10 @@ def check_by_options(
 
     def check_in_order(ordered: History) -> Result:
         checkers = choose_checkers(ordered, options)
-        result = analyze(ordered, checkers, budget, run, title=options.path.name, verify=options.verify)
+        # Some checkers only measure, and one may be registered under another name than that of its guarantee.
+        offered = {name for each in checkers if each.info.checked for name in (each.info.name, *each.info.checked)}
+        named = [name for names in options.checkers or () for name in names.split("+") if name in offered]
+        result = analyze(ordered, checkers, budget, run, named=named, title=options.path.name, verify=options.verify)
         if not ordered.header.splitbrain and result.reason != REFUTED and _is_null_read_culprit(ordered, result):
             return msgspec.structs.replace(result, reason=NULL_MAY_BE_UNKNOWN)
         return result

@@ -41,7 +41,7 @@ class _Rerun(PlannedRun[None]):
 
     def make(self, context: WorkerContext) -> WorkerResult[None]:
         finished = context.execute(resolve(self.plan), is_search=True)
-        return replace(context.conclude(finished, should_store=True), outcome=finished.result.for_campaigns.outcome)
+        return replace(context.conclude(finished, should_store=True), outcome=finished.result.for_searches.outcome)
 
 
 class Reproduction(Campaign):

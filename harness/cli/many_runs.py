@@ -80,7 +80,6 @@ class ManyRuns:
         assert run is not None, "a nightly run keeps every run"
         self.made.append(run)
         record = result.record
-        untested = record.untested if record else ()
         if self._args.json:
             self._rows.append(
                 {
@@ -88,7 +87,6 @@ class ManyRuns:
                     "seed": planned_run.plan.seed,
                     "outcome": result.outcome,
                     "reason": result.reason,
-                    "untested": untested,
                     "run": str(run.path),
                 }
             )
@@ -101,8 +99,6 @@ class ManyRuns:
             _print(f"{'':14}{record.headline}{_describe_allowance(planned_run, result)}")
         if result.reason:
             _print(f"{'':14}{result.reason}")
-        elif untested:
-            _print(f"{'':14}Not tested: {', '.join(untested)}")
 
     def _print_totals(self, result: CampaignResult) -> None:
         total = result.total

@@ -24,11 +24,12 @@ from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.cli.subject import Subject, find_subject
 from splitbrain.harness.clients.choices import reopen
 from splitbrain.harness.runs.finished import RunInterrupted
-from splitbrain.harness.runs.guarantees import find_untested_guarantees
+from splitbrain.harness.runs.guarantees import list_uncheckable
 from splitbrain.harness.runs.ignored_options import GivenSettings
 from splitbrain.harness.runs.resolve import Test, enter_namespace, require_available, resolve, select
 from splitbrain.interfaces.arguments import Parser
 from splitbrain.plan import Plan
+from splitbrain.verdicts.guarantees import format_options_to_test
 
 if TYPE_CHECKING:
     from splitbrain.harness.publishing.saving import SavedRun
@@ -97,12 +98,12 @@ def _check_combination(args: argparse.Namespace) -> None:
 
 def _require_one_workload(test: Test) -> None:
     """Reject guarantees that need different workloads, instead of choosing which of them to leave unchecked."""
-    untested = find_untested_guarantees(test)
+    untested = list_uncheckable(test)
     if untested:
-        name, options = next(iter(untested.items()))
+        name = untested[0]
         raise PlanError(
             f"--check: a run has one workload, and {test.plan.workload} cannot test {', '.join(untested)}."
-            f" Test {name} in another run, with {options}, or use splitbrain hunt."
+            f" Test {name} in another run, with {format_options_to_test(name)}, or use splitbrain hunt."
         )
 
 

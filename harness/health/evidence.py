@@ -14,9 +14,10 @@ Limitations: a fault that left no trace in the product counts as long as its evi
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from functools import partial
+from itertools import pairwise
 from typing import Final
 
 import numpy as np
@@ -33,7 +34,6 @@ from splitbrain.harness.health.exits import describe_exit_status
 from splitbrain.harness.health.recorded_run import (
     ADVICE_RERUN,
     FINAL_READ_FUNCTIONS,
-    NODE_SWITCHES,
     OUTAGE_S_MAX,
     CoverageRequirement,
     Need,
@@ -42,14 +42,14 @@ from splitbrain.harness.health.recorded_run import (
 )
 from splitbrain.harness.health.recovery import RECOVERED, advise_on_limit
 from splitbrain.harness.health.statistics import OUTAGE_S
-from splitbrain.history.faults import WITHOUT_PROOF, FaultWindow
+from splitbrain.history.circumstances import LEADER
+from splitbrain.history.faults import BRIEF_NS, WITHOUT_PROOF, FaultWindow
 from splitbrain.history.op import LEADER_SEEN
 from splitbrain.history.operations import OK
 from splitbrain.history.profile import INFERRED, learn_profile
 from splitbrain.history.responses import MALFORMED, UNEXPECTED
 from splitbrain.verdicts.fault_facts import name_fault
-from splitbrain.verdicts.guarantees import OF_SESSIONS, TRANSACTIONS
-from splitbrain.verdicts.result import CoverageGap, RequirementResult
+from splitbrain.verdicts.result import MOSTLY_UNAVAILABLE, CoverageGap, RequirementResult
 
 SUCCESSES_MIN: Final = 20
 """How many operations must succeed before the final reads."""
@@ -187,6 +187,12 @@ def _need_service(run: RecordedRun) -> Iterator[CoverageGap]:
     outages_s = pauses_s - _measure_idle_s(invokes_ns, responses_ns, pause_starts_ns)
     is_outage = outages_s >= OUTAGE_S
     down_s = float(outages_s[is_outage].sum())
+    outage_ends_s = (pause_starts_ns / 1e9 + pauses_s)[is_outage]
+    outage_starts_s = outage_ends_s - outages_s[is_outage]
+    forced_s = sum(
+        float((outage_ends_s.clip(*interval_s) - outage_starts_s.clip(*interval_s)).sum())
+        for interval_s in _list_forced_outages_s(run, end_ns)
+    )
     # Pause i ends with success i. So outages at 1 and 4 among 9 successes are followed by [3, 5] successes.
     successes_after_outages = np.diff(np.flatnonzero(is_outage), append=len(successes_ns))
     recovery_count = np.count_nonzero(successes_after_outages >= SUCCESSES_MIN)
@@ -204,12 +210,45 @@ def _need_service(run: RecordedRun) -> Iterator[CoverageGap]:
         yield CoverageGap(last_outage, advice)
     elif down_s > DOWN_SHARE_MAX * length_s and recovery_count < RECOVERIES_MIN:
         yield CoverageGap(f"The cluster was unavailable for {down_s:.1f} {of_the_phase}.", advice)
+    elif down_s - forced_s > length_s - down_s:
+        detail = f"The cluster was unavailable for {down_s:.1f} {of_the_phase}."
+        if run.faults:
+            detail += f" Faults left no quorum or no leader for only {forced_s:.1f} s of that."
+            advice = _advise_on_outages(run, float(outages_s.max()))
+        yield CoverageGap(detail, advice, rule=MOSTLY_UNAVAILABLE)
     elif last_pause_s >= patience_s:
         yield CoverageGap(last_outage, is_tolerated=True)
     elif down_s > length_s / 2:  # a correct system may refuse to serve during faults, but then little was tested
         detail = f"The cluster was unavailable for {down_s:.1f} {of_the_phase}. {_describe_operations(run)}"
         yield CoverageGap(detail, is_tolerated=True, caveat="the cluster was unavailable most of the time")
     yield from _find_outage_of_a_majority(run, end_ns)
+
+
+def _list_forced_outages_s(run: RecordedRun, end_ns: int) -> Iterator[tuple[float, float]]:
+    """Yield the intervals in which confirmed faults left the clients without a leader, or no majority alone."""
+    invokes_ns = run.operations.invoke_ns
+    # A fault lasts until a client tries again. Before that, all may be waiting for requests that it has lost.
+    faults = [
+        (fault, int(invokes_ns.min(where=invokes_ns >= (fault.stop_ns or end_ns), initial=end_ns)))
+        for fault in run.faults
+        if fault.had_effect and fault.facts.effect != "shifts clocks"
+    ]
+    times_ns = sorted({time_ns for fault, stop_ns in faults for time_ns in (fault.start_ns, stop_ns)})
+    for from_ns, until_ns in pairwise(times_ns):
+        active = [fault for fault, stop_ns in faults if fault.start_ns <= from_ns < stop_ns]
+        lacks_leader = any(LEADER in fault.roles or fault.facts.effect == "disturbs clients" for fault in active)
+        lacks_service = bool(active) and run.plan.has_roles  # an application may need each of its services
+        if lacks_leader or lacks_service or not _leave_a_majority(active, run):
+            yield from_ns / 1e9, until_ns / 1e9
+
+
+def _advise_on_outages(run: RecordedRun, longest_s: float) -> str:
+    """Suggest pauses between the faults that are three times as long as the longest outage."""
+    interval_s = math.ceil(max(3 * longest_s, 2 * run.plan.interval_s))
+    if run.plan.faults is not None:
+        return f"Leave about {interval_s} s after each fault, for the cluster to recover and serve."
+    time_limit_s = math.ceil(max(run.plan.time_limit_s, (len(run.plan.nemesis) + 1) * (interval_s + longest_s)))
+    return f"Give it time to recover and serve: --interval {interval_s} --time-limit {time_limit_s}."
 
 
 def _measure_idle_s(
@@ -253,6 +292,10 @@ def _find_outage_of_a_majority(run: RecordedRun, end_ns: int) -> Iterator[Covera
 def _spares_a_majority(fault: FaultWindow, run: RecordedRun) -> bool:
     """Whether a connected majority was unaffected by this fault and by all concurrent ones."""
     simultaneous = [other for other in run.faults if other.overlaps(fault.start_index, get_stop_index(fault))]
+    return _leave_a_majority(simultaneous, run)
+
+
+def _leave_a_majority(simultaneous: Sequence[FaultWindow], run: RecordedRun) -> bool:
     affected_nodes = {node for other in simultaneous for node in other.nodes}
     has_many_sides = any(len(other.sides) > 2 for other in simultaneous)
     return 2 * len(affected_nodes) < run.plan.nodes and not has_many_sides
@@ -288,6 +331,8 @@ def _find_ineffective_kinds(run: RecordedRun, kinds: Sequence[str]) -> Iterator[
             yield CoverageGap(f"No {noun} was injected{why}.", advice)
         elif all(fault.had_no_live_target for fault in same_kind):
             yield CoverageGap(f"Every {noun} targeted a server that had already exited.", "Try another --target.")
+        elif all(fault.is_brief for fault in same_kind):
+            yield CoverageGap(f"No {noun} lasted {BRIEF_NS / 1e6:g} ms.", "Raise --fault-duration or --time-limit.")
         elif missed and not any(fault.reached for fault in same_kind):
             measured = "".join(missed[-1].evidence[-1:])
             yield CoverageGap(f"No {kind} fault reached the servers: {measured}.", ADVICE_LONGER_FAULTS)
@@ -299,7 +344,7 @@ def _may_leave_out_kinds(run: RecordedRun) -> bool:
     faults = plan.faults or ()
     has_scenarios = bool(plan.scenarios) or any(fault.scenario for fault in faults)
     has_only_crash_points = bool(faults) and all(fault.after and fault.after.is_file_syscall for fault in faults)
-    return (has_scenarios or has_only_crash_points) and any(fault.had_effect for fault in run.faults)
+    return (has_scenarios or has_only_crash_points) and any(fault.adds_coverage for fault in run.faults)
 
 
 def _need_every_kind_of_fault(run: RecordedRun) -> Iterator[CoverageGap]:
@@ -394,7 +439,7 @@ def _need_operations_during_faults(run: RecordedRun) -> Iterator[CoverageGap]:
 def _describe_faults(run: RecordedRun) -> str:
     if not run.faults:
         return ""
-    effective = sum(fault.had_effect for fault in run.faults)
+    effective = sum(fault.adds_coverage for fault in run.faults)
     faults = format_count(len(run.faults), "fault")
     if effective < len(run.faults):
         faults = f"{effective:,} of {faults}"
@@ -481,10 +526,9 @@ def _need_several_nodes(run: RecordedRun) -> Iterator[CoverageGap]:
     elif run.only_leader_answers:
         yield CoverageGap(detail, is_tolerated=True, caveat=NO_FAILOVER)
     else:
-        has_option = "only_leader_answers" in plan.options
-        declaration = "--only-leader-answers true" if has_option else "`only_leader_answers = True`"
         advice = (
-            f"Send each request to the node that it specifies. If only the leader serves clients, set {declaration}."
+            "Send each request to the node that it specifies."
+            " If only the leader serves clients, set --only-leader-answers true."
         )
         yield CoverageGap(detail, advice)
 
@@ -510,11 +554,11 @@ def _count_inferred_changes(run: RecordedRun) -> int:
 def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[CoverageGap]:
     if run.plan.nodes == 1 or (run.plan.has_roles and run.changes_of_leader is None):
         return
-    if run.changes_of_leader or _count_inferred_changes(run):
+    if run.changes_of_leader or run.is_leaderless:
         return
-    if run.is_leaderless:
-        return
-    if run.changes_of_leader is None and run.faults and "leader_command" in run.plan.options:
+    if _count_inferred_changes(run):
+        yield CoverageGap(_describe_leaders(run), is_tolerated=True, caveat="no failover was confirmed")
+    elif run.changes_of_leader is None and run.faults and "leader_command" in run.plan.options:
         yield CoverageGap("No leader change was observed: the leader is unknown (--leader-command).", is_tolerated=True)
     else:
         could_failover = any(fault.facts.effect == "cuts" or fault.facts.interrupts for fault in run.faults)
@@ -535,61 +579,6 @@ def _describe_leaders(run: RecordedRun) -> str:
     if run.find_marker(LEADER_SEEN) is not None:
         sentences.append(replace(learn_profile(run.history.events), recoveries_s=()).describe())
     return " ".join(sentences)
-
-
-# ── sessions moved between nodes ─────────────────────────────────────────────────────────────────────────────────────
-
-
-def _need_hops(run: RecordedRun) -> Iterator[CoverageGap]:
-    """Session guarantees are tested only by reads that go to a different node than the session used before."""
-    checked = [name for name in OF_SESSIONS if name in run.checked]
-    if not checked or TRANSACTIONS in run.checked or not np.any(run.served):  # "causal" is also an isolation level
-        return
-    caveat = "no reads from replicas were tested"
-    if len(run.plan.client_facing_nodes()) == 1:
-        detail = "Clients use a single address, so no session was seen to move between replicas."
-        yield CoverageGap(detail, is_tolerated=True, caveat=caveat if run.plan.check else "", guarantees=tuple(checked))
-        return
-    # Any node switch tests the other session guarantees.
-    untested = tuple(name for name in checked if not (run.hops[name] if name in NODE_SWITCHES else run.hops.total()))
-    if not untested:
-        return
-    detail = "No session moved to another replica before a read."
-    if run.hops.total():  # only one of NODE_SWITCHES is untested
-        detail = f"No session moved to another replica between a {NODE_SWITCHES[untested[0]]} and a read."
-        caveat = f"{untested[0]} was not tested"
-    checks_more = bool(run.checked - {*checked, "durability"})
-    if checks_more or _reads_in_one_place(run):
-        yield CoverageGap(detail, is_tolerated=True, caveat=caveat, guarantees=untested)
-    else:
-        yield CoverageGap(detail, "Let every node serve reads, and use -w session.", guarantees=untested)
-
-
-def _reads_in_one_place(run: RecordedRun) -> bool:
-    """Whether the user's clients read a key from its leader or its shard, whichever node they are told to use.
-
-    Their sessions cannot switch nodes, and neither can those of the application that they stand for.
-    """
-    options = run.plan.options
-    if not options.get("client"):
-        return False  # a product's own clients have an option for reads from replicas
-    if options.get("only_leader_answers"):
-        return True
-    operations = run.operations
-    events = run.history.events
-    read_codes = [code for code, f in enumerate(operations.fs) if f == "read"]
-    rows = np.flatnonzero(run.served & ~run.final & np.isin(operations.f, read_codes))
-    pairs = zip(operations.invoke[rows].tolist(), operations.completion[rows].tolist(), strict=True)
-    return any(events[invoke].node not in (None, events[completion].node) for invoke, completion in pairs)
-
-
-def _describe_node_switches(guarantee: str, run: RecordedRun) -> str:
-    if guarantee not in run.checked or len(run.plan.client_facing_nodes()) == 1 or not run.hops[guarantee]:
-        return ""
-    reads = f"Checked {format_count(run.hops[guarantee], 'read')} after a {NODE_SWITCHES[guarantee]}"
-    if not run.answering or (run.servers is not None and run.servers.are_nodes_assumed):
-        return f"{reads}. The client does not report whether another replica responded."
-    return f"{reads} on another node."
 
 
 # ── the replicas agree ────────────────────────────────────────────────────────────────────────────────────────────────
@@ -646,13 +635,7 @@ def _describe_exits(run: RecordedRun) -> str:
     return f"Servers exited {len(exemptions):,} times, each for an allowed reason; the first {exemptions[0]}. {first}"
 
 
-# ── every guarantee was checked ───────────────────────────────────────────────────────────────────────────────────────
-
-
-def _note_untested_guarantees(run: RecordedRun) -> Iterator[CoverageGap]:
-    for name, options in run.untested_guarantees.items():
-        detail = f"The guarantee {name} was not checked: test it in another run, with {options}."
-        yield CoverageGap(detail, is_tolerated=True, caveat=f"{name} was not checked", rule=f"unchecked {name}")
+# ── the checkers have no doubts ───────────────────────────────────────────────────────────────────────────────────────
 
 
 def _note_checker_caveats(run: RecordedRun) -> Iterator[CoverageGap]:
@@ -684,15 +667,9 @@ REQUIREMENTS: Final[Mapping[str, CoverageRequirement]] = {
         ),
         _describe_faults,
     ),
-    "plan": CoverageRequirement(
-        (_note_untested_guarantees, _note_skipped_faults, _note_faults_without_proof, _note_checker_caveats)
-    ),
+    "plan": CoverageRequirement((_note_skipped_faults, _note_faults_without_proof, _note_checker_caveats)),
     "leader": CoverageRequirement((_note_an_unchanged_leader,), _describe_leaders),
     "nodes": CoverageRequirement((_need_several_nodes,), _describe_nodes),
-    "sessions": CoverageRequirement((_need_hops,)),
-    **{
-        name: CoverageRequirement((), partial(_describe_node_switches, name)) for name in NODE_SWITCHES
-    },  # their gaps are those of "sessions"
     "recovery": RECOVERED,
     "replicas": CoverageRequirement((_need_equal_replicas,), _describe_audits),
     "servers": CoverageRequirement(

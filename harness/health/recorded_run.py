@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence, Set
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
 from functools import cached_property
-from itertools import islice, pairwise
+from itertools import groupby, islice, pairwise
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -40,8 +40,8 @@ OUTAGE_S_MAX: Final = 10.0
 FINAL_READ_FUNCTIONS: Final = ("read", "txn", "contains", "drain")
 """Operations that must succeed among the final reads. Others may be rejected, as when a queue is empty."""
 ADVICE_RERUN: Final = "Rerun the test and let it finish."
-NODE_SWITCHES: Final = {"read-your-writes": "write", "monotonic-reads": "read"}
-"""A read tests such a guarantee across replicas if it follows this operation of its session on another node."""
+LEADER_READS: Final = ("leader", "leader-local", "lease", "primary")
+"""The values of `--read` that declare, for any system, that only the leader serves reads."""
 
 Rows = npt.NDArray[np.bool_]
 """A mask of shape (operations,), such as [True, False, True] for the first and the third operation."""
@@ -54,8 +54,6 @@ class RecordedRun:
     Attributes:
         servers: The harness's observations of the servers; None if that is missing or damaged.
         unread_logs: The nodes whose log could not be read.
-        checked: The guarantees whose checkers decide the outcome.
-        untested_guarantees: The declared guarantees that no checker checked, each with the options that would test it.
         caveats: The `caveat` of each checker that found the history valid, and has one.
     """
 
@@ -63,8 +61,6 @@ class RecordedRun:
     plan: Plan
     servers: Servers | None
     unread_logs: Sequence[str] = ()
-    checked: Set[str] = frozenset()
-    untested_guarantees: Mapping[str, str] = field(default_factory=dict)
     caveats: Sequence[str] = ()
 
     @property
@@ -92,8 +88,16 @@ class RecordedRun:
 
     @property
     def only_leader_answers(self) -> bool:
-        """Whether the system declares that followers never serve clients."""
-        return self.servers is not None and self.servers.only_leader_answers
+        """Whether the system or the user declares that followers never serve clients."""
+        by_system = self.servers is not None and self.servers.only_leader_answers
+        return by_system or bool(self.plan.options.get("only_leader_answers"))
+
+    @property
+    def may_read_replicas(self) -> bool:
+        """Whether clients use several nodes, and the user has not declared that only the leader serves reads."""
+        options = self.plan.options
+        is_declared = options.get("only_leader_answers") or options.get("read") in LEADER_READS
+        return len(self.plan.client_facing_nodes()) > 1 and not is_declared
 
     @cached_property
     def faults(self) -> list[FaultWindow]:
@@ -178,11 +182,7 @@ class RecordedRun:
             return sum(len(earlier - later) for earlier, later in pairwise(shard_leaders))
         polled_leaders = () if self.servers is None else self.servers.leaders
         leader_count = max(len(polled_leaders), self.count_leaders("status", "log"))
-        if not leader_count:
-            return None
-        generations = self.operations.generation[self.served]
-        generation_count = len(np.unique(generations[generations > 0]))
-        return max(leader_count, generation_count) - 1
+        return leader_count - 1 if leader_count else None
 
     @cached_property
     def errors(self) -> Counter[str]:
@@ -193,14 +193,10 @@ class RecordedRun:
         """The errors that record malformed responses."""
         return Counter({error: count for error, count in self.errors.items() if error.startswith(MALFORMED)})
 
-    @cached_property
-    def hops(self) -> Counter[str]:
-        """For each of `NODE_SWITCHES`, how many reads tested it. Final reads do not count: no replica lags then."""
-        return _count_node_switches(self.operations, self.served & ~self.final)
-
     def count_leaders(self, *sources: str) -> int:
-        """Count the `LEADER_SEEN` events with one of these sources, which are keys of `profile.KNOWN_BY`."""
-        return sum(sighting.value.get("known_by") in sources for sighting in self.sightings)
+        """Count the successive leaders by these keys of `profile.KNOWN_BY`. A re-elected node counts once."""
+        nodes = [sighting.value.get("node") for sighting in self.sightings if sighting.value.get("known_by") in sources]
+        return len(list(groupby(nodes)))
 
     def find_marker(self, f: str) -> int | None:
         """Find the index of the controller's event `f`, such as FINAL_READS."""
@@ -237,25 +233,3 @@ class CoverageRequirement(NamedTuple):
 def get_stop_index(fault: FaultWindow) -> int:
     """Return the index of the event that healed a fault; NEVER if there is none."""
     return NEVER if fault.stop_index is None else fault.stop_index
-
-
-def _count_node_switches(operations: Operations, selected: Rows) -> Counter[str]:
-    hops = Counter[str]()
-    last_write_node: dict[tuple[int, int], int] = {}  # by (session, key)
-    last_read_node: dict[tuple[int, int], int] = {}
-    columns = (operations.session, operations.key, operations.f, operations.node)
-    for session, key, f, node in zip(*(column[selected].tolist() for column in columns), strict=True):
-        if operations.fs[f] == "read":
-            hops["read-your-writes"] += _is_node_switch(last_write_node.get((session, key)), node)
-            hops["monotonic-reads"] += _is_node_switch(last_read_node.get((session, key)), node)
-            last_read_node[session, key] = node
-        else:
-            last_write_node[session, key] = node
-    return hops
-
-
-def _is_node_switch(previous_node: int | None, node: int) -> bool:
-    """Where a system does not report which node responded, every read after an earlier operation counts as a switch."""
-    if previous_node is None:
-        return False
-    return node != previous_node or node == UNKNOWN_NODE

@@ -10,7 +10,6 @@ from typing import Final
 import numpy as np
 
 from splitbrain.harness.health.recorded_run import (
-    UNKNOWN_NODE,
     CoverageRequirement,
     RecordedRun,
     Rows,
@@ -18,6 +17,7 @@ from splitbrain.harness.health.recorded_run import (
 from splitbrain.history.final_responses import (
     served_concurrently,
 )
+from splitbrain.history.operations import UNKNOWN_NODE
 from splitbrain.verdicts.result import CoverageGap
 
 VERSION_FAILURES_MIN: Final = 5

@@ -66,6 +66,7 @@ INIT_LINES: Final = 5
 COMMAND_OPTIONS: Final = ("server", "upgrade_server", "init_command", "ready_command", "leader_command")
 CANNOT_RUN_STATUSES: Final = (126, 127)
 """Exit statuses of a shell that cannot find or execute a program."""
+ONLY_LEADER_ANSWERS: Final = Option("only_leader_answers", False, "whether only the leader serves clients")
 
 
 def fill_in(command: str, node: str, addresses: Addresses, data: str = "") -> str:
@@ -154,7 +155,7 @@ class CustomServer(System):
         Option("init_command", "", "forms the cluster: runs once, when every port is open; placeholders as for n1"),
         Option("ready_command", "", "succeeds once a node is ready; empty: when its port is open"),
         Option("leader_command", "", "prints the leader's name or address, or yes or no for its node; none: no leader"),
-        Option("only_leader_answers", False, "whether only the leader serves clients"),
+        ONLY_LEADER_ANSWERS,
         NORMAL_EXITS,
     )
     settings: Mapping[str, Any] = {option.name: option.default for option in options}

@@ -60,6 +60,13 @@ READ_OPTION: Final = Option(
     help="which node serves reads (auto: the primary, but for sessions any)",
     choices=("auto", "primary", "replica"),
 )
+URL_READ_OPTION: Final = Option(
+    name="read",
+    default="default",
+    help="which node serves reads (default and primary: the primary; auto: for sessions any)",
+    choices=("default", *READ_OPTION.choices),
+)
+"""Its default has its own name, because `--read primary` also declares that replicas need not be tested."""
 ISOLATION_OPTION: Final = Option(
     name="isolation",
     default="read-committed",

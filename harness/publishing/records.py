@@ -24,7 +24,6 @@ from splitbrain.harness.runs.resolve import find_system, select
 from splitbrain.interfaces.options import unprefix_options
 from splitbrain.interfaces.product_protocol import OFFICIAL, RECIPE
 from splitbrain.plan import Plan, Setting
-from splitbrain.reports.counterexample.guarantees import select_untested
 from splitbrain.verdicts.anomalies import list_anomalies, merge_symptoms
 from splitbrain.verdicts.result import Result
 
@@ -93,7 +92,6 @@ def make_record(run: Run, plan: Plan, result: Result, counterexample: Counterexa
         outcome=result.outcome,
         headline=counterexample.headline,
         reason=why_undecided,
-        untested=() if why_undecided else select_untested(plan.check, counterexample.guarantees),
         findings=tuple(_list_findings(result)),
         symptoms=tuple(symptom.kind.name for symptom in result.symptoms),
         seed=plan.seed,

@@ -8,7 +8,7 @@ The guarantees decide which checkers check a run, which faults it gets by defaul
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, Final, Protocol
 
 from splitbrain.base import registry
@@ -27,10 +27,11 @@ from splitbrain.verdicts.guarantees import (
     OF_SNAPSHOTS,
     STRICT,
     TRANSACTIONS,
+    choose_workload,
     describe_unknown,
     find_covering,
-    find_tested,
     is_isolation_level,
+    is_tested_by,
     level_of,
     list_implied,
 )
@@ -40,27 +41,6 @@ if TYPE_CHECKING:
     from splitbrain.interfaces.system import System
     from splitbrain.workloads.protocol import Workload
 
-WORKLOADS: Final[Mapping[str, str | None]] = {
-    TRANSACTIONS: "txn",
-    AT_LEAST_ONCE: "queue",
-    EXACTLY_ONCE: "queue",
-    "bank": "bank",
-    "long-fork": "long-fork",
-    "append-only": "append",
-    "counter": "counter",
-    "counter-bounds": "counter",
-    "fenced-lock": "lock",
-    "set-full": "set",
-    "set-final": "set",
-    "log-consistency": "kafka",
-    "offset-consistency": "kafka",
-    "watch-consistency": "watch",
-    "unique-ids": "ids",
-    **dict.fromkeys([*OF_SESSIONS, "sessions", "token"], "session"),  # only there do sessions move between replicas
-    "linearizability": None,
-    EVENTUAL: "set",
-}
-"""The workload that tests each guarantee; None for the default one. If several are checked, the first here decides."""
 WITHOUT_LOSS: Final = frozenset({EVENTUAL, AT_LEAST_ONCE, EXACTLY_ONCE})
 """The guarantees other than durability that a lost write violates."""
 
@@ -226,16 +206,6 @@ def _find_level(names: Sequence[str]) -> str:
     return next(filter(is_isolation_level, names), "")
 
 
-def choose_workload(names: Sequence[str]) -> str | None:
-    """Return the workload that tests these guarantees best; None if the default workload does."""
-    if _find_level(names):
-        return "txn"
-    for guarantee, workload in WORKLOADS.items():
-        if guarantee in names:
-            return workload
-    return None
-
-
 def choose_level(plan: Plan, system: System, workload: Workload) -> str:
     """Return the level by which transactions are checked: the plan's, else the guaranteed one. "" is the strongest.
 
@@ -262,14 +232,21 @@ def choose_checkers(plan: Plan, workload: Workload) -> list[Checker]:
     Raises:
         PlanError: The workload can test none of them.
     """
+    from splitbrain.checkers.core.advisory import Advisory
+
     names = plan.check
     model = workload.header(plan).model
     allowed = set(_build_table(plan, names).guarantees)
-    direct = {name for checker in _select_checkers(plan, workload, allowed) for name in checker.info.checked}
+    # A checker that the user asked for is not just advisory.
+    offered = [
+        checker.checker if isinstance(checker, Advisory) and checker.info.name in names else checker
+        for checker in workload.checkers(plan)
+    ]
+    direct = {name for checker in _select_checkers(offered, allowed) for name in checker.info.checked}
     for name in allowed - direct:
         if not _can_check(name, model):
             allowed.update(list_implied(name))
-    chosen = _select_checkers(plan, workload, allowed)
+    chosen = _select_checkers(offered, allowed)
     covered = {name for checker in chosen for name in (checker.info.name, *checker.info.checked)}
 
     # For each other guarantee, the checker of that name.
@@ -295,17 +272,9 @@ def choose_checkers(plan: Plan, workload: Workload) -> list[Checker]:
     return chosen
 
 
-def _select_checkers(plan: Plan, workload: Workload, allowed: Collection[str]) -> list[Checker]:
-    """Return the workload's checkers that check nothing beyond the `allowed` guarantees."""
-    from splitbrain.checkers.core.advisory import Advisory
-
-    selected = []
-    for checker in workload.checkers(plan):
-        if isinstance(checker, Advisory) and checker.info.name in plan.check:
-            checker = checker.checker  # the user asked for it, so it is not just advisory
-        if all(find_covering([name], allowed) for name in checker.info.checked):
-            selected.append(checker)
-    return selected
+def _select_checkers(checkers: Sequence[Checker], allowed: Collection[str]) -> list[Checker]:
+    """Return the checkers that check nothing beyond the `allowed` guarantees."""
+    return [checker for checker in checkers if all(find_covering([name], allowed) for name in checker.info.checked)]
 
 
 def _can_check(name: str, model: str) -> bool:
@@ -320,17 +289,8 @@ def _can_check(name: str, model: str) -> bool:
     return suites.can_check(checker, model)
 
 
-def find_untested_guarantees(test: ResolvedTest) -> dict[str, str]:
-    """Return the guarantees in `plan.check` that no checker of a test checks, each with options that would test it."""
-    guarantees, levels = find_tested(find_checked(test), level_of(test.plan.level) or STRICT)
-    # A stronger guarantee does not show that sessions moved between replicas.
-    guarantees -= set(OF_SESSIONS) - find_checked(test)
-    untested = {}
-    guarantees.update(checker.info.name for checker in test.checkers)
-    for name in test.plan.check:
-        level = level_of(name) if is_isolation_level(name) else None
-        is_tested = name in guarantees if level is None else level.name in levels
-        if not is_tested:
-            workload = choose_workload([name]) or "register"
-            untested[name] = f"-w {workload} --check {name}"
-    return untested
+def list_uncheckable(test: ResolvedTest) -> list[str]:
+    """Return the guarantees in `plan.check` that none of a test's checkers can test."""
+    checked = find_checked(test)
+    others = [name for name in test.plan.check if all(checker.info.name != name for checker in test.checkers)]
+    return [name for name in others if not is_tested_by(name, checked, test.plan.level)]

@@ -12,7 +12,7 @@ from splitbrain.harness.analysis.analyze import analyze
 from splitbrain.harness.analysis.loading import read_within
 from splitbrain.harness.analysis.results import build_failed_result
 from splitbrain.harness.analysis.run_facts import Failure, read_run_facts
-from splitbrain.harness.runs.guarantees import find_untested_guarantees, guarantees_of
+from splitbrain.harness.runs.guarantees import guarantees_of
 from splitbrain.harness.runs.monitors.catalogue import choose_monitors
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import Test
@@ -52,11 +52,10 @@ def read_and_check(
         compares_by_reading=test.system.compares_by_reading,
         repeat=repeat_command(test.plan),
         unchecked=find_unchecked(test),
-        untested_guarantees=find_untested_guarantees(test),
         not_tested=tuple(not_tested),
         requirements=[pair for monitor in choose_monitors(test.plan) for pair in monitor.requirements.items()],
     )
-    return history, analyze(history, test.checkers, budget, facts, verify=verify)
+    return history, analyze(history, test.checkers, budget, facts, named=test.plan.check, verify=verify)
 
 
 def result_of_failure(test: Test, failure: Failure) -> Result:

@@ -32,7 +32,7 @@ from splitbrain.harness.faults.catalogue import (
 )
 from splitbrain.harness.faults.schedule.validation import check_lists, check_programs, check_targets
 from splitbrain.harness.faults.targets import with_nodes_for_services
-from splitbrain.harness.products.custom_server import CustomServer
+from splitbrain.harness.products.custom_server import ONLY_LEADER_ANSWERS, CustomServer
 from splitbrain.harness.products.placeholders import reject_in_client
 from splitbrain.harness.runs import guarantees
 from splitbrain.harness.runs.custom_faults import check_custom_faults, declare_custom_faults
@@ -68,6 +68,7 @@ from splitbrain.interfaces.upgrades import UPGRADE_TO
 from splitbrain.plan import Plan, Setting
 from splitbrain.plan.flags import FLAGS, THRESHOLDS, format_flag
 from splitbrain.plan.plan import MOVE_FIELD, Fields, build_plan, replace_fault_aliases
+from splitbrain.verdicts.guarantees import choose_workload
 
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Checker
@@ -148,7 +149,7 @@ class Selection:
     def lifecycle_options(self) -> tuple[Option, ...]:
         """The options that every system has, except those that this one lists among its own."""
         listed = {option.name for option in self.system_options}
-        return tuple(option for option in lifecycle.OPTIONS if option.name not in listed)
+        return tuple(option for option in (*lifecycle.OPTIONS, ONLY_LEADER_ANSWERS) if option.name not in listed)
 
     @property
     def options(self) -> tuple[Option, ...]:
@@ -314,7 +315,7 @@ def _build_plan_with_defaults(fields: Fields, system_name: str, system: System, 
     if not isinstance(system, Simulated):
         defaults.setdefault("on", "docker")
         defaults.setdefault("time_limit_s", system.lifecycle.run_s)
-    best_workload = "txn" if given.level else guarantees.choose_workload(given.check)
+    best_workload = "txn" if given.level else choose_workload(given.check)
     if best_workload == "session" and defaults.get("workload") == "register":
         defaults["workload"] = best_workload  # it needs no other operations
     elif best_workload:

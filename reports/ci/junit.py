@@ -3,8 +3,8 @@
 Results map to JUnit as follows:
 
     failure   a checker shows that a guarantee was violated
-    error     a checker could not decide, nothing was really tested, or the run itself failed
-    skipped   a guarantee was not checked or not tested, or an advisory checker could not decide
+    error     a checker could not decide, the run or a required guarantee is untested, or the run itself failed
+    skipped   a guarantee that is not required was not tested, or an advisory checker could not decide
 
 An inconclusive checker is an error and not "skipped", because servers show skipped cases as green, and a nightly job
 that decides nothing must not look like one that found nothing. Control characters are escaped, so the XML is well-
@@ -23,7 +23,7 @@ from splitbrain.base import plugin_files
 from splitbrain.base.words import format_number
 from splitbrain.reports.ci.junit_xml import add_outcome_counts, serialize_suite
 from splitbrain.reports.counterexample import Counterexample
-from splitbrain.reports.counterexample.guarantees import find_gap, list_guarantee_rows
+from splitbrain.reports.coverage import list_guarantee_rows
 from splitbrain.reports.summary import (
     describe_outcomes,
     format_fault_counts,
@@ -62,15 +62,19 @@ def render_junit(result: Result, counterexample: Counterexample | None = None) -
     for row in rows:
         case = _add_case(suite, result, row.guarantee)
         if row.outcome == "violation":
-            _add_failure(case, by_checker[row.checker], counterexample)
+            _add_failure(case, by_checker.get(row.checker, Verdict(row.checker, "invalid", row.detail)), counterexample)
         elif row.outcome == "inconclusive":
             ElementTree.SubElement(case, "error", type="undecided", message=row.detail).text = row.detail
+        elif row.is_missing:
+            ElementTree.SubElement(case, "error", type="untested", message=row.detail).text = row.advice
         elif row.outcome == "untested":
             ElementTree.SubElement(case, "skipped", message=row.detail)
         ElementTree.SubElement(case, "system-out").text = row.detail
     named = {name for row in rows for name in (row.checker, row.guarantee)}
     for verdict in verdicts:
-        if sanitize(verdict.checker, LABEL_LIMIT) not in named:
+        # Only a row can say that a guarantee held.
+        claims_guarantee = verdict.answer == "valid" and verdict.guarantees
+        if sanitize(verdict.checker, LABEL_LIMIT) not in named and not claims_guarantee:
             _add_checker_case(suite, result, verdict, counterexample)
     _add_totals(suite, result)
     return serialize_suite(suite, root_attributes=suite.attrib)
@@ -163,8 +167,6 @@ def _add_checker_case(
     else:
         if result.outcome in FAILED:
             ElementTree.SubElement(case, "skipped", message="the run failed, so this checker saw only a part of it")
-        elif gap := find_gap(verdict.guarantees, result):
-            ElementTree.SubElement(case, "skipped", message=sanitize(f"Not tested. {gap.detail}"))
         if summary:
             ElementTree.SubElement(case, "system-out").text = summary
 

@@ -16,8 +16,8 @@ from splitbrain.base import plugin_files
 from splitbrain.base.words import format_count
 from splitbrain.history.circumstances import PHASES
 from splitbrain.reports.counterexample import Counterexample
-from splitbrain.reports.counterexample.guarantees import list_guarantee_rows
 from splitbrain.reports.counterexample.structure import AnomalyGroup
+from splitbrain.reports.coverage import list_guarantee_rows
 from splitbrain.reports.summary import (
     GLYPHS,
     RESULT_GLYPHS,

@@ -104,11 +104,10 @@ def render_gitlab_annotations(summary: NightlySummary) -> bytes:
 def render_nightly_junit(summary: NightlySummary) -> bytes:
     """Render one case for each problem, and one for each configuration and fault.
 
-    Known findings and untested guarantees are skipped cases, so that a server shows only what needs attention as
-    failed.
+    Known findings are skipped cases, so that a server shows only what needs attention as failed.
     """
     combinations = summary.combinations()
-    tests = len(summary.problems) + sum(1 + len(combination.untested) for combination in combinations)
+    tests = len(summary.problems) + len(combinations)
     suite = ElementTree.Element("testsuite", name=f"splitbrain {summary.nightly}", tests=str(tests))
     for problem in summary.problems:
         case = ElementTree.SubElement(suite, "testcase", classname="incomplete", name=sanitize(problem.subject))
@@ -120,10 +119,6 @@ def render_nightly_junit(summary: NightlySummary) -> bytes:
             entries.setdefault(entry.first.example.combination, []).append(entry)
     for combination in combinations:
         _add_case(suite, combination, entries.get((combination.configuration, combination.fault), ()))
-        for guarantee in combination.untested:
-            name = sanitize(f"{combination.fault}: {guarantee}")
-            case = ElementTree.SubElement(suite, "testcase", classname=sanitize(combination.configuration), name=name)
-            ElementTree.SubElement(case, "skipped", message="Not tested. The report of each run says why.")
     add_outcome_counts(suite)
     return serialize_suite(suite, root_attributes={})
 

@@ -42,7 +42,6 @@ from splitbrain.reports.counterexample.exchanges import list_disturbed, list_htt
 from splitbrain.reports.counterexample.explanation import FindDeviations, explain_example
 from splitbrain.reports.counterexample.faults import backdate_fault_ends, find_injections_ns
 from splitbrain.reports.counterexample.groups import group_anomalies, with_counterexample
-from splitbrain.reports.counterexample.guarantees import list_guarantee_rows
 from splitbrain.reports.counterexample.links import build_links, describe_cycle, name_transactions
 from splitbrain.reports.counterexample.logs import LogEvent
 from splitbrain.reports.counterexample.losses import mark_loss, narrow_loss
@@ -62,7 +61,7 @@ from splitbrain.reports.counterexample.structure import (
 )
 from splitbrain.reports.counterexample.supporting_operations import add_supporting_operations
 from splitbrain.reports.counterexample.symptoms import regroup
-from splitbrain.reports.coverage import list_untested
+from splitbrain.reports.coverage import list_guarantee_rows, list_untested
 from splitbrain.reports.summary import NO_ANOMALIES
 from splitbrain.reports.text import LABEL_LIMIT, NOTE_LIMIT, PARAGRAPH_LIMIT, SENTENCE_LIMIT, TITLE_LIMIT, sanitize
 from splitbrain.verdicts.anomalies import find_kind, list_anomalies, merge_symptoms

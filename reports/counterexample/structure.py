@@ -19,9 +19,9 @@ import msgspec
 
 from splitbrain.reports.text import format_json
 from splitbrain.verdicts.fault_facts import Family
+from splitbrain.verdicts.result import GuaranteeRow
 
 Form = Literal["fault", "healed", "election", "step-down", "deletion", "snapshot", "restart", "upgrade", "operation"]
-RowOutcome = Literal["valid", "violation", "inconclusive", "untested"]
 State = Literal["leader", "replaced", "follower"]
 
 
@@ -291,22 +291,6 @@ class AnomalyGroup(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True
     parts: tuple[GroupPart, ...] = ()
     ops: tuple[int, ...] = ()
     density: tuple[int, ...] = ()
-
-
-class GuaranteeRow(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """The result for one guarantee.
-
-    Attributes:
-        guarantee: such as "read-your-writes" or "serializable".
-        outcome: "untested" if it was not checked, or if the run lacks the evidence that it was tested.
-        detail: what was checked or found, or why it was not tested.
-        checker: the checker, or its part, that decided it; "" if it was not checked.
-    """
-
-    guarantee: str
-    outcome: RowOutcome
-    detail: str
-    checker: str = ""
 
 
 class Counterexample(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):

@@ -359,9 +359,7 @@ def _describe_findings(content: Content, numbered_anomalies: Sequence[NumberedAn
         "is_lower_bound": any(group.at_least for group in counterexample.groups),
         "groups": [_describe_group(group, numbered_anomalies, content) for group in counterexample.groups],
         "undecided": undecided,
-        "levels": None
-        if has_gaps
-        else _describe_levels([*content.result.verdicts, *content.levels], content.result.gaps),
+        "levels": None if has_gaps else _describe_levels([*content.result.verdicts, *content.levels], content.result),
     }
 
 
@@ -420,18 +418,18 @@ def _format_interval(start_ns: int | None, stop_ns: int | None) -> str:
     return f"{start_ns / 1e9:.2f} to {format_time(stop_ns)}"
 
 
-def _describe_levels(verdicts: Sequence[Verdict], gaps: Sequence[CoverageGap]) -> dict[str, Any] | None:
+def _describe_levels(verdicts: Sequence[Verdict], result: Result) -> dict[str, Any] | None:
     """Show the levels of consistency as a picture, and as rows for a small screen."""
     levels = choose_lattice(verdicts)
     if not levels:
         return None
     states = find_level_states(verdicts)
-    for gap in gaps:
-        untested = [name for name in OF_SESSIONS if not set(gap.guarantees).isdisjoint(list_implied(name))]
-        if not gap.is_tolerated:  # with missing evidence, show no level as held
-            untested = list(states)
-        held = [name for name in untested if name in states and states[name].state == "held"]
-        states |= dict.fromkeys(held, LevelState("unknown", "not tested"))
+    lacking = {name for row in result.guarantees if row.checker and row.advice for name in list_implied(row.guarantee)}
+    untested = [name for name in OF_SESSIONS if not lacking.isdisjoint(list_implied(name))]
+    if result.outcome == "untested" or any(not gap.is_tolerated for gap in result.gaps):
+        untested = list(states.keys() - {row.guarantee for row in result.guarantees if row.outcome == "valid"})
+    held = [name for name in untested if name in states and states[name].state == "held"]
+    states |= dict.fromkeys(held, LevelState("unknown", "not tested"))
     rows = []
     for level in levels:
         state, note = states[level]

@@ -435,6 +435,8 @@ class _ReportWriter:
         rest = sanitize(reason, PARAGRAPH_LIMIT).removeprefix(f"{self._counterexample.headline}.").strip()
         if rest in ("", self._counterexample.headline):
             return []
+        if any(row.is_missing and rest.startswith(row.advice) for row in self._result.guarantees):  # the row says why
+            return self._wrapper.label("next", rest, "bold", max_lines=None)
         return self._wrapper.label("why", rest, "yellow", max_lines=8)
 
     def _format_notes(self) -> Iterator[Text]:

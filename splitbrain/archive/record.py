@@ -101,7 +101,6 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         headline: The result in one sentence.
         reason: Why the run has no verdict, if so.
         caveat: The partial coverage of a hunt without a finding: "covered 4/33 fault scenarios"; else "".
-        untested: The guarantees that the plan names and that the run did not test, although it tested others.
         findings: The anomaly types, the most serious first.
         symptoms: The names of further anomaly types, which follow from the findings.
         runs: How many runs this stands for.
@@ -128,7 +127,6 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     headline: str = ""
     reason: str = ""
     caveat: str = ""
-    untested: tuple[str, ...] = ()
     findings: tuple[RecordedAnomaly, ...] = ()
     symptoms: tuple[str, ...] = ()
     seed: int | None = None

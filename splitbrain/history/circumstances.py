@@ -126,6 +126,6 @@ def count_hits(windows: Iterable[FaultWindow]) -> Counter[Circumstance]:
     """Count the effective faults in each circumstance. Faults without a recorded phase are left out."""
     counts: Counter[Circumstance] = Counter()
     for window in windows:
-        if window.had_effect and window.phase:
+        if window.adds_coverage and window.phase:
             counts.update({(window.kind, role, window.phase) for role in window.roles})
     return counts

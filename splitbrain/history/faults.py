@@ -29,6 +29,8 @@ from splitbrain.verdicts.fault_facts import NO_KINDS, FaultFacts, find_facts
 
 NOT_DONE: Final = frozenset({"no-target", "nothing-to-cut", "unknown-fault"})
 """The error codes with which the nemesis reports that it didn't attempt a fault."""
+BRIEF_NS: Final = 10_000_000
+"""A fault that ends sooner, and leaves nothing behind, resembles the usual jitter of a network or a scheduler."""
 NOTHING_TO_HEAL: Final = "nothing-to-heal"
 WITHOUT_PROOF: Final = "without_proof"
 """The field of an injection that is true if its only evidence is the success of the user's command."""
@@ -74,6 +76,7 @@ class FaultWindow:
             expect one, `reached` is None all the same.
         only_bystanders: Whether all packets that met it were from or to services that are neither client-facing nor
             targeted.
+        injected_ns: When its injection was complete; 0 if it never was.
         healing_ns: When the first attempt to heal it began; 0 if there was none.
         is_cut_short: Whether a crash point in its phase came before its injection was complete.
         had_no_live_target: Whether the servers that it was to kill or pause had all exited already.
@@ -107,6 +110,7 @@ class FaultWindow:
     killed_to_heal: tuple[str, ...] = ()
     is_unmet: bool = False
     only_bystanders: bool = False
+    injected_ns: int = 0
     healing_ns: int = 0
     is_cut_short: bool = False
     had_no_live_target: bool = False
@@ -122,6 +126,17 @@ class FaultWindow:
         """Whether the injection is verified, and nothing shows that the system was unaffected."""
         is_in_vain = self.reached is False or self.is_unmet or self.had_no_live_target
         return self.injected_proven and not is_in_vain and not self.refutation
+
+    @property
+    def is_brief(self) -> bool:
+        """Whether it acts only while it lasts, unlike a kill, and was certainly in force for less than BRIEF_NS."""
+        is_transient = self.facts.effect in ("cuts", "degrades", "pauses", "shifts clocks")
+        return is_transient and 0 < self.healing_ns < self.injected_ns + BRIEF_NS
+
+    @property
+    def adds_coverage(self) -> bool:
+        """Whether a valid run may claim to have tested it. A brief fault can still cause a violation."""
+        return self.had_effect and not self.is_brief
 
     @property
     def proven(self) -> bool:
@@ -220,6 +235,7 @@ class _WindowBuilder:
             injected_proven=op.type == "ok" and fields.get("proven") is True,
             evidence=_read_evidence(op, fields),
             certain_from=op.index,
+            injected_ns=op.time or 0,
         )
         self.windows[number] = window
         self._open[window.id] = number

@@ -292,3 +292,52 @@ def find_tested(checked: Iterable[str], level: Level) -> tuple[set[str], set[str
     if EVENTUAL in guarantees or AT_LEAST_ONCE in guarantees:
         guarantees.add("durability")
     return guarantees, levels
+
+
+def is_tested_by(name: str, checked: Collection[str], level: str) -> bool:
+    """Whether checking these guarantees, and transactions at this level ("" for the strongest), tests `name`."""
+    if name in OF_SESSIONS:  # the checker of a stronger guarantee does not show that any read had an obligation
+        return name in checked
+    guarantees, levels = find_tested(checked, level_of(level) or STRICT)
+    named_level = level_of(name)
+    return name in guarantees if named_level is None else named_level.name in levels
+
+
+# ── which workload tests which guarantee ─────────────────────────────────────────────────────────────────────────────
+
+WORKLOADS: Final[Mapping[str, str | None]] = {
+    TRANSACTIONS: "txn",
+    AT_LEAST_ONCE: "queue",
+    EXACTLY_ONCE: "queue",
+    "bank": "bank",
+    "long-fork": "long-fork",
+    "append-only": "append",
+    "counter": "counter",
+    "counter-bounds": "counter",
+    "fenced-lock": "lock",
+    "set-full": "set",
+    "set-final": "set",
+    "log-consistency": "kafka",
+    "offset-consistency": "kafka",
+    "watch-consistency": "watch",
+    "unique-ids": "ids",
+    **dict.fromkeys([*OF_SESSIONS, "sessions", "token"], "session"),  # only there do sessions move between replicas
+    "linearizability": None,
+    EVENTUAL: "set",
+}
+"""The workload that tests each guarantee; None for the default one. If several are checked, the first here decides."""
+
+
+def choose_workload(names: Sequence[str]) -> str | None:
+    """Return the workload that tests these guarantees best; None if the default workload does."""
+    if any(map(is_isolation_level, names)):
+        return "txn"
+    for guarantee, workload in WORKLOADS.items():
+        if guarantee in names:
+            return workload
+    return None
+
+
+def format_options_to_test(name: str) -> str:
+    """Return the options of a run that tests one guarantee."""
+    return f"-w {choose_workload([name]) or 'register'} --check {name}"

@@ -141,8 +141,8 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         title: "etcd on docker".
         server: The command of a custom server, without passwords; "" for any other system.
-        outcome: "violation" with a finding; else "harness" if a run failed; else "valid" if half are decided and
-            every cluster recovered.
+        outcome: "violation" with a finding; else "harness" if a run failed; else "valid" if half are decided,
+            every cluster recovered, and nothing is `untested`.
         seed: The seed of the first run; each further run has the next one.
         seconds: How long the search took, without shrinking its findings.
         ending: Why it ended, as a sentence; "" if it simply reached its limit.
@@ -160,6 +160,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
         faults_noun: What the rows of faults are: "fault scenarios" or "fault types"; "" if there is no list to try.
         blind_spots: The classes of bugs that it could not detect, and how to change that, as sentences.
         not_tested: The main `blind_spots`, in a few words each.
+        untested: The required guarantees that no valid run tested.
         common_gaps: The coverage gaps that every valid run had, as sentences.
         warnings: The first warning of each type in any run, such as a service that crashed during a fault.
         problems: Why runs reached no verdict.
@@ -191,6 +192,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
     faults_noun: str = ""
     blind_spots: tuple[str, ...]
     not_tested: tuple[str, ...] = ()
+    untested: tuple[str, ...] = ()
     common_gaps: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
     problems: tuple[HuntProblem, ...]
@@ -213,6 +215,8 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
             return f"The cluster did not recover in {format_number(unrecovered)} of {format_count(self.runs, 'run')}"
         if not self.decided:
             return "No run reached a verdict"
+        if self.untested:
+            return f"No run tested {', '.join(self.untested)}"
         if self.outcome == "untested" and not self.faults and are_enough_decided(self.decided, self.runs):
             return "No fault took effect"
         if self.outcome == "untested":

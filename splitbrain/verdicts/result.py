@@ -6,12 +6,16 @@ Wall-clock times go to `log.jsonl` instead.
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final, Literal
 
 import msgspec
 
 from splitbrain.verdicts.fault_facts import UNKNOWN, FaultFacts
 from splitbrain.verdicts.verdict import EXIT_CODES, INTERRUPTED_CODE, AnomalyKind, Outcome, Verdict
+
+RowOutcome = Literal["valid", "violation", "inconclusive", "untested"]
+MOSTLY_UNAVAILABLE: Final = "mostly_unavailable"
+"""The `CoverageGap.rule` of a cluster that did serve, but for less than half of the time in which it could have."""
 
 
 class FaultEvidence(msgspec.Struct, frozen=True):
@@ -99,7 +103,6 @@ class CoverageGap(msgspec.Struct, frozen=True, omit_defaults=True):
         advice: A sentence about what to change.
         is_tolerated: Whether the run can still be valid.
         caveat: For a tolerated gap that belongs in the headline, a clause such as "no change of leader was tested".
-        guarantees: The guarantees that it leaves untested, if it concerns only some.
         rule: The name of the rule that found it, such as "final_reads". It is the same in every run.
         is_warning: Whether every report shows it, even beside a violation or in a hunt.
     """
@@ -108,7 +111,6 @@ class CoverageGap(msgspec.Struct, frozen=True, omit_defaults=True):
     advice: str = ""
     is_tolerated: bool = False
     caveat: str = ""
-    guarantees: tuple[str, ...] = ()
     rule: str = ""
     is_warning: bool = False
 
@@ -117,7 +119,7 @@ class RequirementResult(msgspec.Struct, frozen=True, omit_defaults=True):
     """A coverage requirement: something that a run must exercise for its verdict to be meaningful.
 
     Attributes:
-        name: What it is about, such as "faults", "recovery", or the guarantee that it is evidence for.
+        name: What it is about, such as "faults" or "recovery".
         shown: How it was met, with figures; "" if it was not.
         gaps: Its coverage gaps; empty if it was met.
     """
@@ -183,6 +185,31 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
         return self.kind.describe_count(self.count, self.out_of, at_least=self.at_least)
 
 
+class GuaranteeRow(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """The result for one guarantee.
+
+    Attributes:
+        guarantee: Such as "read-your-writes" or "serializable".
+        outcome: "untested" if it was not checked, or if the evidence that it was tested is missing.
+        detail: What was checked or found, or why it was not tested.
+        checker: The checker, or its part, that decided it; "" if it was not checked.
+        is_required: Whether the result cannot be valid without it, usually because the user named it.
+        advice: How to test it, if it is untested for a reason of its own, and not for one of the whole run.
+    """
+
+    guarantee: str
+    outcome: RowOutcome
+    detail: str
+    checker: str = ""
+    is_required: bool = False
+    advice: str = ""
+
+    @property
+    def is_missing(self) -> bool:
+        """Whether it alone makes a result without a violation untested."""
+        return self.is_required and bool(self.advice)
+
+
 class ExplainedOutcome(msgspec.Struct, frozen=True):
     """An outcome with its reason.
 
@@ -212,7 +239,7 @@ class Result(msgspec.Struct, frozen=True):
         coverage: The fault count for every combination of fault type (planned or injected), role and phase; empty if
             there were none, or if the circumstances are unknown.
         claims: The coverage requirements, met or not; empty for a foreign history.
-        unchecked: The guarantees that the workload usually checks, and that the plan omitted.
+        guarantees: One row for each guarantee. Unlike the answer of a verdict, it says whether that was tested.
         blind_spots: The classes of bugs that the run's environment cannot detect, and how to test for them, as
             sentences.
         errors: For an untested run, the three commonest errors of its operations.
@@ -241,7 +268,7 @@ class Result(msgspec.Struct, frozen=True):
     faults: tuple[FaultEvidence, ...] = ()
     coverage: tuple[FaultHits, ...] = ()
     claims: tuple[RequirementResult, ...] = ()
-    unchecked: tuple[str, ...] = ()
+    guarantees: tuple[GuaranteeRow, ...] = ()
     blind_spots: tuple[str, ...] = ()
     errors: tuple[ErrorCount, ...] = ()
     truncated: str = ""
@@ -254,6 +281,22 @@ class Result(msgspec.Struct, frozen=True):
     def for_campaigns(self) -> ExplainedOutcome:
         """The outcome that hunts and nightly runs use: expected anomalies do not count as violations."""
         return self.without_expected or ExplainedOutcome(self.outcome, self.reason)
+
+    @property
+    def for_searches(self) -> ExplainedOutcome:
+        """Like `for_campaigns`, for one of the many runs that search for a violation.
+
+        Such a run injects faults as fast as it can, and has one of several workloads. So it is valid even if its
+        cluster was mostly unavailable, or if it leaves some guarantees to other runs.
+        """
+        has_evidence = all(gap.is_tolerated or gap.rule == MOSTLY_UNAVAILABLE for gap in self.gaps)
+        checked = {row.outcome for row in self.guarantees if row.checker and not row.advice}
+        is_open = any(verdict.answer == "unknown" and verdict.role == "measure" for verdict in self.verdicts)
+        is_unclear = any(finding.is_unclear for finding in self.findings)
+        is_decided = bool(checked) and not ("inconclusive" in checked or is_open or is_unclear or self.failure)
+        if self.for_campaigns.outcome == "untested" and has_evidence and is_decided:
+            return ExplainedOutcome("valid")
+        return self.for_campaigns
 
     @property
     def exit_code(self) -> int:

@@ -11,7 +11,6 @@ from contextlib import suppress
 from typing import Any
 
 import pymongo
-from msgspec.structs import replace
 from pymongo import MongoClient
 from pymongo.errors import CollectionInvalid
 from pymongo.write_concern import WriteConcern
@@ -27,7 +26,7 @@ from splitbrain.harness.clients.url_tls import (
     TlsParameter,
 )
 from splitbrain.harness.clients.urls import CALL_S, ClientUrl, UrlClients
-from splitbrain.harness.products.sql import READ_OPTION
+from splitbrain.harness.products.sql import URL_READ_OPTION
 from splitbrain.interfaces.system import STATUS_S
 from splitbrain.plan import Setting
 from splitbrain.system_under_test.mongodb import CAUSAL_SESSIONS, READ_CONCERN, WRITE_CONCERN, Mongodb
@@ -51,7 +50,7 @@ class MongodbByUrl(UrlClients, Mongodb):
         "tlsallowinvalidhostnames": TlsParameter(choices={"true": NAME_UNCHECKED, "false": {TlsMode.VERIFY_NAME}}),
         "tlsdisableocspendpointcheck": TlsParameter(choices={"true": ENCRYPTED, "false": VERIFIED}),
     }
-    options = (WRITE_CONCERN, READ_CONCERN, CAUSAL_SESSIONS, replace(READ_OPTION, default="primary"))
+    options = (WRITE_CONCERN, READ_CONCERN, CAUSAL_SESSIONS, URL_READ_OPTION)
     reports_roles = True
     _is_standalone = False
 

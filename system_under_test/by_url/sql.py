@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness import products as sb
 from splitbrain.harness.clients.urls import CALL_S, UrlClients
-from splitbrain.harness.products.sql import ISOLATION_OPTION, READ_OPTION
+from splitbrain.harness.products.sql import ISOLATION_OPTION, URL_READ_OPTION
 from splitbrain.interfaces.system import STATUS_S
 
 TABLE_NAME = re.compile(r"\bsplitbrain\b")
@@ -40,7 +40,7 @@ class SqlByUrl(UrlClients, sb.Sql):
         is_primary: A query that returns whether the server accepts writes.
     """
 
-    options = (replace(READ_OPTION, default="primary"), replace(ISOLATION_OPTION, default="serializable"))
+    options = (URL_READ_OPTION, replace(ISOLATION_OPTION, default="serializable"))
     reports_roles = True
     levels: Mapping[str, str]
     is_primary: str

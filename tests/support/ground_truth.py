@@ -118,14 +118,18 @@ def _follow_sessions(events: list[Json], pairs: list[tuple[Json, Json]]) -> tupl
         for guarantee, f in (("read-your-writes", "write"), ("monotonic-reads", "read")):
             earlier = (call["process"], call["key"], f)
             if call["f"] == "read" and earlier in newest:
-                hops[guarantee] += call["index"] < final_index and response["node"] != last_node[earlier]
+                hops[guarantee] += call["index"] < final_index and last_node.get(earlier) not in (
+                    None,
+                    response["node"],
+                )
                 is_older = acknowledged_at.get(response.get("value"), len(events)) < latest_begin[earlier]
                 if is_older or response["version"] < newest[earlier]:
                     stale[guarantee].append(call)
         own = (call["process"], call["key"], call["f"])
         newest[own] = max(response["version"], newest.get(own, []))
         latest_begin[own] = max(began_at.get(response.get("value"), -1), latest_begin.get(own, -1))
-        last_node[own] = response["node"]
+        if response.get("value") is not None:
+            last_node[own] = response["node"]
     return stale, hops
 
 
@@ -249,7 +253,7 @@ def compare_junit(run: Path, truth: Truth) -> None:
     assert cases["durability"].find("skipped") is not None
     for guarantee, reads in truth.stale.items():
         assert (cases[guarantee].find("failure") is not None) == bool(reads)
-        assert (cases[guarantee].find("skipped") is not None) == (not reads and not truth.hops[guarantee])
+        assert cases[guarantee].find("skipped") is None
     for fault in truth.faults:
         [line] = [line for line in text.splitlines() if line.startswith(f"{fault.name}: ")]
         assert f"from {fault.start_ns / 1e9:.2f} s to {fault.healed_ns / 1e9:.2f} s" in line
@@ -286,7 +290,7 @@ def _compare_rows(text: str, truth: Truth) -> None:
         elif truth.hops[guarantee]:
             assert f"{guarantee} Checked {truth.hops[guarantee]:,} read" in text
         else:
-            assert f"{guarantee} Not tested." in text
+            assert re.search(rf"{guarantee} Checked [\d,]+ reads after a \w+; none went to another replica", text)
 
 
 def _compare_fault_counts(text: str, truth: Truth) -> None:

@@ -15,12 +15,14 @@ from splitbrain.archive.store import FORMAT, FORMAT_FILE, Run
 from splitbrain.checkers.core.verdict_facts import with_checker_info
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.transactions import Transactions
+from splitbrain.harness.analysis.outcome import decide
+from splitbrain.harness.analysis.run_facts import Failure
 from splitbrain.harness.health.availability import Availability
 from splitbrain.history import Header, History
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.plan import Plan
 from splitbrain.verdicts.result import Counts, FaultEvidence, Result
-from splitbrain.verdicts.verdict import Anomaly, Answer, Outcome, Verdict
+from splitbrain.verdicts.verdict import FAILED, Anomaly, Answer, Outcome, Verdict
 from tests.support.synthetic_evidence import build_evidence
 
 MS = 1_000_000
@@ -234,7 +236,11 @@ def result_of(
         "repeat": "splitbrain run --nemesis partition,kill,pause --replication async --seed 8842",
         "faults": tuple(faults),
     }
-    return Result(**{**defaults, **more})
+    result = Result(**{**defaults, **more})
+    failure = Failure(result.outcome, result.reason) if result.outcome in FAILED else None
+    why_untested = "Too little evidence." if result.outcome == "untested" else ""
+    rows = decide(result.verdicts, result.findings, failure, why_untested=why_untested).guarantees
+    return msgspec.structs.replace(result, guarantees=rows)
 
 
 def write_run(directory: Path, history: History, result: Result) -> Run:

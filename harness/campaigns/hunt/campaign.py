@@ -193,6 +193,7 @@ class Hunt(Campaign):
         self._time_use: defaultdict[str, float] = defaultdict(float)
         self._problems: dict[Problem, HuntProblem] = {}
         self._common_gaps: Mapping[str, str] | None = None  # by `CoverageGap.rule`; None until a run is valid
+        self._missing: Mapping[str, str] = {}  # as in `HuntRunFacts`, for what every valid run so far left untested
         self._warnings: dict[str, str] = {}  # by `CoverageGap.rule` too
         self._sampled: Counter[str] = Counter()
         self._values: dict[Column, HuntValue] = {}
@@ -373,7 +374,7 @@ class Hunt(Campaign):
         if problem is not None:
             self._add_problem(planned_run, result, problem)
         if outcome == "valid":
-            self._keep_common_gaps(facts.limits)
+            self._keep_common_gaps(facts)
         for rule, warning in facts.warnings.items():
             self._warnings.setdefault(rule, f"Run {planned_run.number}: {warning}")
         new_findings = self._add_findings(planned_run, result, facts, seconds)
@@ -452,11 +453,12 @@ class Hunt(Campaign):
                 run_number=planned_run.number, outcome=problem.outcome, reason=result.reason, run=run
             )
 
-    def _keep_common_gaps(self, limits: Mapping[str, str]) -> None:
-        """Keep only the coverage gaps that every valid run so far has had."""
-        if self._common_gaps is not None:
-            limits = {name: sentence for name, sentence in limits.items() if name in self._common_gaps}
-        self._common_gaps = limits
+    def _keep_common_gaps(self, facts: HuntRunFacts) -> None:
+        """Keep only the coverage gaps and the untested guarantees that every valid run so far has had."""
+        if self._common_gaps is None:
+            self._common_gaps, self._missing = facts.limits, facts.missing
+        self._common_gaps = {rule: sentence for rule, sentence in facts.limits.items() if rule in self._common_gaps}
+        self._missing = {name: advice for name, advice in self._missing.items() if name in facts.missing}
 
     def _add_findings(
         self, planned_run: HuntRun, result: WorkerResult[HuntRunFacts], facts: HuntRunFacts, seconds: float
@@ -527,7 +529,8 @@ class Hunt(Campaign):
             faults_noun=self.swarm.space.faults_noun,
             blind_spots=tuple(self.swarm.describe_undetectable_bugs()),
             not_tested=tuple(self.swarm.space.list_not_tested()),
-            common_gaps=tuple((self._common_gaps or {}).values()),
+            untested=tuple(self._missing),
+            common_gaps=(*(self._common_gaps or {}).values(), *dict.fromkeys(self._missing.values())),
             warnings=tuple(self._warnings.values()),
             problems=tuple(sorted(self._problems.values(), key=lambda problem: problem.outcome != NOT_RECOVERED)),
             repeated=self._repeated,
@@ -565,7 +568,7 @@ class Hunt(Campaign):
             return "violation"
         if any(total.outcomes[outcome] for outcome in FAILED):
             return "harness"
-        if self._outcomes[NOT_RECOVERED]:
+        if self._outcomes[NOT_RECOVERED] or self._missing:
             return "untested"
         if not self._faults and self._sampled.keys() - {NO_FAULTS}:  # a run may be valid if it ends before its faults
             return "untested"

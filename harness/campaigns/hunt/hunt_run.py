@@ -150,7 +150,8 @@ class HuntRunFacts:
         crashes: Descriptions of the crashes that took effect.
         states: The states that it reached (`states.py`).
         features: The input for measuring novelty (`novelty.py`).
-        limits, warnings: Its tolerated coverage gaps and its warnings: a sentence for each `CoverageGap.rule`.
+        missing: The required guarantees that it did not test, each with its advice.
+        limits, warnings: Its coverage gaps and its warnings: a sentence for each `CoverageGap.rule`.
         has_served: Whether any operation succeeded.
         rejects_size: Whether no operation succeeded with a number of nodes that the hunt had chosen.
         operations, faults: How many operations clients sent, and how many faults count (`count_faults`).
@@ -170,6 +171,7 @@ class HuntRunFacts:
     crashes: tuple[str, ...] = ()
     states: frozenset[str] = frozenset()
     features: frozenset[str] = frozenset()
+    missing: Mapping[str, str] = field(default_factory=dict)
     limits: Mapping[str, str] = field(default_factory=dict)
     warnings: Mapping[str, str] = field(default_factory=dict)
     has_served: bool = False
@@ -265,7 +267,7 @@ class HuntRun(PlannedRun[HuntRunFacts]):
         if check.is_caused_by_tracer:
             finished = context.reject(finished, check.sentence)
 
-        rest = finished.result.for_campaigns
+        rest = finished.result.for_searches
         outcome = rest.outcome
         events = finished.history.events if finished.history else ()
         effective_faults = _name_effective_faults(self.plan, events)
@@ -281,7 +283,8 @@ class HuntRun(PlannedRun[HuntRunFacts]):
             crashes=describe_effective_crashes(self.plan, events),
             states=find_states(finished),
             features=find_features(finished),
-            limits={gap.rule: gap.detail for gap in finished.result.gaps if gap.is_tolerated and not gap.is_warning},
+            limits={gap.rule: gap.detail for gap in finished.result.gaps if not gap.is_warning},
+            missing={row.guarantee: row.advice for row in finished.result.guarantees if row.is_missing},
             warnings={gap.rule: gap.detail for gap in finished.result.gaps if gap.is_warning},
             has_served=finished.result.counts.ok > 0,
             operations=finished.result.counts.operations,
@@ -337,7 +340,7 @@ class HuntRun(PlannedRun[HuntRunFacts]):
 
 def _find_problem(result: Result, recovery_gap: CoverageGap | None) -> Problem | None:
     """Return the rule that left a run without a verdict; None if it has a verdict, or no rule applies."""
-    outcome = result.for_campaigns.outcome
+    outcome = result.for_searches.outcome
     if outcome == "violation" or result.failure is not None:
         return None
     if recovery_gap is not None:

@@ -68,10 +68,11 @@ def build_hunt_record(directory: Run, plan: Plan, report: HuntReport, *, nightly
         nightly=nightly,
         page="hunt.html",
     )
-    if report.outcome == "untested" and report.problems:  # a few decided runs are not enough
-        return msgspec.structs.replace(
-            record, outcome="untested", headline=report.headline, reason=report.problems[0].reason, decided=0
+    if report.outcome == "untested" and (report.problems or report.untested):  # a few decided runs are not enough
+        reason = (
+            " ".join([f"{report.headline}.", *report.common_gaps]) if report.untested else report.problems[0].reason
         )
+        return msgspec.structs.replace(record, outcome="untested", headline=report.headline, reason=reason, decided=0)
 
     failed_runs = sum(report.outcomes.get(outcome, 0) for outcome in FAILED)
     if not failed_runs:

@@ -66,8 +66,7 @@ class MatrixRun(ConfigurationRun):
         if result.outcome == "violation" and not self.guaranteed:
             return True
         # A configuration that sends every read to the leader is tested, too, although its sessions never switch nodes.
-        gaps = [gap for claim in result.claims if claim.name != "sessions" for gap in claim.gaps]
-        is_tested = bool(result.claims) and all(gap.is_tolerated for gap in gaps)
+        is_tested = bool(result.claims) and all(gap.is_tolerated for gap in result.gaps)
         answers = results_by_guarantee(result.verdicts)
         return is_tested and all(answers.get(guarantee) == "valid" for guarantee in self.guaranteed)
 

@@ -9,21 +9,22 @@ from tests.support.ground_truth import GUARANTEES
 RUNS = "run --nodes 3 --nemesis none --time-limit 0.5 --quiet-period 0.2 --seed 1 --runs 2 --jobs 1"
 
 
-@pytest.mark.parametrize(("read", "is_untested"), [("leader", True), ("auto", False)])
-def test_every_format_names_the_untested_guarantees(read, is_untested, tmp_path, capsys):
+@pytest.mark.parametrize(("workload", "is_untested"), [("register", True), ("session", False)])
+def test_every_format_names_the_untested_guarantees(workload, is_untested, tmp_path, capsys):
+    code = 2 if is_untested else 0
     job = str(tmp_path / "job")
-    assert main([*RUNS.split(), "--check", ",".join(GUARANTEES), "--read", read, "--store", job]) == 0
-    assert ("Not tested: read-your-writes, monotonic-reads" in capsys.readouterr().out) is is_untested
+    assert main([*RUNS.split(), "--check", ",".join(GUARANTEES), "-w", workload, "--store", job]) == code
+    assert ("monotonic reads were not tested" in capsys.readouterr().out) is is_untested
 
-    assert main(["runs", "summary", job, "--store", str(tmp_path / "all")]) == 0
+    assert main(["runs", "summary", job, "--store", str(tmp_path / "all")]) == code
     nightlies = tmp_path / "all/nights"
     for text in (
         capsys.readouterr().out,
         (nightlies / "latest.md").read_text(),
         (nightlies / "latest.html").read_text(),
     ):
-        assert ("did not test monotonic" in text) is is_untested
-    assert (nightlies / "latest.xml").read_text().count("<skipped") == (2 if is_untested else 0)
+        assert ("monotonic reads were not tested" in " ".join(text.split())) is is_untested
+    assert ("<error" in (nightlies / "latest.xml").read_text()) is is_untested
 
 
 @pytest.mark.parametrize(

@@ -4,13 +4,11 @@ import gzip
 import re
 
 import pytest
-from msgspec.structs import replace
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.analysis import without_reads
 from splitbrain.harness.cli import main
 from splitbrain.reports.ci.markdown import render_markdown
-from splitbrain.reports.counterexample.guarantees import list_guarantee_rows
 from splitbrain.verdicts.verdict import Verdict
 from tests.support.recorded_runs import RECORDINGS, analyze, copy_recording, format_findings, read_table
 
@@ -37,7 +35,7 @@ def test_no_report_calls_an_unclear_anomaly_a_violation_or_expected(tmp_path, ca
 
 def test_the_row_of_an_unclear_anomaly_is_inconclusive_beside_a_violation(tmp_path):
     result = analyze(copy_recording("loss-seen-before-slow-stop", tmp_path))
-    rows = {row.guarantee: row.outcome for row in list_guarantee_rows(result)}
+    rows = {row.guarantee: row.outcome for row in result.guarantees}
     assert rows == {"linearizability": "violation", "durability": "inconclusive"}
     assert result.headline.startswith("Linearizability was violated")
 
@@ -85,10 +83,3 @@ def test_a_malformed_exit_is_named_as_damage(tmp_path, value):
     result = analyze(run)
     assert result.outcome == "untested"
     assert "malformed" in result.reason
-
-
-def test_a_guarantee_without_its_own_checker_names_the_checker_that_found_a_violation(tmp_path):
-    result = analyze(copy_recording("loss-seen-before-slow-stop", tmp_path))
-    verdict = Verdict(checker="append-only", answer="invalid", summary="Lost.", guarantees={"append-only": "invalid"})
-    result = replace(result, plan={"check": ["durability"]}, verdicts=(verdict,))
-    assert list_guarantee_rows(result)[0].detail == "Checked only as a part of append-only."

@@ -269,6 +269,7 @@ def test_the_definition_of_session_guarantees_is_an_option_and_appears_in_the_ve
     options, code, message, tmp_path, capsys
 ):
     steps = [(0, "write", 1), (1, "write", 2), (2, "read", 1), (2, "read", 2), (3, "read", 2), (3, "read", 1)]
+    steps += [(3, "write", 3), (3, "read", 3)]
     events = format_sequential((process, f, value, value) for process, f, value in steps)
     text = '{"splitbrain":1,"model":"session"}\n' + events
     assert main(["check", str(save(tmp_path, text)), *options, "--json"]) == code
@@ -285,6 +286,7 @@ def test_a_definition_of_session_guarantees_that_is_invalid_is_rejected(options,
 def test_a_history_without_real_time_is_checked_by_session_order(tmp_path, capsys):
     """The read would be stale if the write before it in the file had ended before it."""
     text = format_sequential([(0, "write", 1, 1), (1, "read", None, None)])
+    text += format_sequential([(0, "read", None, 1), (0, "write", 2, 2), (0, "read", None, 2)])
     for model, headline in (
         ("register", "Sequential consistency held."),
         ("cas-register", "Sequential consistency held."),

@@ -98,4 +98,5 @@ def test_in_our_format_a_failed_cas_is_an_observation_only_if_its_error_says_so(
     path = tmp_path / "history.jsonl"
     path.write_text(header + REFUSED_CAS % error_field)
     options = ["--model", "cas-register", "--fail-cas", "returned", "--check", checker]
-    assert main(["check", str(path), *options]) == int(is_observed)
+    without_a_read = 2 if checker == "read-your-writes" else 0
+    assert main(["check", str(path), *options]) == (1 if is_observed else without_a_read)

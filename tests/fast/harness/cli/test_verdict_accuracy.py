@@ -102,7 +102,7 @@ def test_an_html_report_in_a_bad_place_is_rejected_and_the_history_stays(page):
 
 
 def test_the_command_on_the_html_report_gives_the_same_verdict():
-    save("register", '0 read "a"')
+    save("register", '0 read "a"; 0 write "b"; 0 read "b"')
     assert main(["check", FILE, "--initial", '"a"', "--check", "sequential,pram", "--html", "page.html"]) == 0
     command = re.search(r">splitbrain (check [^<]*)<", Path("page.html").read_text(encoding="utf-8"))[1]
     assert main(shlex.split(html.unescape(command))) == 0

@@ -1,15 +1,15 @@
 """A run that tested nothing is not a pass."""
 
 import pytest
-from msgspec.structs import replace
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.health.coverage import Coverage
 from splitbrain.harness.health.evidence import SUCCESSES_MIN, check_requirements
 from splitbrain.harness.health.recorded_run import RecordedRun
-from splitbrain.history.op import FINAL_READS, INTERRUPTED, NEMESIS
+from splitbrain.history.op import FINAL_READS, INTERRUPTED, LEADER_SEEN, NEMESIS
 from splitbrain.plan import Plan
 from splitbrain.plan.script import PlannedFault, Trigger
+from splitbrain.verdicts.result import MOSTLY_UNAVAILABLE
 from tests.support.synthetic_histories import Script
 from tests.support.synthetic_servers import NOT_READY, make_servers
 
@@ -20,8 +20,6 @@ def weigh(
     plan = Plan(
         nemesis=faults, faults=planned, nodes=nodes, workload=workload, time_limit_s=1000, options=dict(options)
     )
-    if workload == "session":
-        evidence["checked"] = {"read-your-writes", "monotonic-reads"}
     servers = make_servers(events=len(script.events), only_leader_answers=only_leader_answers)
     return {
         claim.name: claim
@@ -51,6 +49,7 @@ def covered_script():
     script.write(1, 5, node="n1")
     script.read(1, 5, node="n2")
     script.read(1, 5, node="n3")
+    script.wait(0.01)
     script.fault("stop")
     return script
 
@@ -65,8 +64,6 @@ def test_a_run_with_all_its_evidence_reports_its_coverage():
         "1 fault took effect; 3 operations ran during faults.",
         "No leader change was observed.",
         "All 3 nodes responded.",
-        "Checked 2 reads after a write on another node.",
-        "Checked 2 reads after a read on another node.",
         "The cluster served at the end; the recovery of writes was not tested. Time to recover: writes 0.00 s.",
         "No server crashed.",
     ]
@@ -217,6 +214,7 @@ def test_an_unverified_fault_does_not_count():
     script = Script()
     script.fault("start", proven=False)
     script.read(1, 5)
+    script.wait(0.01)
     script.fault("stop")
     assert (
         describe_gaps("faults", script, faults=("partition",))
@@ -238,6 +236,7 @@ def test_an_unverified_healing_does_not_count():
     script = Script()
     script.fault("start")
     script.read(1, 5)
+    script.wait(0.01)
     script.fault("stop", proven=False)
     assert describe_gaps("faults", script, faults=("partition",)) == "There is no evidence that partition-1 was healed."
 
@@ -248,6 +247,7 @@ def test_one_unverified_fault_among_many_does_not_make_a_run_untested():
         for is_proven in [False] + [True] * proven:
             script.fault("start", proven=is_proven)
             script.read(1, 5)
+            script.wait(0.01)
             script.fault("stop")
         return script
 
@@ -262,6 +262,7 @@ def test_a_fault_during_which_no_operation_ran_tested_nothing():
     script = Script()
     script.read(1, 5)
     script.fault("start")
+    script.wait(0.01)
     script.fault("stop")
     script.read(1, 5)
     assert describe_gaps("faults", script, faults=("partition",)) == "No operation ran during a fault."
@@ -272,6 +273,7 @@ def test_an_operation_that_spans_a_fault_counts_as_concurrent_with_it():
     script.read(1, 5)
     script.event(2, "invoke", "read")
     script.fault("start")
+    script.wait(0.01)
     script.fault("stop")
     assert describe_gaps("faults", script, faults=("partition",)) == ""
 
@@ -310,7 +312,9 @@ def test_a_cluster_that_serves_briefly_between_long_outages_was_not_tested():
 def test_a_cluster_that_recovers_repeatedly_was_tested_if_it_serves_enough_each_time(burst, is_tested):
     script = Script()
     for _ in range(3):
+        script.fault("start", "kill")
         add_writes(script, 9, end="fail")
+        script.fault("stop", "kill")
         for value in range(burst):
             script.write(1, value)
     script.event(NEMESIS, "info", FINAL_READS)
@@ -380,44 +384,7 @@ def test_a_run_that_was_interrupted_twice_has_no_final_reads():
     assert describe_gaps("recovery", script) == "The run ended before the final reads."
 
 
-# ── sessions and logs ────────────────────────────────────────────────────────────────────────────────────────────────
-
-
-def test_sessions_that_never_change_nodes_test_nothing():
-    script = Script()
-    script.write(1, 5, node="n1")
-    script.read(1, 5, node="n1")
-    script.read(1, 5, node="n1")
-    script.read(2, 5, node="n2")
-    assert describe_gaps("sessions", script, nodes=3, workload="session") == (
-        "No session moved to another replica before a read."
-    )
-
-
-@pytest.mark.parametrize(
-    ("options", "asked", "is_tolerated"),
-    [
-        ({"client": "redis://{host}:{port}"}, "n2", True),
-        ({"client": "./client", "only_leader_answers": True}, "n1", True),
-        ({"client": "./client"}, "n1", False),
-        ({}, "n2", False),
-    ],
-)
-def test_sessions_need_not_switch_nodes_if_the_users_clients_read_a_key_in_one_place(options, asked, is_tolerated):
-    script = Script()
-    script.write(1, 5, node="n1")
-    script.read(1, 5, node="n1")
-    script.events[-2] = replace(script.events[-2], node=asked)
-    gaps = weigh(script, nodes=3, workload="session", options=options)["sessions"].gaps
-    assert {(gap.is_tolerated, bool(gap.caveat)) for gap in gaps} == {(is_tolerated, is_tolerated)}
-
-
-def test_where_nodes_are_unknown_every_read_counts_as_a_node_switch():
-    script = Script()
-    script.write(1, 5)
-    script.read(1, 5)
-    script.read(1, 5)
-    assert describe_gaps("sessions", script, nodes=3, workload="session") == ""
+# ── logs and outages ─────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def test_a_log_that_could_not_be_read_is_named():
@@ -460,20 +427,12 @@ def test_the_pauses_of_a_workload_between_bursts_are_not_an_outage():
     assert "unavailable" not in describe_gaps("operations", script)
 
 
-def test_a_redirected_write_does_not_exempt_sessions_that_never_switch_nodes():
-    script = Script()
-    script.event(0, "invoke", "write", 1, node="n2")
-    script.event(0, "ok", "write", 1, node="n1")
-    script.event(0, "invoke", "read", node="n1")
-    script.event(0, "ok", "read", 1, node="n1")
-    gaps = describe_gaps("sessions", script, nodes=3, workload="session", options={"client": "./client"})
-    assert "No session moved to another replica" in gaps
-
-
 def test_an_outage_that_only_a_late_crash_point_exempts_is_reported():
     script = Script()
     add_writes(script, 5)
+    script.fault("start", "pause")
     add_writes(script, 18, end="fail")
+    script.fault("stop", "pause")
     crash = script.fault("start", "kill")
     script.events[crash].value["crash_point"] = "just before a file is synced"
     script.fault("stop", "kill")
@@ -487,6 +446,73 @@ def test_an_outage_that_only_a_late_crash_point_exempts_is_reported():
 def test_a_long_outage_that_does_not_fail_the_run_is_reported_as_a_limitation(down_s, caveats):
     script = covered_script()
     add_writes(script, 2)
+    script.fault("start", "kill")
     add_writes(script, down_s, end="fail")
+    script.fault("stop", "kill")
     add_writes(script, 2)
     assert [gap.caveat for gap in weigh(script)["operations"].gaps] == caveats
+
+
+@pytest.mark.parametrize(
+    ("kind", "fields", "after_s", "is_tested"),
+    [
+        ("kill", {"roles": ["leader"]}, 3, True),
+        ("kill", {"roles": ["leader"]}, 5, False),
+        ("kill", {"roles": ["leader"], "proven": False}, 0, False),
+        ("kill", {"roles": ["follower"]}, 0, False),
+        ("kill", {"nodes": ["n1", "n2"]}, 0, True),
+        ("partition", {"detail": "n1 | n2 | n3"}, 0, True),
+        ("clock-skew", {"roles": ["leader"]}, 0, False),
+    ],
+)
+def test_a_cluster_must_serve_for_half_of_the_time_in_which_faults_let_it(kind, fields, after_s, is_tested):
+    script = Script()
+    add_writes(script, 2)
+    script.events[script.fault("start", kind)].value.update(fields)
+    add_writes(script, 8, end="fail")
+    script.fault("stop", kind)
+    add_writes(script, after_s, end="fail")
+    add_writes(script, 2)
+    rules = [gap.rule for gap in weigh(script, nodes=3)["operations"].gaps if not gap.is_tolerated]
+    assert rules == ([] if is_tested else [MOSTLY_UNAVAILABLE])
+
+
+@pytest.mark.parametrize(
+    ("kind", "seconds", "gap"), [("pause", 0, "No pause lasted 10 ms."), ("pause", 0.01, ""), ("kill", 0, "")]
+)
+def test_a_fault_of_a_few_milliseconds_counts_only_if_its_effect_lasts(kind, seconds, gap):
+    script = Script()
+    script.fault("start", kind)
+    script.write(1, 5)
+    script.wait(seconds)
+    script.fault("stop", kind)
+    assert describe_gaps("faults", script, faults=(kind,)) == gap
+
+
+@pytest.mark.parametrize(
+    ("known_by", "successor", "caveats"),
+    [
+        ("status", "n2", []),
+        ("status", "n1", ["no failover was tested"]),
+        ("traffic", "n2", ["no failover was confirmed"]),
+    ],
+)
+def test_only_another_leader_that_the_system_reported_is_a_failover(known_by, successor, caveats):
+    script = covered_script()
+    for generation, node in enumerate(("n1", successor), 1):
+        script.event(NEMESIS, "info", LEADER_SEEN, {"node": node, "known_by": known_by})
+        script.write(1, 100 + generation, version=(generation, 1))
+    assert [gap.caveat for gap in weigh(script, nodes=3)["leader"].gaps] == caveats
+
+
+def test_the_wait_for_a_request_that_a_fault_has_lost_does_not_make_a_run_untested():
+    script = covered_script()
+    add_writes(script, 2)
+    script.fault("start", "lost-request")
+    script.event(1, "invoke", "write", -1)
+    script.fault("stop", "lost-request")
+    script.wait(8)
+    script.event(1, "fail", "write", -1)
+    add_writes(script, 2)
+    [gap] = weigh(script, nodes=3)["operations"].gaps
+    assert gap.is_tolerated

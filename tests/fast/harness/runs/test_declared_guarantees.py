@@ -14,10 +14,11 @@ from splitbrain.base.errors import PlanError
 from splitbrain.harness.analysis.anomaly_types import list_anomaly_types
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.publishing import counterexamples
-from splitbrain.harness.runs.guarantees import find_guaranteed, find_untested_guarantees, guarantees_of, may_kill_all
+from splitbrain.harness.runs.guarantees import find_guaranteed, guarantees_of, list_uncheckable, may_kill_all
 from splitbrain.harness.runs.read_back import read_and_check
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import Test
+from splitbrain.verdicts.guarantees import format_options_to_test
 
 OWN = "--on running --addresses 127.0.0.1:1 --client ask --nemesis none"
 
@@ -211,10 +212,10 @@ def test_a_stale_mismatch_is_a_stale_read_if_the_client_compares_by_reading(
 def test_a_guarantee_that_a_run_cannot_test_is_named_with_the_way_to_test_it(
     arguments: str, untested: dict[str, str]
 ) -> None:
-    ways = find_untested_guarantees(parse(f"{OWN} {arguments}"))
+    ways = {name: format_options_to_test(name) for name in list_uncheckable(parse(f"{OWN} {arguments}"))}
     assert ways == {name: f"-w {workload} --check {name}" for name, workload in untested.items()}
     for way in ways.values():
-        assert not find_untested_guarantees(parse(f"{OWN} {way}"))
+        assert not list_uncheckable(parse(f"{OWN} {way}"))
 
 
 @pytest.mark.parametrize(("finals", "answer"), [([None, []], "invalid"), ([[], [1]], "valid"), ([], "unknown")])

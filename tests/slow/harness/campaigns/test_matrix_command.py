@@ -60,7 +60,7 @@ def test_a_violated_guarantee_is_a_failure_and_its_run_is_saved(matrix, monkeypa
 def test_a_row_whose_sessions_stay_with_the_leader_is_decided(matrix) -> None:
     code, nightly = matrix("--only", LEADER_ONLY)
     assert code == 0
-    assert list_rows(nightly) == [("holds", {"untested": 1}, 0)]
+    assert list_rows(nightly) == [("holds", {"valid": 1}, 0)]
 
 
 def test_a_row_without_enough_operations_is_not_decided(matrix) -> None:

@@ -16,7 +16,6 @@ from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.health.recovery import check_recovery
 from splitbrain.harness.health.upgrade import UPGRADED
 from splitbrain.harness.runs.execute import execute
-from splitbrain.harness.runs.guarantees import find_checked, find_untested_guarantees
 from splitbrain.harness.runs.read_back import read_and_check
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history.op import FINAL_READS, NEMESIS
@@ -93,14 +92,11 @@ class RunCopy:
     def evidence(self):
         history = read_history(self.run.history_path)
         _, unread = find_log_checkers(self.run, self.test.plan, self.test.system, history)
-        untested = find_untested_guarantees(self.test)
         return RecordedRun(
             history=history,
             plan=self.test.plan,
             servers=read_servers(history.events),
             unread_logs=unread,
-            checked=find_checked(self.test),
-            untested_guarantees=untested,
             caveats=self.caveats,
         )
 
@@ -180,11 +176,6 @@ def accept_writes_only_after_the_workload(copy):
     copy.observation("writes").update(failed_s=60)
 
 
-def add_a_guarantee_without_a_checker(copy):
-    plan = structs.replace(copy.test.plan, check=("read-your-writes", "serializable"))
-    copy.test = replace(copy.test, plan=plan)
-
-
 class Doubting:
     info = CheckerInfo(name="doubting", polls_budget=True)
 
@@ -233,7 +224,6 @@ def overrun_the_default_stop(copy):
 DAMAGES = {
     "_need_every_node_upgraded": ask_for_an_upgrade,
     "_need_service_with_mixed_versions": upgrade_all_nodes_at_once,
-    "_note_untested_guarantees": add_a_guarantee_without_a_checker,
     "_need_every_kind_of_operation": reject_all_reads,
     "_need_enough_successes": lambda copy: reject(copy.answers()[19:]),
     "_need_fitting_answers": garble_an_answer,
@@ -250,7 +240,6 @@ DAMAGES = {
     "_need_several_nodes": let_one_node_answer,
     "_note_overload": time_out_before_the_faults,
     "_note_unexpected_responses": lambda copy: copy.answers()[0].update(type="fail", error="unexpected-response: {}"),
-    "_need_hops": let_one_node_answer,
     "_need_the_whole_history": lambda copy: copy.servers.update(events=len(copy.events) + 1),
     "_need_final_reads": lambda copy: reject(copy.answers(final=True)),
     "_need_responsive_nodes": keep_the_cluster_unhealthy,
@@ -271,7 +260,7 @@ def test_the_undamaged_run_meets_every_requirement(valid_run, tmp_path):
     assert result.outcome == "valid"
     assert result.gaps == []
     assert result.claims == valid_run.result.claims
-    assert {claim.name for claim in result.claims if claim.shown} == REQUIREMENTS.keys() - {"plan", "sessions"}
+    assert {claim.name for claim in result.claims if claim.shown} == REQUIREMENTS.keys() - {"plan"}
 
 
 @pytest.mark.parametrize("is_overloaded", [False, True])

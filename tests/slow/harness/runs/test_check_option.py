@@ -8,11 +8,13 @@ import pytest
 
 from splitbrain.base.errors import UsageError
 from splitbrain.harness.cli import main, plan_arguments
+from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.runs.guarantees import find_checked, guarantees_of
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import resolve
 from tests.support.any_machine import pretend_docker_works
 from tests.support.ground_truth import GUARANTEES, MAIN_JOB
+from tests.support.synthetic_histories import Script
 
 THREE = f"--check {','.join(GUARANTEES)}"
 SHORT = "run --nodes 3 --nemesis none --time-limit 0.5 --quiet-period 0.2 --seed 1"
@@ -93,14 +95,15 @@ def test_clock_is_the_old_name_of_clock_skew():
     ("options", "code", "outcomes"),
     [
         (THREE, 0, "valid valid valid"),
-        (f"{THREE} --read leader", 0, "valid untested untested"),
-        (f"{THREE} -w register", 0, "valid untested untested"),
-        (f"{THREE} --nodes 1", 0, "valid untested untested"),
+        (f"{THREE} --read leader", 0, "valid valid valid"),
+        (f"{THREE} -w register", 2, "valid untested untested"),
+        (f"{THREE} -w register --only-leader-answers true", 0, "valid valid valid"),
+        (f"{THREE} --nodes 1", 0, "valid valid valid"),
         (f"{THREE} --rate 5", 2, "untested untested untested"),
-        ("--check monotonic-reads,read-your-writes --read leader", 2, "untested untested"),
+        ("--check monotonic-reads,read-your-writes -w register", 2, "untested untested"),
         ("--check read-your-writes,durability --read follower", 1, "violation valid"),
-        ("--check PL-SI,monotonic-reads -w txn", 0, "valid untested"),
-        ("--check linearizability,monotonic-reads -w counter", 0, "valid untested"),
+        ("--check PL-SI,monotonic-reads -w txn", 2, "valid untested"),
+        ("--check linearizability,monotonic-reads -w counter", 2, "valid untested"),
     ],
 )
 def test_a_row_is_valid_only_if_its_guarantee_was_tested(options, code, outcomes, tmp_path, capsys):
@@ -130,14 +133,30 @@ def test_the_session_workload_finds_lost_writes_that_later_writes_would_hide(tmp
     assert run_for_outcomes(f"{options} --time-limit 10 --rate 60", tmp_path, capsys)["durability"] == "violation"
 
 
-@pytest.mark.parametrize("name", ["pram", "sessions", "causal-convergent"])
+@pytest.mark.parametrize("name", ["pram", "sessions", "causal-convergent", "sequential"])
 def test_no_report_passes_the_parts_of_an_untested_guarantee(name, tmp_path, capsys):
-    main([*f"{SHORT} --check linearizability,{name} --read leader --json".split(), "--store", str(tmp_path)])
-    assert json.loads(capsys.readouterr().out)["headline"].startswith("Linearizability held")
-    skipped = ElementTree.parse(tmp_path / "latest/junit.xml").findall(".//testcase[skipped]")
-    assert {case.get("name") for case in skipped} >= {name, "read-your-writes", "monotonic-reads"}
+    main([*f"{SHORT} --check linearizability,{name} -w register --json".split(), "--store", str(tmp_path)])
+    assert json.loads(capsys.readouterr().out)["outcome"] == "untested"
+    cases = {case.get("name"): case for case in ElementTree.parse(tmp_path / "latest/junit.xml").iter("testcase")}
+    assert cases[name].find("error").get("type") == "untested"
+    passed = {name for name, case in cases.items() if all(child.tag == "system-out" for child in case)}
+    assert passed.intersection(GUARANTEES) == {"linearizability"}
 
 
 def test_guarantees_about_writes_alone_say_that_no_read_was_checked(tmp_path, capsys):
     main([*f"{SHORT} --check monotonic-writes,writes-follow-reads --json".split(), "--store", str(tmp_path)])
     assert "No reads were checked." in json.loads(capsys.readouterr().out)["headline"]
+
+
+@pytest.mark.parametrize(("read", "may_read_replicas"), [("", True), ("--read primary", False)])
+def test_the_default_of_a_url_does_not_declare_that_only_the_primary_serves_reads(read, may_read_replicas):
+    plan = parse(f"{CUSTOM.replace('redis', 'postgres')} {THREE} {read}").plan
+    assert RecordedRun(Script().history(), plan, None).may_read_replicas is may_read_replicas
+
+
+@pytest.mark.parametrize(("options", "code", "untested"), [("-w txn", 2, ["monotonic-reads"]), ("", 0, [])])
+def test_a_hunt_needs_each_guarantee_in_some_run_only(options, code, untested, tmp_path, capsys):
+    hunt = f"hunt --check read-committed,monotonic-reads --nodes 3 --rate 30 --runs 5 --jobs 1 --seed 1 {options}"
+    assert main([*hunt.split(), "--json", "--store", str(tmp_path)]) == code
+    report = json.loads(capsys.readouterr().out)
+    assert (report["untested"], report["decided"]) == (untested, 5)

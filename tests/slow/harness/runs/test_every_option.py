@@ -39,6 +39,7 @@ NOT_IN_HISTORY = {
         "check",
         "stop_on_violation",
         "converges",
+        "only_leader_answers",
     },
     "matters if a server fails": {"start_limit", "recovery_limit", "normal_exits", "crash_log", "harmless_log"},
     "matters in rare elections": {"lease", "fencing", "election_time", "elects"},

@@ -137,7 +137,7 @@ def test_an_outage_of_all_nodes_after_the_workload_exceeds_a_limit(tmp_path):
 @pytest.mark.parametrize("concurrency", [1, 3])
 def test_waiting_for_a_lost_request_exceeds_no_limit(tmp_path, concurrency):
     service = Service(failing(until_s=0.5, error=HANGS), Lifecycle(recover_s=5))
-    finished = run_service(service, tmp_path, after_s=15, concurrency=concurrency, op_timeout_s=10.0)
+    finished = run_service(service, tmp_path, after_s=17, concurrency=concurrency, op_timeout_s=10.0)
     finished.assert_valid()
     assert "The recovery limit was not tested" in finished.result.headline
 
