@@ -109,6 +109,7 @@ class JobsWorkload(Workload):
     options = (REDELIVERY_TIME,)
     examples = messages.SET
     allows_further_writes = True
+    has_sessions = False  # a read shows a job only once it has finished
 
     def check_plan(self, plan: Plan) -> None:
         if not plan.options.get(REDELIVERY_TIME.name):

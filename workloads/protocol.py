@@ -44,6 +44,7 @@ class Workload:
         hunt_options: The values that `splitbrain hunt` tries for some of these options, by name; the most usual first.
         contention_options: The option values that maximize contention. Hunts try them together.
         limits_own_rate: Whether its generator limits itself to the plan's rate.
+        has_sessions: False if session guarantees do not apply to it, although they do to its model.
         switches_nodes: Whether its sessions read from nodes that it chooses, in order to test replicas.
         compares_replicas: Whether the replicas are compared on the keys that it changes. Each change must name its key,
             a read of that key must change nothing, and a change of an unused key must be harmless.
@@ -63,6 +64,7 @@ class Workload:
     examples: Sequence[Example] = ()
     omitted_operations: frozenset[str] = frozenset()
     limits_own_rate: bool = False
+    has_sessions: bool = True
     switches_nodes: bool = False
     compares_replicas: bool = False
     reads_ranges: bool = False

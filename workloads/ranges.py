@@ -69,6 +69,7 @@ class RangesWorkload(TxnWorkload):
     examples = messages.RANGES
     summary: str = "transactions that read ranges and predicates, insert and delete; finds phantoms"
     reads_ranges: bool = True
+    has_sessions: bool = False
     options: tuple[Option, ...] = (
         Option("keys", 8, "how many keys are in use at a time", minimum=1, maximum=100),
         Option("steps", 3, "maximum number of steps in a transaction", minimum=1),

@@ -30,6 +30,7 @@ from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.verdict_builders import build_verdict, record_anomaly
 from splitbrain.checkers.core.wording import format_value
 from splitbrain.history import History
+from splitbrain.history.validate import has_micro_ops
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 MicroOp = Sequence[Any]
@@ -53,7 +54,6 @@ class LongFork:
     info = CheckerInfo(
         name="long-fork",
         models=("long-fork", "transactions", "rw-register", "list-append"),
-        unsupported=("read", "write", "append"),
         kinds=KINDS,
         polls_budget=True,
         cost="O(n g²) for reads of g keys",
@@ -93,6 +93,8 @@ def _list_micro_ops(call: Call) -> list[MicroOp]:
     if not call.ok and not call.indeterminate:
         return []
     micro_ops = call.result if call.ok else call.argument
+    if call.f != "txn" and not has_micro_ops(micro_ops):  # a single read or write
+        return [("r", call.key, micro_ops) if call.f == "read" else ("w", call.key, call.argument)]
     if not isinstance(micro_ops, list | tuple):
         return []
     return [micro_op for micro_op in micro_ops if isinstance(micro_op, list | tuple) and len(micro_op) == 3]

@@ -244,13 +244,15 @@ def choose_checkers(plan: Plan, workload: Workload) -> list[Checker]:
     ]
     direct = {name for checker in _select_checkers(offered, allowed) for name in checker.info.checked}
     for name in allowed - direct:
-        if not _can_check(name, model):
+        if not _can_check(name, workload, model):
             allowed.update(list_implied(name))
     chosen = _select_checkers(offered, allowed)
     covered = {name for checker in chosen for name in (checker.info.name, *checker.info.checked)}
 
     # For each other guarantee, the checker of that name.
-    chosen += suites.create_checkers([name for name in names if name not in covered and _can_check(name, model)])
+    chosen += suites.create_checkers(
+        [name for name in names if name not in covered and _can_check(name, workload, model)]
+    )
 
     appends_to_lists = plan.workload == "txn" and not plan.options.get("values") and plan.options.get("writes") != 1
     if "durability" in names and appends_to_lists:
@@ -277,7 +279,7 @@ def _select_checkers(checkers: Sequence[Checker], allowed: Collection[str]) -> l
     return [checker for checker in checkers if all(find_covering([name], allowed) for name in checker.info.checked)]
 
 
-def _can_check(name: str, model: str) -> bool:
+def _can_check(name: str, workload: Workload, model: str) -> bool:
     """Whether there is a checker of this name that adds something for histories of this model."""
     from splitbrain.checkers.core.protocol import REGISTER_MODELS
 
@@ -286,7 +288,8 @@ def _can_check(name: str, model: str) -> bool:
     if name == "linearizability":
         return model in REGISTER_MODELS  # for other objects, the workload has its own faster checker
     [checker] = suites.create_checkers([name])
-    return suites.can_check(checker, model)
+    applies = workload.has_sessions or set(OF_SESSIONS).isdisjoint(checker.info.checked)
+    return applies and suites.can_check(checker, model)
 
 
 def list_uncheckable(test: ResolvedTest) -> list[str]:

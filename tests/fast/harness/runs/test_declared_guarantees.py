@@ -147,7 +147,8 @@ def test_all_nodes_are_killed_only_where_data_must_survive(
         ("--check linearisability", "no guarantee 'linearisability'"),
         ("--check snapshot", "no guarantee 'snapshot'"),
         ("-w register --check serializable", "Use -w txn"),
-        ("-w counter --check monotonic-reads", "tests none of"),
+        ("-w queue --check monotonic-reads", "tests none of"),
+        ("-w jobs --check read-your-writes", "tests none of"),
     ],
 )
 def test_guarantees_that_cannot_be_tested_are_rejected(arguments: str, message: str) -> None:
@@ -206,7 +207,8 @@ def test_a_stale_mismatch_is_a_stale_read_if_the_client_compares_by_reading(
         ("--check read-committed,durability --values 3", {"durability": "register"}),
         ("--check linearizability,serializable", {"linearizability": "register"}),
         ("-w register --check linearizability,serializable", {"serializable": "txn"}),
-        ("--check read-committed,monotonic-reads", {"monotonic-reads": "session"}),
+        ("--check read-committed,monotonic-reads", {}),
+        ("--check exactly-once,monotonic-reads", {"monotonic-reads": "session"}),
     ],
 )
 def test_a_guarantee_that_a_run_cannot_test_is_named_with_the_way_to_test_it(
