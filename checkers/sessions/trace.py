@@ -203,7 +203,7 @@ class ReadTrace:
 
     @cached_property
     def view(self) -> Column:
-        """Shape (accesses,), ascending: equal for reads that see the same writes, as the parts of a read of a set do."""
+        """Shape (accesses,), ascending: equal for reads that see the same writes, as the parts of a set do."""
         return self.row if self.accesses.elements else np.arange(len(self))
 
     def may_reflect(self, read: int, write: int) -> bool:

@@ -115,7 +115,7 @@ def test_the_command_on_the_html_report_gives_the_same_verdict():
         ("register", "0 write 1; 0 write 2; 1 read 1", "read: 1 "),
         ("stack", "0 push 1; 1 push 2; 2 pop 1; 3 pop 2", "Stack order (LIFO) violated"),
         ("stack", "0 push 1; 1 push 2; 2 pop 1; 3 pop 2", "p2 pops 1 from x"),
-        ("session", "0 write 1; 1 read 1; 1 write 2 y; 2 read 2 y; 2 read null", "no consistent write order"),
+        ("session", "0 write 1; 1 read 1; 1 write 2 y; 2 read 2 y; 2 read null", "violated in combination"),
     ],
 )
 def test_the_verdict_names_what_was_found(model, operations, message, capsys):
