@@ -23,6 +23,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import filecmp
 import os
 import re
 import secrets
@@ -420,12 +421,23 @@ def _find_original(latest: Path) -> Path | None:
     return next((path for path in reversed(_list_targets(latest)) if identify(path) == identity), None)
 
 
+def _remove_copy(copy: Path, original: Path) -> None:
+    """Delete a copy of a run. If it has anything that the original lacks, move it into the original instead."""
+    names = [str(path.relative_to(copy)) for path in copy.rglob("*") if not path.is_dir()]
+    equal, _, _ = filecmp.cmpfiles(copy, original, names, shallow=False)
+    if len(equal) == len(names):
+        shutil.rmtree(copy)
+    else:
+        copy.rename(original / f"copy-{secrets.token_hex(3)}")
+
+
 def _update_link(run: Run, link: Path, target: Path) -> None:
     """Atomically point a symbolic link at a run. On file systems without links, there is no `latest`."""
     temporary = run.path / ".latest"
     with contextlib.suppress(OSError):
-        if _find_original(link) not in (None, run.path):
-            shutil.rmtree(link)
+        original = _find_original(link)
+        if original is not None and original != run.path:
+            _remove_copy(link, original)
         temporary.symlink_to(target)
         try:
             temporary.replace(link)

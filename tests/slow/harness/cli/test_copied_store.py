@@ -43,3 +43,12 @@ def test_the_only_copy_of_a_run_is_neither_replaced_nor_taken_for_another(job, t
     assert resolve_latest(copy) == copy
     assert latest_run(copy.parent) == new.path
     assert not (new.path / ".latest").is_symlink()
+
+
+def test_a_file_that_only_the_copy_has_is_kept(job, tmp_path):
+    store = shutil.copytree(job, tmp_path / "artifact")
+    (store / "latest" / "notes.txt").write_text("mine")
+    [run] = find_runs(store)
+    new = create_run(store, open_run(run).plan())
+    assert (store / "latest").resolve() == new.path
+    assert [path.read_text() for path in run.rglob("notes.txt")] == ["mine"]
