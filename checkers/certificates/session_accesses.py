@@ -9,7 +9,8 @@ A certificate names an access by the index of its invocation, plus PART times it
                    writes of its transaction, which are then removed from it
     increment      the addition, and a read of the count that it returned, unless all return only their argument
     read of a set  the elements that are added once and otherwise unused, and then each other element, in the order of
-                   their first use. Such an element is an object of its own, which is true while it is in the set
+                   their first use. Such an element is an object of its own, which is true while it is in the set.
+                   An add or remove that returned false only reads it
 """
 
 from __future__ import annotations
@@ -117,6 +118,11 @@ class SessionAccesses:
         """The reads that see the same writes as this one: all parts of a read of a set."""
         return self._of_operation[read.invoke] if self.is_set else [read]
 
+    def list_own_increments(self, read: Access) -> tuple[Access, ...]:
+        """The increment that returned a count, which it must reflect; () for an ordinary read."""
+        own = self.by_name.get(read.invoke, read)
+        return (own,) if own.wrote else ()
+
     def is_in_time(self, write: Access, read: Access) -> bool:
         """Whether a write had begun when a read ended. Only an increment can be seen by its own operation."""
         if write.operation is read.operation:
@@ -141,6 +147,8 @@ class SessionAccesses:
         if self.is_register(read.key):
             return json_of(start) == read.value
         if self.is_counter:
+            if not set(self.list_own_increments(read)) <= set(updates):
+                return False
             return bool((start or 0) + sum(write.content for write in updates) == (read.content or 0))
         if self.is_set:
             return {write.value for write in updates} == set(self._split(read.content))
@@ -165,11 +173,12 @@ class SessionAccesses:
         return self._list_sums(read) if self.is_counter else self._list_sequences(read)
 
     def _list_sums(self, read: Access) -> Iterator[Reflection]:
-        writes = [write for write in self._updates.get(read.key, ()) if self.is_in_time(write, read)]
-        available = sum(write.content for write in writes)
-        stack: list[tuple[int, Any, Any, tuple[Access, ...]]] = [
-            (0, (read.content or 0) - (read.initial or 0), available, ())
+        own = self.list_own_increments(read)
+        writes = [
+            write for write in self._updates.get(read.key, ()) if self.is_in_time(write, read) and write not in own
         ]
+        left = (read.content or 0) - (read.initial or 0) - sum(write.content for write in own)
+        stack = [(0, left, sum(write.content for write in writes), own)]
         while stack:
             check_deadline()
             position, left, available, chosen = stack.pop()
@@ -266,7 +275,12 @@ def _split_set(history: History) -> Iterator[Access]:
     initial = [json_of(element) for element in history.header.initial or ()]
     for key, of_key in by_key(operations(history)).items():
         ops = [op for op in of_key if op.kind == "ok" or op.f in ("add", "remove")]
-        uses = [(json_of(op.argument), op.f) for op in ops if op.f != "read" and op.kind != "fail"]
+        unchanged = {op for op in ops if op.kind == "ok" and op.result is False and op.argument is not False}
+        uses = [
+            (json_of(op.argument), "contains" if op in unchanged else op.f)
+            for op in ops
+            if op.f != "read" and op.kind != "fail"
+        ]
         uses_of = group([*((element, "initial") for element in initial), *uses])
         separate = dict.fromkeys(element for element, functions in uses_of.items() if functions != ["add"])
         for op in ops:
@@ -277,7 +291,9 @@ def _split_set(history: History) -> Iterator[Access]:
                 of_elements = [("read", element in found, part, element) for part, element in enumerate(separate, 1)]
             elif op.f == "contains":
                 of_elements = [("read", op.result, 0, json_of(op.argument))]
-            elif op.kind != "fail" and json_of(op.argument) in separate:
+            elif op in unchanged:
+                of_elements = [("read", op.f == "add", 0, json_of(op.argument))]
+            elif json_of(op.argument) in separate:
                 of_elements = [("overwrite", op.f == "add", 0, json_of(op.argument))]
             else:
                 yield _access(op, "update", op.argument, None)

@@ -64,6 +64,7 @@ class Refutation:
             other for other in (*self._reads, *self._writes) if other.key == read.key and self._is_earlier(other, read)
         ]
         own = [write for write in past if write.wrote and READ_YOUR_WRITES in guarantees]
+        own += self._accesses.list_own_increments(read)
         bounds = [(read.initial or 0) + sum(write.content for write in own)]
         for earlier in past:
             if not earlier.wrote and MONOTONIC_READS in guarantees:

@@ -191,6 +191,8 @@ def _check_growth(
     for read in reads.tolist():
         past = pasts[read]
         found = measure(read)
+        if trace.follows_increment[read] and trace.real_time:  # the bounds are on the count before it
+            found -= measure(read - 1)
         if past.write_count:
             count, total = totals.get(past.all_writes[0], (0, zero))
             total = sum(map(measure, past.all_writes[count : past.write_count]), total)

@@ -13,8 +13,8 @@ If guarantees do not hold together, the verdict names the smallest violated subs
 violated on its own, else pairs, and so on. `parts` then has a verdict for each such set and for each guarantee, which
 is violated if it is in one of the sets.
 
-With unique values, most histories take O(n log n) and the others O(n s), for n operations and s sessions. Repeated
-values may need a search; see `decision`.
+With unique values, most histories take O(n log n) and the others O(n s), for n accesses (see `models`) and s sessions.
+Repeated values may need a search; see `decision`.
 
 Sources: Terry et al. (PDIS 1994) for the guarantees; Brzeziński, Sobaniec and Wawrzyniak (PDP 2004) for PRAM;
 Bouajjani, Enea, Guerraoui and Hamza (POPL 2017) for CC and CCv.
@@ -232,7 +232,7 @@ class _SessionCheck:
         self.rules = rules
         self.is_out_of_time = is_out_of_time
         self.trace = trace.split_by_key() if rules.definition.per_key else trace
-        reads = np.count_nonzero(np.diff(trace.view[trace.reads], prepend=-1))
+        reads = np.count_nonzero(trace.reads & (np.diff(trace.view, prepend=-1) != 0))
         keys = np.count_nonzero(np.bincount(trace.whole_key))
         self.counts = {"reads": int(reads), "writes": len(trace.writes), "keys": int(keys)}
         self.part_names: list[str] = []
@@ -261,7 +261,8 @@ class _SessionCheck:
             return self._verdict("unknown", "Not every read could be checked.", reason=findings.why_inconclusive)
         summary = self._describe_valid()
         caveat = ""
-        if RYW not in self.rules and MR not in self.rules:  # only these two require a read to see a write
+        # A read of a register shows only one write, so only these two can make it wrong.
+        if RYW not in self.rules and MR not in self.rules and not trace.accesses.is_collection[trace.keys].any():
             summary += " Add monotonic-reads to check the order in which other sessions see the writes."
             caveat = "no reads were checked"
         parts = tuple(map(_build_valid_part, self.part_names))

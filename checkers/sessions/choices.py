@@ -259,7 +259,7 @@ class CounterChoices:
         trace = self._trace
         writes = trace.writes_of[int(trace.key[read])]
         first = earlier[0] if earlier else _Increments(0, 0)
-        seen = _to_bits(np.searchsorted(writes, past.writes))
+        seen = _to_bits(np.searchsorted(writes, past.writes + ([read - 1] if trace.follows_increment[read] else [])))
         for choice in earlier:
             seen |= choice.bits
         total = int(self._amounts[read])

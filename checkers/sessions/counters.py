@@ -45,9 +45,10 @@ def trace_counters(trace: ReadTrace) -> ReadTrace:
     sums = np.append(0, np.cumsum(amounts[writes]))
     first = np.searchsorted(trace.key[writes], trace.key[reads])
     begun = sums[_count_begun(trace, writes, trace.key[reads], trace.deadline[reads])] - sums[first]
-    wrong = reads[(amounts[reads] < 0) | (amounts[reads] > begun)].tolist()
+    least = np.where(trace.follows_increment[reads], amounts[reads - 1], 0)
+    wrong = reads[(amounts[reads] < least) | (amounts[reads] > begun)].tolist()
     trace = trace.with_impossible([ImpossibleRead(read, "impossible-count", trace.value(read)) for read in wrong])
-    return trace.attribute(dict.fromkeys(reads[amounts[reads] == 0].tolist(), INITIAL), ())
+    return trace.attribute(dict.fromkeys(trace.ambiguous[amounts[trace.ambiguous] == 0].tolist(), INITIAL), ())
 
 
 def _count_begun(
@@ -119,8 +120,10 @@ def guess_logs(trace: ReadTrace, rules: Rules) -> Iterator[ReadTrace]:
     amounts = list_amounts(trace)
     source = trace.source.copy()
     source[trace.ambiguous] = INITIAL
+    counts = trace.ambiguous[trace.follows_increment[trace.ambiguous]]
     for updates in chain(_order_by_responses(trace, amounts), _order_by_urgency(trace, rules, amounts)):
-        yield replace(trace, source=source, updates=updates, ambiguous=trace.ambiguous[:0])
+        if not len(counts) or np.all(updates.locate(counts, counts - 1) < updates.stop[counts]):
+            yield replace(trace, source=source, updates=updates, ambiguous=trace.ambiguous[:0])
 
 
 def _order_by_responses(trace: ReadTrace, amounts: Column) -> Iterator[Updates]:
@@ -159,6 +162,8 @@ def _order_by_urgency(trace: ReadTrace, rules: Rules, amounts: Column) -> Iterat
     if RYW in rules:
         groups = pair_codes(trace.key, trace.session)
         needed[writes] = _minimum_after(trace, writes, trace.ambiguous, groups, level, len(levels))
+    counts = reads[trace.follows_increment[reads]]
+    needed[counts - 1] = np.minimum(needed[counts - 1], level[counts])
     likely = np.minimum(needed[writes], _minimum_after(trace, writes, trace.writes, trace.key, needed, len(levels)))
     columns = (likely, trace.response[writes], trace.invoke[writes], needed[writes], amounts[writes], writes)
     increments = list(map(_Increment, *(column.tolist() for column in columns)))

@@ -158,6 +158,8 @@ class SessionExplainer:
 
     def _always_stale(self, read: int, earlier: Sequence[int]) -> Violation:
         trace = self.trace
+        if trace.follows_increment[read] and trace.real_time:
+            earlier = [*earlier, read - 1]
         shown = sorted(earlier)[1 - STEPS_MAX :]
         steps = ", ".join(map(self._describe_access, shown))
         if len(shown) < len(earlier):

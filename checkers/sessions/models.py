@@ -48,6 +48,8 @@ ABORTED: Final = 5
 INTERMEDIATE: Final = 6
 """A write that its own transaction overwrote."""
 
+ELEMENT_READS_MAX: Final = 3_000_000
+"""Each read of a set reads every element that is a register. Without a limit, a small file could exhaust the memory."""
 _ROLE_OF_MICRO_OP: Final = {"r": READ, "read": READ, "w": OVERWRITE, "write": OVERWRITE, "append": UPDATE}
 
 
@@ -110,20 +112,21 @@ class _Values:
 
 
 def _mark_calls(operations: Operations, *functions: str) -> Mask:
-    return np.array([f in functions for f in operations.fs])[operations.f]
+    return np.array([f in functions for f in operations.fs]).take(operations.f)
 
 
 def _apply_outcomes(role: Column, status: Any) -> Column:
     """Ignore the reads that did not succeed, and mark the writes that failed."""
-    role[(role == READ) & (status != OK)] = IGNORED
-    role[(role > READ) & (status == FAIL)] = ABORTED
+    others = np.flatnonzero(status != OK)
+    role[others[role[others] == READ]] = IGNORED
+    role[others[(role[others] != IGNORED) & (status[others] == FAIL)]] = ABORTED
     return role
 
 
 def _list_single_accesses(history: History, roles: Mapping[str, int], values: _Values) -> ModelAccesses:
     """Turn each operation into one access: a read of its result, or a write of its argument."""
     operations = history.operations
-    role = np.array([roles.get(f, IGNORED) for f in operations.fs])[operations.f]
+    role = np.array([roles.get(f, IGNORED) for f in operations.fs]).take(operations.f)
     value = np.where(role == READ, operations.result, operations.argument).astype(np.int64)
     initial = values.code(history.header.initial)
     return ModelAccesses(
@@ -231,6 +234,13 @@ def _list_set_accesses(history: History) -> ModelAccesses:
     roles = {"read": READ, "contains": READ, "add": UPDATE, "remove": OVERWRITE}
     accesses = _list_single_accesses(history, roles, values)
     accesses = replace(accesses, datatype="set", initial=np.zeros_like(accesses.initial))
+    # An add or a remove that returned false found the element as it would have left it.
+    is_change = _mark_calls(operations, "add", "remove")
+    for row in np.flatnonzero(
+        is_change & (operations.status == OK) & (operations.result != operations.argument)
+    ).tolist():
+        if operations.values[operations.result[row]] is False:
+            accesses.role[row] = READ
     is_whole_read = _mark_calls(operations, "read")
     single_rows = np.flatnonzero(~is_whole_read & (accesses.role != IGNORED) & (accesses.role != ABORTED))
     elements = np.sort(pair_codes(accesses.key[single_rows], accesses.value[single_rows]))
@@ -246,11 +256,13 @@ def _list_set_accesses(history: History) -> ModelAccesses:
     object_of = {pair: len(accesses.keys) + number for number, pair in enumerate(registers)}
     absent = values.code(False)
     present = values.code(True)
-    for row, pair in zip(single_rows.tolist(), pairs, strict=True):
-        if pair in object_of:
-            accesses.key[row] = object_of[pair]
-            if accesses.role[row] != READ:
-                accesses.value[row] = present if accesses.role[row] == UPDATE else absent
+    is_add = _mark_calls(operations, "add")
+    for row in np.flatnonzero(~is_whole_read).tolist():
+        if number := object_of.get((int(accesses.key[row]), int(operations.argument[row]))):
+            accesses.key[row] = number
+            if is_change[row]:
+                accesses.value[row] = present if is_add[row] else absent
+            if accesses.role[row] == UPDATE:
                 accesses.role[row] = OVERWRITE
     accesses = replace(
         accesses,
@@ -267,6 +279,8 @@ def _split_whole_reads(accesses: ModelAccesses, reads: Column, values: _Values) 
     registers = defaultdict[int, dict[Token, int]](dict)
     for number, (key, element) in accesses.elements.items():
         registers[key][to_token(element)] = number
+    if sum(len(registers[key]) for key in accesses.key[reads].tolist()) > ELEMENT_READS_MAX:
+        raise HistoryError("too many reads of sets with removed or repeated elements; spread them over more keys.")
     codes = (values.code(False), values.code(True))
     rows: list[int] = []
     parts: list[int] = []

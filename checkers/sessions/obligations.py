@@ -64,8 +64,10 @@ def count_obligations(history: History, accesses: AccessColumns, guarantees: Col
     """
     if not history.header.plan and len(accesses.key) > PREFIX_LENGTH:
         counts = _count(history, AccessColumns._make(column[:PREFIX_LENGTH] for column in accesses), guarantees)
-        has_several_nodes = np.any(accesses.node != accesses.node[0])
-        if all(each.on_other_node if has_several_nodes else each.reads for each in counts.values()):
+        last_node = np.empty(int(accesses.session.max()) + 1, accesses.node.dtype)
+        last_node[accesses.session] = accesses.node
+        do_sessions_move = np.any(accesses.node != last_node[accesses.session])
+        if all(each.on_other_node if do_sessions_move else each.reads for each in counts.values()):
             return counts
     return _count(history, accesses, guarantees)
 

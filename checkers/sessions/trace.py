@@ -152,8 +152,9 @@ class ReadTrace:
         saw_write = self.reads & (self.source != INITIAL)
         saw_write[self.updates.readers] = True
         node = operations.node[self.row]
-        invoke = operations.invoke[self.row]
-        response = operations.response[self.row]
+        invoke, response = self.invoke, self.response
+        if self.accesses.part is not None:
+            invoke, response = operations.invoke[self.row], operations.response[self.row]
         return AccessColumns(self.session, self.key, node, invoke, response, self.reads, saw_write)
 
     # ── objects and values ───────────────────────────────────────────────────────────────────────────────────────────
@@ -176,6 +177,8 @@ class ReadTrace:
     @cached_property
     def whole_key(self) -> Column:
         """Like `key`, but the elements of a set belong to one object."""
+        if not self.accesses.elements:
+            return self.key
         whole = np.arange(len(self.accesses.keys))
         for number, (key, _) in self.accesses.elements.items():
             whole[number] = key
@@ -209,6 +212,12 @@ class ReadTrace:
     def may_reflect(self, read: int, write: int) -> bool:
         """Whether a write began in time for a read, and belongs to another operation."""
         return bool(self.invoke[write] < self.deadline[read] and self.row[write] != self.row[read])
+
+    @cached_property
+    def follows_increment(self) -> Mask:
+        """Shape (accesses,): marks the counts that increments returned. Each reflects the access before it."""
+        is_second: Mask = np.diff(self.row, prepend=-1) == 0
+        return is_second & (self.accesses.datatype == "counter")
 
     def list_reflected(self, read: int) -> list[int]:
         """The writes that a read reflects, its source first."""
@@ -380,7 +389,7 @@ def _trace_registers(trace: ReadTrace, needs_all_versions: bool) -> ReadTrace:
     if accesses.has_versions is not None:
         reported = _rank_versions(operations.generation[trace.row], operations.log_index[trace.row])
         is_binding = trace.response != NEVER
-        if not needs_all_versions:
+        if not needs_all_versions and reported.min(initial=0) == NOTHING < reported.max(initial=NOTHING):
             is_optional = trace.overwrites.copy()
             is_optional[readers] = source == INITIAL
             has_any = np.bincount(trace.key[is_binding & (reported != NOTHING)], minlength=len(accesses.keys)) > 0

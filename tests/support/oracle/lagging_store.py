@@ -23,6 +23,7 @@ WORKLOADS = {
     "grow-set": ("set", ["add"], ["read"]),
     "set": ("set", ["add", "add", "remove"], ["read", "contains"]),
     "counter": ("counter", ["add"], ["read"]),
+    "increments": ("counter", ["increment"], ["read"]),
     "rw-register": ("rw-register", ["w"], ["r"]),
     "list-append": ("list-append", ["append"], ["r"]),
 }
@@ -108,6 +109,9 @@ class LaggingStore:
         for f, key, value in steps:
             if f in READS:
                 value = respond(self._read(key, position, writes), f, value)
+            elif f == "increment":
+                writes.append(("add", key, value))
+                value = self._read(key, self._length, writes)
             else:
                 writes.append((f, key, value))
             results.append([f, key, value])
@@ -132,7 +136,8 @@ class LaggingStore:
             state = states[0][1]
             writes = [write for write in self._attempts[key] + writes if random.random() < 0.7]
             if random.random() < 0.05:
-                writes.append((WORKLOADS[self.workload][1][0], key, "a" if self._model == "kv" else 2))
+                f = WORKLOADS[self.workload][1][0].replace("increment", "add")
+                writes.append((f, key, "a" if self._model == "kv" else 2))
             if random.random() < 0.3:
                 random.shuffle(writes)
         for f, _, value in writes:

@@ -14,7 +14,7 @@ from typing import Any
 
 from tests.support.oracle.guarantees import MR, MW, RYW, WFR
 
-READS = ("r", "read", "get", "contains")
+READS = ("r", "read", "get", "contains", "count")
 EMPTY = {"kv": "", "list": (), "list-append": (), "set": frozenset(), "counter": 0}
 
 
@@ -59,15 +59,20 @@ def list_steps(events):
         parts = [(call.f, call.key, call.value, end.value)]
         if call.f == "txn":
             parts = [(f, key, value, value) for f, key, value in end.value]
+        if call.f == "increment":
+            parts = [("add", call.key, call.value, None), ("count", call.key, None, end.value)]
         writes = []
         for f, key, argument, result in parts:
-            own = tuple(write for write in writes if write.key == key)
+            own = tuple(write for write in writes if write.key == key and f != "count")
             step = Step(f, key, argument, result, call.session, call.index, end.index if end.type == "ok" else inf, own)
             if f in READS:
                 steps += [step] if end.type == "ok" else []
             elif end.type != "fail":
                 writes = [*(write for write in writes if f != "w" or write.key != key), step]
         steps += writes
+    calls = {event.index: event for event in events}
+    if all(step.result == calls[step.begin].value for step in steps if step.f == "count"):  # only echoes
+        return [step for step in steps if step.f != "count"]
     return steps
 
 
@@ -101,6 +106,8 @@ def _holds(model, steps, asked, order, timed):
     @cache
     def reflect(read, sequence):
         """The writes that a read of this sequence reflects; None if it would have another result."""
+        if read.f == "count" and not any(write.begin == read.begin for write in sequence):
+            return None
         state = EMPTY.get(model)
         reflected = []
         for write in (*sequence, *read.own):
@@ -114,7 +121,9 @@ def _holds(model, steps, asked, order, timed):
         return frozenset(reflected) if respond(state, read.f, read.argument) == read.result else None
 
     def list_choices(read):
-        others = [write for write in writes if write.key == read.key and write.begin != read.begin]
+        others = [
+            write for write in writes if write.key == read.key and (write.begin != read.begin or read.f == "count")
+        ]
         begun = [write for write in others if not timed or write.begin < read.end]
         sequences = (sequence for size in range(len(begun) + 1) for sequence in permutations(begun, size))
         return {reflect(read, sequence) for sequence in sequences} - {None}

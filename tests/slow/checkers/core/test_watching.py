@@ -73,7 +73,7 @@ def test_versions_that_a_later_response_contradicts_stop_nothing(every_prefix):
     script.write(1, 2, (1, 2))
     script.read(1, 2, (1, 2))
     assert is_broken(Sessions(), script.header, script.events)
-    script.write(1, 3, None)
+    script.write(1, 3, (1, 2))
     assert not is_broken(Sessions(), script.header, script.events)
     assert find_stop(Sessions(), script.header, script.events) is None
 
