@@ -34,6 +34,7 @@ class IdsWorkload(Workload):
     operations: frozenset[str] = frozenset({"increment"})
     options: tuple[Option, ...] = ()
     allows_further_writes = True
+    has_sessions = False  # an id need not be the count
 
     def header(self, plan: Plan) -> Header:
         return Header(splitbrain=1, model="counter", workload=self.name, plan=plan.digest())

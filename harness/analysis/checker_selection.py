@@ -104,7 +104,7 @@ def _describe_missing_model(history: History, functions: set[str]) -> str:
         advice = f"give --model, one of {all_models}. For a custom model, add --plugin FILE"
         return f"its header says {history.header.model!r}; {advice}"
     named_functions = sorted(function for function in functions if function)
-    left_open = f"its operations ({', '.join(named_functions)}) are ambiguous"
+    left_open = f"its operations ({', '.join(named_functions)}) are ambiguous" if functions else "it has no operations"
     guess = guess_model(history.events)
     if guess.ambiguity:
         return f"{left_open}, since {guess.ambiguity}; give --model {' or '.join(guess.candidates)}, if that is meant"
@@ -128,7 +128,7 @@ def _apply_session_definition(checkers: Sequence[Checker], words: Sequence[str])
     from splitbrain.checkers.sessions import Sessions
 
     if not any(isinstance(checker, Sessions) for checker in checkers):
-        raise UsageError("--sessions is about session guarantees, and none is checked: add --check sessions.")
+        raise UsageError("--sessions is about session guarantees, so name them too, as in --check sessions.")
     definition = parse_session_definition(words)
     configured = []
     for checker in checkers:

@@ -26,11 +26,13 @@ from splitbrain.harness.health.coverage import Coverage, write_reason
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.verdicts.anomalies import count_anomalies
 from splitbrain.verdicts.result import (
+    MOSTLY_UNAVAILABLE,
     ErrorCount,
     ExplainedOutcome,
     Finding,
     GuaranteeRow,
     RequirementResult,
+    Result,
 )
 from splitbrain.verdicts.verdict import FAILED, MISSED_WRITES, Outcome, Verdict, flatten_verdicts
 
@@ -41,6 +43,8 @@ _GUARANTEE_LABELS: Final = {
     "at-least-once": "at-least-once delivery",
     "exactly-once": "exactly-once delivery",
     "bank": "the bank's invariant",
+    "causal": "causal consistency",
+    "sessions": "session consistency",
     "eventual": "eventual consistency",
     "read-your-writes": "read-your-writes",
     "sequential": "sequential consistency",
@@ -130,6 +134,22 @@ def decide(
     lacks_evidence = bool(gaps or failed)
     final_rows = (_limit_row(row, decision.outcome, lacks_evidence=lacks_evidence) for row in rows)
     return decision._replace(guarantees=tuple(final_rows))
+
+
+def decide_for_search(result: Result) -> ExplainedOutcome:
+    """Like `Result.for_campaigns`, for one of the many runs that search for a violation.
+
+    Such a run injects faults as fast as it can, and has one of several workloads. So it is valid even if its
+    cluster was mostly unavailable, or if it leaves some guarantees to other runs.
+    """
+    has_evidence = all(gap.is_tolerated or gap.rule == MOSTLY_UNAVAILABLE for gap in result.gaps)
+    checked = {row.outcome for row in result.guarantees if row.checker and not row.advice}
+    is_open = any(verdict.answer == "unknown" and verdict.role == "measure" for verdict in result.verdicts)
+    is_unclear = any(finding.is_unclear for finding in result.findings)
+    is_decided = bool(checked) and not ("inconclusive" in checked or is_open or is_unclear or result.failure)
+    if result.for_campaigns.outcome == "untested" and has_evidence and is_decided:
+        return ExplainedOutcome("valid")
+    return result.for_campaigns
 
 
 def _limit_row(row: GuaranteeRow, outcome: Outcome, *, lacks_evidence: bool) -> GuaranteeRow:

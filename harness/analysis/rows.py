@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from splitbrain.base.words import format_count
-from splitbrain.harness.health.recorded_run import RecordedRun
+from splitbrain.harness.health.recorded_run import REPLICA_READS, RecordedRun
 from splitbrain.verdicts.anomalies import describe_count_limit, explain_unclear, sort_worst_first
 from splitbrain.verdicts.guarantees import OBJECTS, find_covering, format_options_to_test, is_tested_by, level_of
 from splitbrain.verdicts.result import Finding, GuaranteeRow, RowOutcome
@@ -34,7 +34,7 @@ class _Wording(NamedTuple):
 
 
 _WORDINGS: Final = {
-    "read-your-writes": _Wording("a write", "wrote a key and then read it"),
+    "read-your-writes": _Wording("a write", "read a key after its own write was acknowledged"),
     "monotonic-reads": _Wording("a read", "read a written key twice"),
     "monotonic-writes": _Wording("a write", "wrote twice before a read of the second key"),
     "writes-follow-reads": _Wording("a write", "read a written key, and then wrote a key that was read"),
@@ -134,7 +134,7 @@ def _build_row(name: str, verdict: Verdict, findings: Sequence[Finding], run: Re
             return build("untested", f"Not tested. No session {steps}.", _advise_on_obligations(steps, run))
         if run is not None and run.may_read_replicas and not obligations.on_other_node:
             detail = f"Not tested. No session was seen to move to another replica between {cause} and a read."
-            return build("untested", detail, _advise_on_replicas(run))
+            return build("untested", detail, _advise_on_replicas(run).rstrip())
     if name in verdict.obligations and run is not None:
         return build("valid", _describe_obligations(name, verdict, run))
     if name == verdict.checker or name in verdict.guarantees or level_of(name):
@@ -154,13 +154,17 @@ def _describe_obligations(name: str, verdict: Verdict, run: RecordedRun) -> str:
 
 
 def _advise_on_obligations(steps: str, run: RecordedRun | None) -> str:
-    if run is not None and run.plan.workload != "session":
+    if run is None:
+        return "If a field identifies the sessions, add --names session=FIELD. Otherwise record more of each session."
+    if run.plan.workload != "session":
         return "Use -w session."
     return f"Record a history in which one session {steps}."
 
 
 def _advise_on_replicas(run: RecordedRun) -> str:
     declaration = "If only the leader serves reads, declare that with --only-leader-answers true."
+    if run.plan.options.get("read") in REPLICA_READS:
+        declaration = ""
     if not run.answering:
         return f"Let the client report the node that responded. {declaration}"
     if run.plan.workload != "session":

@@ -46,11 +46,11 @@ def create_checkers(names: Sequence[str], model: str = "") -> list[Checker]:
         PlanError: There is no such checker.
     """
     checkers = []
-    for name in dict.fromkeys(names):
+    for name in dict.fromkeys(part for joined in names for part in joined.split("+")):
         if name == "causal" and model and is_transactional(model):
             checkers.append(registry.load("checkers", TRANSACTIONS)(level=name))
         else:
-            checkers += [_create_registered(part) for part in name.split("+")]
+            checkers.append(_create_registered(name))
     if len(checkers) < 2:
         return checkers
     from splitbrain.checkers.sessions.checker import merge_session_checkers
@@ -135,7 +135,8 @@ def require_fit(checkers: Sequence[Checker], model: str, functions: Collection[s
         if not can_check(checker, model):
             raise PlanError(f"The checker {info.name} cannot check the model {model}, only {', '.join(info.models)}.")
         if unknown := info.list_unknown(model, set(functions)):
-            raise PlanError(f"The checker {info.name} cannot check the operation {unknown[0]}; linearizability can.")
+            advice = "linearizability can" if unknown[0] in info.unsupported else "map or ignore it with --names"
+            raise PlanError(f"The checker {info.name} cannot check the operation {unknown[0]}; {advice}.")
 
 
 def list_models() -> list[str]:

@@ -10,6 +10,7 @@ from typing import Final
 from splitbrain.archive.store import Run
 from splitbrain.base.output import escape_line
 from splitbrain.base.words import format_count
+from splitbrain.harness.analysis.outcome import decide_for_search
 from splitbrain.harness.campaigns.planned_runs import PlannedRun, WorkerContext, WorkerResult
 from splitbrain.harness.campaigns.runner import Campaign
 from splitbrain.harness.runs.resolve import resolve
@@ -41,7 +42,9 @@ class _Rerun(PlannedRun[None]):
 
     def make(self, context: WorkerContext) -> WorkerResult[None]:
         finished = context.execute(resolve(self.plan), is_search=True)
-        return replace(context.conclude(finished, should_store=True), outcome=finished.result.for_searches.outcome)
+        return replace(
+            context.conclude(finished, should_store=True), outcome=decide_for_search(finished.result).outcome
+        )
 
 
 class Reproduction(Campaign):

@@ -42,6 +42,8 @@ FINAL_READ_FUNCTIONS: Final = ("read", "txn", "contains", "drain")
 ADVICE_RERUN: Final = "Rerun the test and let it finish."
 LEADER_READS: Final = ("leader", "leader-local", "lease", "primary")
 """The values of `--read` that declare, for any system, that only the leader serves reads."""
+REPLICA_READS: Final = ("follower", "replica", "session", "bounded")
+"""The values that ask for reads from replicas. They override `--only-leader-answers`."""
 
 Rows = npt.NDArray[np.bool_]
 """A mask of shape (operations,), such as [True, False, True] for the first and the third operation."""
@@ -95,8 +97,10 @@ class RecordedRun:
     @property
     def may_read_replicas(self) -> bool:
         """Whether clients use several nodes, and the user has not declared that only the leader serves reads."""
-        options = self.plan.options
-        is_declared = options.get("only_leader_answers") or options.get("read") in LEADER_READS
+        read = self.plan.options.get("read")
+        is_declared = read in LEADER_READS or (
+            self.plan.options.get("only_leader_answers") and read not in REPLICA_READS
+        )
         return len(self.plan.client_facing_nodes()) > 1 and not is_declared
 
     @cached_property

@@ -283,22 +283,6 @@ class Result(msgspec.Struct, frozen=True):
         return self.without_expected or ExplainedOutcome(self.outcome, self.reason)
 
     @property
-    def for_searches(self) -> ExplainedOutcome:
-        """Like `for_campaigns`, for one of the many runs that search for a violation.
-
-        Such a run injects faults as fast as it can, and has one of several workloads. So it is valid even if its
-        cluster was mostly unavailable, or if it leaves some guarantees to other runs.
-        """
-        has_evidence = all(gap.is_tolerated or gap.rule == MOSTLY_UNAVAILABLE for gap in self.gaps)
-        checked = {row.outcome for row in self.guarantees if row.checker and not row.advice}
-        is_open = any(verdict.answer == "unknown" and verdict.role == "measure" for verdict in self.verdicts)
-        is_unclear = any(finding.is_unclear for finding in self.findings)
-        is_decided = bool(checked) and not ("inconclusive" in checked or is_open or is_unclear or self.failure)
-        if self.for_campaigns.outcome == "untested" and has_evidence and is_decided:
-            return ExplainedOutcome("valid")
-        return self.for_campaigns
-
-    @property
     def exit_code(self) -> int:
         """0 valid, 1 violation, 2 inconclusive or untested, 255 infrastructure or harness, 130 interrupted."""
         if self.interrupted and self.outcome != "violation":

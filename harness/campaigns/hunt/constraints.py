@@ -112,6 +112,12 @@ def _sessions_without_moves(subject: Subject, choice: Choice) -> bool:
     return checks_only_sessions and has_several_nodes and not test.workload.switches_nodes
 
 
+@_constraint("workload", "besides the workload session, registers are enough to test session guarantees")
+def _sessions_on_other_models(subject: Subject, choice: Choice) -> bool:
+    is_optional = choice.workload not in ("register", subject.plainest.workload)
+    return is_optional and _sessions_without_moves(subject, choice)
+
+
 @_constraint(SETUP, "the system rejects the combination, or guarantees nothing with it")
 def _useless_setup(subject: Subject, choice: Choice) -> bool:
     return not subject.is_useful(choice.setup)

@@ -12,6 +12,7 @@ import msgspec
 from splitbrain.archive.record import DECIDED
 from splitbrain.base import clock
 from splitbrain.base.words import join_words
+from splitbrain.harness.analysis.outcome import decide_for_search
 from splitbrain.harness.campaigns.hunt.instrumentation import InstrumentationCheck, check_instrumentation
 from splitbrain.harness.campaigns.hunt.liveness import (
     find_recovery_gap,
@@ -267,7 +268,7 @@ class HuntRun(PlannedRun[HuntRunFacts]):
         if check.is_caused_by_tracer:
             finished = context.reject(finished, check.sentence)
 
-        rest = finished.result.for_searches
+        rest = decide_for_search(finished.result)
         outcome = rest.outcome
         events = finished.history.events if finished.history else ()
         effective_faults = _name_effective_faults(self.plan, events)
@@ -340,7 +341,7 @@ class HuntRun(PlannedRun[HuntRunFacts]):
 
 def _find_problem(result: Result, recovery_gap: CoverageGap | None) -> Problem | None:
     """Return the rule that left a run without a verdict; None if it has a verdict, or no rule applies."""
-    outcome = result.for_searches.outcome
+    outcome = decide_for_search(result).outcome
     if outcome == "violation" or result.failure is not None:
         return None
     if recovery_gap is not None:

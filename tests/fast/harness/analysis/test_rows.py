@@ -9,7 +9,7 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions import Sessions
 from splitbrain.checkers.sessions.definition import MR, RYW
 from splitbrain.harness.analysis.analyze import analyze
-from splitbrain.harness.analysis.outcome import decide
+from splitbrain.harness.analysis.outcome import decide, decide_for_search
 from splitbrain.harness.analysis.rows import Scope
 from splitbrain.harness.cli import main
 from splitbrain.harness.health.recorded_run import RecordedRun
@@ -48,6 +48,7 @@ def decide_run(history, named=BOTH, **fields):
         (("n1", "n1", "n1"), {"options": {"read": "default"}}, [RYW, MR], "--read"),
         (("n1", "n1", "n1"), {"workload": "register"}, [RYW, MR], "-w session"),
         ((None, None, None), {}, [RYW, MR], "report the node"),
+        (("n1", "n1", "n1"), {"options": {"only_leader_answers": True, "read": "follower"}}, [RYW, MR], "--read"),
         (("n1", "n1", "n1"), {"nodes": 1}, [], ""),
         (("n1", "n1", "n1"), {"options": {"read": "primary"}}, [], ""),
         (("n1", "n1", "n1"), {"options": {"only_leader_answers": True}}, [], ""),
@@ -95,7 +96,7 @@ def test_a_file_in_which_no_writer_reads_does_not_test_read_your_writes(names, c
 def test_a_run_of_a_search_counts_if_it_tested_some_guarantee(readers, rule, outcome):
     result = analyze(build_history("n1", *readers), [Sessions(BOTH)], Budget(), named=BOTH)
     result = replace(result, claims=(RequirementResult("operations", gaps=(CoverageGap("", rule=rule),)),))
-    assert (result.for_campaigns.outcome, result.for_searches.outcome) == ("untested", outcome)
+    assert (result.for_campaigns.outcome, decide_for_search(result).outcome) == ("untested", outcome)
 
 
 def test_a_guarantee_without_its_own_checker_names_the_checker_that_found_a_violation():

@@ -76,7 +76,7 @@ def test_an_uncheckable_guarantee_is_rejected(options, message):
         parse(options)
 
 
-@pytest.mark.parametrize("other", ["read-committed", "unique-ids", "at-least-once"])
+@pytest.mark.parametrize("other", ["fenced-lock", "unique-ids", "at-least-once"])
 def test_a_run_rejects_guarantees_that_need_different_workloads(other, capsys):
     assert main(["run", "--check", f"monotonic-reads,{other}", "--dry-run"]) == 254
     assert "cannot test monotonic-reads" in capsys.readouterr().err
@@ -154,9 +154,9 @@ def test_the_default_of_a_url_does_not_declare_that_only_the_primary_serves_read
     assert RecordedRun(Script().history(), plan, None).may_read_replicas is may_read_replicas
 
 
-@pytest.mark.parametrize(("options", "code", "untested"), [("-w txn", 2, ["monotonic-reads"]), ("", 0, [])])
+@pytest.mark.parametrize(("options", "code", "untested"), [("-w queue", 2, ["monotonic-reads"]), ("", 0, [])])
 def test_a_hunt_needs_each_guarantee_in_some_run_only(options, code, untested, tmp_path, capsys):
-    hunt = f"hunt --check read-committed,monotonic-reads --nodes 3 --rate 30 --runs 5 --jobs 1 --seed 1 {options}"
+    hunt = f"hunt --check at-least-once,monotonic-reads --nodes 3 --rate 30 --runs 5 --jobs 1 --seed 1 {options}"
     assert main([*hunt.split(), "--json", "--store", str(tmp_path)]) == code
     report = json.loads(capsys.readouterr().out)
     assert (report["untested"], report["decided"]) == (untested, 5)
