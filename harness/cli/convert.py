@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from splitbrain.archive.store import reject_planted_link
 from splitbrain.base.errors import HistoryError, StoreError, UsageError
+from splitbrain.base.output import warn
 from splitbrain.history.fields import Names, parse_names
 from splitbrain.history.reader import find_run_directory, read_history
 from splitbrain.history.writer import write_edn, write_jsonl
@@ -41,6 +42,8 @@ def convert(source: Path, target: Path, names: Sequence[str] = ()) -> int:
     if os.path.lexists(file) and not file.is_file():
         raise UsageError(f"{target}: is not a regular file, so it cannot be replaced; choose another path.")
     history = _read(source, parse_names(names))
+    for note in history.notes:
+        warn(note)
     write = write_edn if file_format == "edn" else write_jsonl
     temporary = file.with_name(f"{file.name}.{os.getpid()}.part")
     try:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from itertools import product
 from typing import Final
 
+from splitbrain.base.words import join_words
 from splitbrain.history import Header, History
 from splitbrain.history.validate import is_pair
 from splitbrain.reports.counterexample.calls import ClientCall, format_call_value, normalize_micro_ops
@@ -45,8 +46,24 @@ def list_deciding_facts(
             " that open, record it as info."
         )
 
+    if example.anomaly and "asked" in example.anomaly.certificate and not history.header.plan:
+        yield from _describe_session_fields(example, history)
+
     if not any(call.index < decisive.response for call in sources):
         yield from _describe_start(example, kind, history.header)
+
+
+def _describe_session_fields(example: AnomalyExample, history: History) -> Iterator[str]:
+    """Name the fields of a file on which the violation of a session guarantee rests."""
+    operations = history.operations
+    decisive = example.decisive
+    session = operations.session[decisive.row]
+    own = [call for call in example.calls if operations.session[call.row] == session]
+    clients = list(dict.fromkeys(call.client for call in own))
+    if len(clients) > 1:
+        yield f"{join_words(clients)} are in the same session, {format_call_value(operations.names[session])}."
+    if decisive.version and any(call.version and call.version > decisive.version for call in own):
+        yield "The read has a lower version. If that field does not order the writes, add --names ignore=version."
 
 
 def _describe_start(example: AnomalyExample, kind: AnomalyKind, header: Header) -> Iterator[str]:

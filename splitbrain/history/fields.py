@@ -44,6 +44,8 @@ Record = dict[str, Any]
 OURS: Final = frozenset(WrittenEvent.__struct_encode_fields__)
 IGNORE: Final = "ignore"
 ROLES: Final = OURS | {"start", "end", "input", "output", "old", "new", "ok", "found", "unknown", IGNORE}
+COPY_OF: Final = "a copy of "
+"""Begins the name under which `flatten` repeats a field that is both the start and the end."""
 SAMPLE: Final = 200
 OUTCOMES: Final = {
     **dict.fromkeys(("ok", "success", "succeeded", "done", "completed"), "ok"),
@@ -82,8 +84,8 @@ _USUAL_IN_RECORDS: Final = _USUAL_IN_EVENTS | {
 _TIME_ENDING: Final = r"(time|timestamp|ts|at)?(ns|nanos|us|micros|ms|millis|s)?"
 _START: Final = re.compile(r"(start|started|begin|call|called|invoke|invoked|invocation)" + _TIME_ENDING)
 _END: Final = re.compile(r"(end|ended|finish|finished|return|returned|complete|completed|completion)" + _TIME_ENDING)
-_SESSION: Final = re.compile(r"(\w+ )*(sess(ion)? ?(id|uuid|name|key|no|num|number)?|l?sid)")
-"""Matches the words of a name such as session_id, clientSession or ctx.sid."""
+_SESSION: Final = re.compile(r"(\w+ )*(sess(ion)? ?(id|uuid|name|key|no|num|number)?|lsid( id)?)")
+"""Matches the words of a name such as session_id, clientSession or MongoDB's lsid.id."""
 
 
 def _words(text: str) -> frozenset[str]:
@@ -133,12 +135,14 @@ def parse_names(pairs: Iterable[str]) -> Names:
     Raises:
         UsageError: A pair is malformed, or its left side is not one of our words.
     """
-    fields = {}
+    fields: dict[str, str] = {}
     functions = {}
     types = {}
     for pair in pairs:
         ours, _, theirs = pair.partition("=")
-        if theirs and ours in ROLES:
+        if {ours, fields.get(theirs)} == {"start", "end"}:
+            fields |= {theirs: "start", COPY_OF + theirs: "end"}
+        elif theirs and ours in ROLES:
             fields[theirs] = ours
         elif theirs and any(ours in known for known in MODELS.values()):
             functions[theirs] = ours
@@ -195,6 +199,9 @@ def flatten(fields: Record, given: Names) -> Record:
             record.update({f"{name}.{inner}": item for inner, item in value.items()})
         else:
             record[name] = value
+    for name in given.fields:
+        if name.startswith(COPY_OF):
+            record[name] = record.get(name.removeprefix(COPY_OF))
     return record
 
 
@@ -256,7 +263,7 @@ def _find_session(records: Sequence[Record], names: Sequence[str]) -> dict[str, 
         MalformedError: A field may name it, but that is not certain.
     """
     certain = [name for name in names if _SESSION.fullmatch(" ".join(split_words(name)))]
-    possible = [name for name in names if name in certain or "session" in name.lower()]
+    possible = [name for name in names if name in certain or _may_name_session(name)]
     possible = [name for name in possible if any(type(record.get(name)) in (int, str) for record in records)]
     certain = [name for name in certain if name in possible]
     if len(certain) == 1:
@@ -267,6 +274,11 @@ def _find_session(records: Sequence[Record], names: Sequence[str]) -> dict[str, 
             f"the field {name} may name the session; add --names session={name}, or --names ignore={name}"
         )
     return {}
+
+
+def _may_name_session(name: str) -> bool:
+    is_time = is_named_like_a_time(name) or is_named_like_a_duration(name)
+    return ("session" in name.lower() or "sid" in split_words(name)) and not is_time
 
 
 def _find_two_times(names: Sequence[str], taken: Collection[str]) -> dict[str, str]:

@@ -7,7 +7,7 @@ The reader applies these steps before `splitbrain.history.validate.EventCheck` v
    contradict the times, or that count for each client, are rejected.
 2. Names: give transactions the `f` that Elle's own files leave out.
 3. Keys: split Jepsen's `[key, value]` pairs. A read that is invoked with `[key, null]` shows that a file uses them.
-4. Invocations: if the file has only completions, start each operation when its process finished the previous one.
+4. Invocations: if the file has only completions, start each operation after the last one of its process and session.
 5. Processes: if a client runs several operations concurrently, spread them over processes that share its session. If
    neither a process nor a session is named, give each operation its own.
 
@@ -315,13 +315,16 @@ def add_invocations(events: list[WrittenEvent]) -> tuple[list[WrittenEvent], boo
     # is: invoke 0, invoke 1, ok 0, invoke 0, ok 1, ok 0.
     inserted: dict[int, list[WrittenEvent]] = {}
     next_start: dict[int | str, int] = {}  # by process, the row after its latest completion
+    next_of_session: dict[int | str | None, int] = {}
     for row, event in enumerate(events):
         if event.process != NEMESIS:
-            start = next_start.get(event.process, 0)
+            start = max(next_start.get(event.process, 0), next_of_session.get(event.session, 0))
             start_time = events[max(0, start - 1)].time
             invocation = msgspec.structs.replace(_make_invocation(event), time=start_time)
             inserted.setdefault(start, []).append(invocation)
             next_start[event.process] = row + 1
+            if event.session is not None:
+                next_of_session[event.session] = row + 1
     merged: list[WrittenEvent] = []
     for row, event in enumerate(events):
         merged += inserted.get(row, ())

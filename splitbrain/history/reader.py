@@ -82,6 +82,10 @@ _OWN_FIELDS: Final = ("version", "token", "applied")
 _TEXT_NAMES: Final = ("history.txt", "history.txt.gz", "jepsen.log", "jepsen.log.gz")
 """Where older or unfinished runs of Jepsen have their history."""
 _NO_PROCESSES: Final = "No event names its process, so each operation counts as a separate session."
+_NO_COMPLETIONS: Final = (
+    "No line is a completion. If each is a whole operation, name its times with --names start=FIELD,end=FIELD; that"
+    " may be one field, if operations took effect at that time"
+)
 LONG: Final = 512 << 10
 """The file size in bytes from which reading into columns pays off."""
 
@@ -559,7 +563,7 @@ def _build_history(file: _ParsedFile, header: Header, preferred: Sequence[str], 
         is_reordered = bool(file.broken) and any(event.index != position for position, event in enumerate(events))
         notes = file.notes
         if ignored or not header.splitbrain:
-            from splitbrain.history.foreign.client_notes import remove_notes
+            from splitbrain.history.foreign import remove_notes
 
             events, skipped = remove_notes(events, header.model, ignored)
             notes += skipped
@@ -630,6 +634,8 @@ def _validate(file: _ParsedFile, events: list[WrittenEvent], header: Header) -> 
                 separated = normalize.separate_overlaps(events)
                 if separated is not None:
                     return _validate(file, separated, header)
+                if all(other.type == "invoke" for other in events if other.is_client()):
+                    raise _LineError(file.find_line(written.index), f"{error}. {_NO_COMPLETIONS}") from error
             raise _LineError(file.find_line(written.index), error) from error
         # A write that is invoked without a value takes the value of its completion, if that has one.
         if event.f == "write" and event.type == "invoke" and event.value is msgspec.UNSET:

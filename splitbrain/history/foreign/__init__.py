@@ -12,6 +12,7 @@
     results             the results of the writes in such records
     porcupine           the operations in its HTML visualization
     maelstrom           broadcast and echo
+    client_notes        events of clients that are not operations
     final_reads         finds the final reads where none is marked
     initial_value       finds the value at which registers seem to start
 
@@ -20,6 +21,7 @@ Code outside this package uses only the names below, and imports them when it me
 """
 
 from splitbrain.history.foreign.adapters import adapt
+from splitbrain.history.foreign.client_notes import remove_notes
 from splitbrain.history.foreign.edn import EdnError, read_edn
 from splitbrain.history.foreign.initial_value import list_first_values
 from splitbrain.history.foreign.jepsen_directory import LOG, RESULTS, Directory, read_directory
@@ -44,5 +46,6 @@ __all__ = [
     "read_edn",
     "read_page",
     "read_text",
+    "remove_notes",
     "translate",
 ]

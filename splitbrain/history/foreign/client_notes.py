@@ -3,7 +3,7 @@
     {:process 1, :type :info, :f :start-capture}        a note: nobody invokes it, and no model has such a function
     {:process 1, :type :invoke, :f :init}               some of Jepsen's tests create their tables with it
 
-An event that carries data is never a note. Any other unknown operation rejects the file, unless `--names` ignores it.
+An event with data or an error is no note. Any other unknown operation rejects the file, unless `--names` ignores it.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from typing import Any, Final
 import msgspec
 
 from splitbrain.history.fields import quote_name
+from splitbrain.history.functions import WRITES
 from splitbrain.history.key_value import USUAL_FUNCTIONS
 from splitbrain.history.validate import MODELS, WrittenEvent, find_functions
 
@@ -37,7 +38,7 @@ def remove_notes(
         for f in functions.difference(find_functions(model), *MODELS.values())
         if f and f.lower() not in USUAL_FUNCTIONS
     }
-    skipped = functions.intersection(ignored)
+    skipped = functions.intersection(ignored) - WRITES
     if _INIT in unknown and len(functions) > 1 and not _has_argument(events, _INIT):
         skipped.add(_INIT)
     only_infos = unknown - {f for f, event_type in kinds if event_type != "info"}
@@ -57,7 +58,7 @@ def _has_argument(events: Sequence[WrittenEvent], f: str) -> bool:
 
 
 def _find_with_data(events: Sequence[WrittenEvent], functions: Set[str]) -> set[str]:
-    """Find the functions with an event that has a key, an amount, or anything that occurs in another operation."""
+    """Find the functions with an event that has a key, an error, an amount, or a value of another operation."""
     clients = [event for event in events if event.is_client()]
     data = {atom for event in clients if event.f not in functions for atom in _list_atoms([event.key, event.value])}
     return {
@@ -65,7 +66,10 @@ def _find_with_data(events: Sequence[WrittenEvent], functions: Set[str]) -> set[
         for event in clients
         if event.f in functions
         and (
-            event.key is not None or type(event.value) in (int, float) or not data.isdisjoint(_list_atoms(event.value))
+            event.key is not None
+            or event.error
+            or type(event.value) in (int, float)
+            or not data.isdisjoint(_list_atoms(event.value))
         )
     }
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from fractions import Fraction
@@ -21,11 +21,13 @@ from itertools import count
 from typing import Any, Final, NamedTuple
 
 from splitbrain.base.deadline import with_deadline_checks
+from splitbrain.base.words import format_count
 from splitbrain.history import fields
 from splitbrain.history.fields import NOT_FOUND, OUTCOMES, Names, Record, join_words
 from splitbrain.history.foreign.advice import NAME_OUTCOMES, Advice, advise
 from splitbrain.history.foreign.results import ResultReader, find_function, separate_fields
 from splitbrain.history.normalize import name_connection, reject_ambiguous_pairs
+from splitbrain.history.op import NEMESIS
 from splitbrain.history.outcomes import NO_RESPONSE, TAKES, means_empty
 from splitbrain.history.validate import ASKS, MalformedError, WrittenEvent, parse_event, quote_value
 
@@ -104,11 +106,14 @@ def _translate_records(records: Sequence[Record], roles: Mapping[str, str], give
     records = [fields.apply_roles(record, roles) for record in with_deadline_checks(records)]
     for row, record in enumerate(records):
         _name_function(row, record, given.functions)
+    if "session" in roles.values():
+        notes += _normalize_sessions(records)
     if not fields.has_two_times(roles):
         return Translation(list(map(_complete_event, records)), range(len(records)), notes)
 
     for row, record in enumerate(records):
         _convert_flags(row, record)
+    _reject_ambiguous_increments(records, roles)
     answers = ResultReader(records, roles)
     operations = []
     for row, record in enumerate(with_deadline_checks(records)):
@@ -138,6 +143,18 @@ def _name_function(row: int, record: Record, functions: Mapping[str, str]) -> No
         raise RecordError(
             row, f"the operation is called {word}; map the numbers to names, as in --names get=0,put=1,append=2"
         )
+
+
+def _normalize_sessions(records: Sequence[Record]) -> tuple[str, ...]:
+    """Write each session as text, in place, so that session 1 is not client 1. Returns a note if some have none."""
+    for record in records:
+        session = record.pop("session", None)
+        if session not in (None, ""):
+            record["session"] = str(session) if type(session) is int else session
+    missing = sum("session" not in record and record.get("process") != NEMESIS for record in records)
+    if not missing:
+        return ()
+    return (f"The session is missing in {format_count(missing, 'record')}; by default, each client is a separate one.",)
 
 
 def _complete_event(event: Record) -> Record:
@@ -257,6 +274,23 @@ def _reject_other_units(operations: Sequence[_EventPair]) -> None:
         raise MalformedError(f"all operations end long after the last start, as if in another unit; {_SAME_UNIT}")
 
 
+def _reject_ambiguous_increments(records: Sequence[Record], roles: Mapping[str, str]) -> None:
+    """Raise `MalformedError` if the values of the increments may be the counts that they returned, and not amounts."""
+    increments = [record for record in records if record.get("f") == "increment"]
+    if any("input" in record or "output" in record for record in increments):
+        return
+    attempts = Counter(repr(record.get("key")) for record in increments)
+    numbered = [record for record in records if type(record.get("value")) is int]
+    are_counts = all(record["value"] <= attempts[repr(record.get("key"))] for record in numbered)
+    values = [(repr(record.get("key")), record["value"]) for record in numbered if record.get("f") == "increment"]
+    if are_counts and len(set(values)) == len(values) and any(value > 1 for _, value in values):
+        name = fields.quote_name(fields.find_field(roles, "value") or "value")
+        raise MalformedError(
+            f"the {name} of an increment may be its amount, or the new count after adding 1. For a count, add --names"
+            f" output={name}. For an amount, name the operation add, as in --names add=increment"
+        )
+
+
 def _convert_flags(row: int, record: Record) -> None:
     try:
         record |= {name: _to_flag(name, record[name]) for name in ("ok", "found", "unknown") if name in record}
@@ -328,7 +362,7 @@ def _find_argument(record: Record, f: str) -> Record:
     for name in ("input", "value"):
         if name in record:
             return {"value": record[name]}
-    return {}
+    return {"value": 1} if f == "increment" else {}
 
 
 def _find_result(record: Record, f: str) -> Record:

@@ -60,7 +60,7 @@ def test_the_plan_of_all_faults_combines_them_and_limits_recovery_time() -> None
 def test_the_indices_and_processes_of_the_histories_are_in_order() -> None:
     """They are models for others to copy, so they are stricter than the reader."""
     for path in sorted((ROOT / "examples" / "histories").glob("*.jsonl")):
-        if path.name == "broken-line.jsonl":
+        if path.name in ("broken-line.jsonl", "cart.jsonl"):  # the second is an application's log
             continue
         lines = path.read_bytes().splitlines()
         events = read_history(path).events

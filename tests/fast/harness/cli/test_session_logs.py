@@ -70,10 +70,12 @@ def test_a_counter_that_shrinks_is_not_decided(check):
     assert "a counter that grows" in output
 
 
-@pytest.mark.parametrize("name", ["session", "session_id", "sessionId", "sid", "client-session"])
+@pytest.mark.parametrize("name", ["session", "session_id", "sessionId", "lsid", "client-session"])
 def test_a_session_field_overrides_the_client(check, name):
     own = [op("write", 1, **{name: "a"}), op("read", 1, **{name: "a"}), op("read", 1, **{name: "a"})]
-    assert check([*own, op("read", client=2, **{name: "a"})])[0] == 1
+    code, output = check([*own, op("read", client=2, **{name: "a"})])
+    assert code == 1
+    assert "p1 and p2 are in the same session" in output
     assert check([*own, op("read", client=1, **{name: "b"})])[0] == 0
 
 
@@ -118,9 +120,48 @@ def test_an_ignored_operation_is_counted(check):
     assert "2 of login" in output
 
 
-@pytest.mark.parametrize(("note", "code"), [({}, 1), ({"value": "up"}, 1), ({"value": "x"}, 254), ({"key": "k"}, 254)])
+@pytest.mark.parametrize(
+    ("note", "code"),
+    [({}, 1), ({"value": "up"}, 1), ({"value": "x"}, 254), ({"key": "k"}, 254), ({"error": "timeout"}, 254)],
+)
 def test_an_event_with_data_is_not_a_note(tmp_path, note, code):
     events = [{"type": "info", "f": "store"} | note, {"f": "read"}, {"type": "ok", "f": "read", "value": "x"}]
     path = tmp_path / "log.jsonl"
     path.write_text("\n".join(json.dumps({"process": 0} | event) for event in events))
     assert main(["check", str(path), "--model", "register"]) == code
+
+
+@pytest.mark.parametrize(("writer", "reader", "code"), [("", "", 0), (2, None, 0), (7, "7", 1)])
+def test_sessions_are_equal_only_if_both_are_named_alike(check, writer, reader, code):
+    own = [op(f, 1, session_id=writer) for f in ("write", "read", "read")]
+    assert check([*own, op("read", client=2, session_id=reader)])[0] == code
+
+
+def test_completions_alone_are_in_the_order_of_their_session(tmp_path):
+    events = [{"process": 0, "f": "write", "value": 1}, {"process": 1, "f": "read", "value": None}]
+    path = tmp_path / "log.jsonl"
+    path.write_text("\n".join(json.dumps({"type": "ok", "session": "s"} | event) for event in events))
+    assert main(["check", str(path), "--check", "read-your-writes"]) == 1
+
+
+def test_one_time_can_be_the_start_and_the_end(check):
+    log = [op("write", 1, end=99), op("read")]
+    assert check(log)[0] == 2
+    assert check(log, "--names", "start=start,end=start,ignore=end")[0] == 1
+
+
+def test_increments_whose_values_may_be_counts_must_be_explained(check):
+    log = [op("increment", 1), op("increment", 2), op("read", 2)]
+    assert check(log)[0] == 254
+    assert check(log, "--names", "output=value")[0] == 0
+    assert check(log, "--names", "add=increment")[0] == 1
+
+
+@pytest.mark.parametrize(("result", "code"), [(False, 0), (True, 1)])
+def test_a_remove_that_changed_nothing_is_not_a_write(check, result, code):
+    log = [op("add", 2), op("add", 1, client=2), op("remove", 1, result=result), op("read", [1, 2])]
+    assert check(log, guarantees="read-your-writes")[0] == code
+
+
+def test_a_write_of_the_model_is_never_ignored(check):
+    assert check([op("put", 1), op("delete", delete="x"), op("get", 1)], "--names", "ignore=delete")[0] == 1
