@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
 from splitbrain.base.words import format_count, format_number
 from splitbrain.reports.text import (
     LABEL_LIMIT,
@@ -15,6 +17,7 @@ from splitbrain.reports.text import (
     format_name,
     sanitize,
 )
+from splitbrain.verdicts.anomalies import sort_worst_first
 from splitbrain.verdicts.fault_facts import name_fault
 from splitbrain.verdicts.result import FaultEvidence, Result
 from splitbrain.verdicts.verdict import Answer, Outcome, Verdict
@@ -126,6 +129,20 @@ def format_fault_name(fault: FaultEvidence) -> str:
     """Name a fault by its type, and its shape or its nodes: "partition {n1 n2} | {n3 n4 n5}", "kill n2"."""
     where = sanitize(fault.detail, limit=80) or " ".join(format_name(node, 20) for node in fault.nodes)
     return f"{sanitize(fault.kind, WORD_LIMIT)} {where}".strip()
+
+
+def list_shown_verdicts(result: Result) -> list[Verdict]:
+    """Return the checkers' verdicts, the worst first. One that is valid without having been tested shows as unknown."""
+    untested = {row.guarantee for row in result.guarantees if row.advice}
+
+    def limit(verdict: Verdict) -> Verdict:
+        verdict = replace(verdict, parts=tuple(map(limit, verdict.parts)))
+        names = [name for name in (verdict.checker, *verdict.guarantees) if name in untested]
+        if verdict.answer != "valid" or not names:
+            return verdict
+        return replace(verdict, answer="unknown", reason=f"No violation, but {names[0]} was not tested.")
+
+    return sort_worst_first(list(map(limit, result.verdicts)))
 
 
 def summarize_verdict(verdict: Verdict) -> str:

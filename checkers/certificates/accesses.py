@@ -53,7 +53,6 @@ class Accesses:
     Attributes:
         timed: Whether the events are in real-time order.
         by_index: The accesses by the index of their invocation.
-        writes_of: (key, value) → all writes of it, whenever they began.
         versioned: The keys whose versions are consistent.
     """
 
@@ -75,8 +74,6 @@ class Accesses:
                 version=op.version,
             )
         self.by_key = by_key(self.by_index.values())
-        writes = (access for access in self.by_index.values() if access.wrote)
-        self.writes_of = group(((write.key, write.value), write) for write in writes)
         self.versioned = {
             key for key, accesses in self.by_key.items() if trace_register(accesses, self.initial, timed=self.timed)
         }

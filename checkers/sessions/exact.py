@@ -318,7 +318,7 @@ class _ChainClocks:
 # ── what that means for the order of writes ──────────────────────────────────────────────────────────────────────────
 
 
-def check(trace: ReadTrace, rules: Rules, is_out_of_time: Callable[[], bool], cycles_max: int = 1) -> Findings:
+def check(trace: ReadTrace, rules: Rules, is_out_of_time: Callable[[], bool], cycles_max: int) -> Findings:
     """Decide whether some order of the writes explains every read. Stops once `is_out_of_time()` is true."""
     findings = Findings()
     clocks = _VectorClocks(trace, rules)

@@ -123,6 +123,10 @@ class SessionExplainer:
             if len(shown) < len(accesses):
                 steps.append(f"and {len(accesses) - len(shown):,} earlier reads and writes")
             sentence = f"Whichever writes the reads reflect, these contradict each other: {'; '.join(steps)}."
+            if self.trace.accesses.datatype == "counter":
+                writes = self.trace.writes_of[int(self.trace.key[culprit])]
+                begun = writes[self.trace.invoke[writes] < self.trace.deadline[culprit]].tolist()
+                sentence += f" The increments that had begun are {_format_end(list(map(self.trace.value, begun)))}."
             yield Violation("no-attribution", sentence, culprit, shown, accesses)
 
     def _stale(self, read: int) -> Violation:
@@ -327,9 +331,7 @@ class SessionExplainer:
         if trace.accesses.datatype == "set":  # as it was recorded, with the elements that are registers
             operations = trace.history.operations
             value = operations.values[operations.result[trace.row[number]]]
-        if isinstance(value, list) and len(value) > ELEMENTS_MAX:
-            return f"[…,{format_value(value[-ELEMENTS_MAX:])[1:]}"
-        return format_plain(value)
+        return _format_end(value) if isinstance(value, list) else format_plain(value)
 
     def _format_access(self, number: int) -> str:
         """For example: 17 (version 1.12) from n4. Only reads name their node."""
@@ -354,3 +356,8 @@ class SessionExplainer:
         if operations.session[row] == operations.process[row]:
             return process_name(name)
         return f"session {name}"
+
+
+def _format_end(elements: list[Any]) -> str:
+    text = format_value(elements[-ELEMENTS_MAX:])
+    return f"[…,{text[1:]}" if len(elements) > ELEMENTS_MAX else text

@@ -44,6 +44,7 @@ _GUARANTEE_LABELS: Final = {
     "exactly-once": "exactly-once delivery",
     "bank": "the bank's invariant",
     "causal": "causal consistency",
+    "pram": "PRAM",
     "sessions": "session consistency",
     "eventual": "eventual consistency",
     "read-your-writes": "read-your-writes",

@@ -27,6 +27,7 @@ from splitbrain.reports.summary import (
     format_fault_name,
     format_outcome,
     list_facts,
+    list_shown_verdicts,
     summarize_faults,
     summarize_verdict,
 )
@@ -40,7 +41,7 @@ from splitbrain.reports.terminal.coverage import (
 )
 from splitbrain.reports.terminal.report import format_counterexample
 from splitbrain.reports.text import LABEL_LIMIT, SENTENCE_LIMIT, format_duration, format_json, format_name, sanitize
-from splitbrain.verdicts.anomalies import count_anomalies, list_anomalies, sort_worst_first
+from splitbrain.verdicts.anomalies import count_anomalies, list_anomalies
 from splitbrain.verdicts.result import FaultEvidence, Result
 from splitbrain.verdicts.verdict import Verdict
 
@@ -79,7 +80,7 @@ def _render_paragraphs(result: Result, counterexample: Counterexample | None) ->
             yield f"> **Note:** {_clean(note, 600)}"
     yield from _render_anomalies(result, counterexample)
     checkers_with_rows = {row.checker for row in rows}
-    if others := tuple(verdict for verdict in result.verdicts if verdict.checker not in checkers_with_rows):
+    if others := tuple(verdict for verdict in list_shown_verdicts(result) if verdict.checker not in checkers_with_rows):
         yield _render_details("Other checkers", _render_checkers(others))
     if result.faults:
         yield _render_faults(result.faults)
@@ -137,7 +138,7 @@ def _describe_group(group: AnomalyGroup) -> str:
 
 def _render_checkers(verdicts: tuple[Verdict, ...]) -> str:
     rows = []
-    for verdict in sort_worst_first(verdicts):
+    for verdict in verdicts:
         answer = f"{RESULT_GLYPHS[verdict.answer].unicode} {verdict.answer}"
         rows.append((answer, sanitize(verdict.checker, LABEL_LIMIT), summarize_verdict(verdict)))
     return _render_table(("", "checker", "summary"), rows)

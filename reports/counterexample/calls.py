@@ -320,6 +320,8 @@ def _describe_unknown(call: ClientCall, key: str) -> _Predicate:
 
 def _describe_outcome(call: ClientCall) -> str:
     """Describe the outcome, as the end of a sentence."""
+    if call.status == "ok" and call.f in ("add", "remove") and call.result is False and call.argument is not False:
+        return ", which changes nothing."
     if call.status == "ok":
         return f", acknowledged{_optional(' by ', call.node)}."
     if call.status == "fail":

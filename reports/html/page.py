@@ -36,6 +36,7 @@ from splitbrain.reports.summary import (
     ROW_GLYPHS,
     format_fault_counts,
     format_fault_name,
+    list_shown_verdicts,
     summarize_faults,
     summarize_verdict,
 )
@@ -453,7 +454,7 @@ def _describe_run(content: Content) -> dict[str, Any]:
         "fault_summary": summarize_faults(result),
         "figure_names": FIGURES,
         "clocks": plot_clocks(content.history, result.duration_ns) if content.history else (),
-        "checkers": [_describe_checker(verdict) for verdict in sort_worst_first(result.verdicts)],
+        "checkers": [_describe_checker(verdict) for verdict in list_shown_verdicts(result)],
         "plan": list_settings(result),
     }
 

@@ -53,6 +53,7 @@ from splitbrain.reports.summary import (
     format_fault_counts,
     format_outcome,
     list_facts,
+    list_shown_verdicts,
     summarize_faults,
     summarize_verdict,
 )
@@ -68,7 +69,7 @@ from splitbrain.reports.text import (
     sanitize,
     to_ascii,
 )
-from splitbrain.verdicts.anomalies import list_anomalies, sort_worst_first
+from splitbrain.verdicts.anomalies import list_anomalies
 from splitbrain.verdicts.result import Result
 from splitbrain.verdicts.states import find_weakest_violated
 from splitbrain.verdicts.verdict import Verdict, flatten_verdicts
@@ -521,7 +522,7 @@ class _ReportWriter:
         result = self._result
         wrap = self._wrapper.wrap
         yield from wrap(" ", sanitize(result.headline, SENTENCE_LIMIT))
-        for verdict in sort_worst_first(result.verdicts):
+        for verdict in list_shown_verdicts(result):
             if not (verdict.role == "coverage" and verdict.answer == "valid" and result.claims):  # see "observed"
                 yield from self._format_verdict(verdict)
         yield from wrap(" run  ", f"{describe_outcomes(result)}; {summarize_faults(result)}")

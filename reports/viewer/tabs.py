@@ -22,11 +22,10 @@ from splitbrain.reports.counterexample.structure import LogLine
 from splitbrain.reports.coverage import list_met_requirements, list_undetectable_bugs
 from splitbrain.reports.html.index_page import format_nightly
 from splitbrain.reports.html.page import list_settings
-from splitbrain.reports.summary import ROW_GLYPHS, format_fault_name, summarize_verdict
+from splitbrain.reports.summary import ROW_GLYPHS, format_fault_name, list_shown_verdicts, summarize_verdict
 from splitbrain.reports.text import format_duration, format_json, format_name, sanitize
 from splitbrain.reports.viewer.filters import OUTCOMES, match_line, parse_filter, select_operations
 from splitbrain.reports.viewer.loaded import LoadedRun
-from splitbrain.verdicts.anomalies import sort_worst_first
 
 BAD: Final = "bold red"
 NEAR_LINES: Final = 4
@@ -250,7 +249,7 @@ def list_findings(run: LoadedRun) -> Tab:
         items.append(Item(group.text, style=BAD, details=details, time_ns=first.time_ns, row=first.row))
     for examples in examples_by_kind.values():
         items += examples
-    for verdict in sort_worst_first(run.result.verdicts):
+    for verdict in list_shown_verdicts(run.result):
         title = f"{verdict.checker}: {verdict.answer}"
         summary = summarize_verdict(verdict)
         items.append(Item(f"{title}. {summary}", style="dim", details=[title, summary]))

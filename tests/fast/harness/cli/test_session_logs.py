@@ -38,7 +38,7 @@ def check(tmp_path, capsys):
         ([op("add", "x"), op("add", "y")], "read", ["y", "x"], ["y"], "added x"),
         ([op("add", "x"), op("remove", "x")], "read", [], ["x"], "removed x, then read the set with x"),
         ([op("increment", 2), op("increment", 2)], "read", 4, 2, "which is less than 4"),
-        ([op("add", 5), op("add", 7, client=2)], "read", 12, 7, "Whichever writes"),
+        ([op("add", 5), op("add", 7, client=2)], "read", 12, 7, "increments that had begun are [5,7]"),
         ([op("write", 3), op("write", 3), op("write", 4)], "read", 4, 3, "Even the last write of 3"),
         ([op("txn", [["w", "x", 1], ["w", "x", 2]])], "txn", [["r", "x", 2]], [["r", "x", 1]], "had overwritten it"),
     ],
@@ -165,3 +165,9 @@ def test_a_remove_that_changed_nothing_is_not_a_write(check, result, code):
 
 def test_a_write_of_the_model_is_never_ignored(check):
     assert check([op("put", 1), op("delete", delete="x"), op("get", 1)], "--names", "ignore=delete")[0] == 1
+
+
+def test_the_details_do_not_pass_a_guarantee_that_was_not_tested(check):
+    code, output = check([op("write", 1), op("read", 1, client=2)], "--format", "details", guarantees="pram")
+    assert code == 2
+    assert "? pram No violation, but pram was not tested." in output

@@ -8,10 +8,13 @@ import pytest
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions import Causal, Sessions
 from splitbrain.checkers.sessions.decision import trace_history
+from splitbrain.checkers.transactions import Transactions
+from splitbrain.history import Header, History
 from splitbrain.verdicts.verdict import Anomaly, Verdict
 from tests.support.comparisons.sessions import compare_model, record_small_history
 from tests.support.oracle.guarantees import MR, RYW
 from tests.support.oracle.lagging_store import WORKLOADS, LaggingStore
+from tests.support.oracle.replicas import Sessions as Replicas
 from tests.support.oracle.verification import verify
 from tests.support.torture import some_and_many
 
@@ -69,3 +72,40 @@ def test_the_verifier_refutes_wrong_verdicts(workload):
         assert "cannot be read" not in problem
         refuted.add(wrong.answer)
     assert refuted == {"valid", "invalid"}
+
+
+def test_partial_versions_of_repeated_values_give_verdicts_that_verify():
+    """Hiding versions and merging values only adds explanations."""
+    answers = set()
+    for seed in range(600):
+        random = Random(seed)
+        events = Replicas(seed).history(most=9, keys=1, versions="global")
+        checker = random.choice((Sessions((RYW, MR)), Sessions(), Causal()))
+        exact = checker.check(History(Header(model="register"), events), Budget(60))
+        blurred = [
+            msgspec.structs.replace(
+                op,
+                value=(op.value or 0) % 3 or None,
+                version=None if (op.f == "write" or op.value is None) and random.random() < 0.5 else op.version,
+            )
+            for op in events
+        ]
+        history = History(Header(model="register"), blurred)
+        verdict = checker.check(history, Budget(60))
+        assert verify(history, verdict) == [], seed
+        assert (exact.answer, verdict.answer) != ("valid", "invalid"), seed
+        answers.add(verdict.answer)
+    assert answers >= {"valid", "invalid"}
+
+
+@pytest.mark.parametrize("workload", ["rw-register", "list-append"])
+def test_the_level_causal_implies_the_session_guarantees_even_if_transactions_overlap(workload):
+    answers = set()
+    for seed in range(150):
+        history = LaggingStore(workload, seed, is_sticky=seed % 2, sessions=2, lag=2, errors=0.1).record(8)
+        verdict = Transactions("causal").check(history, Budget(60))
+        assert verify(history, verdict) == [], seed
+        if verdict.answer == "valid":
+            assert Causal().check(history, Budget(60)).answer == "valid", seed
+        answers.add(verdict.answer)
+    assert answers >= {"valid", "invalid"}
