@@ -175,9 +175,11 @@ def _find_doubtful_reads(trace: ReadTrace, updates: Updates) -> Column:
     is_doubtful = running_max(updates.chain, is_wrong)[last] > 0
     is_doubtful |= running_max(updates.chain, trace.invoke[updates.items])[last] > trace.deadline[reads]
 
-    # The writes of its own transaction have been removed from a read, unless they came after it.
-    number, later = expand_ranges(reads + 1, np.searchsorted(trace.row, trace.row[reads], side="right"))
-    is_doubtful[number[updates.locate(reads[number], later) <= last[number]]] = True
+    # The appends of its own transaction have been removed from a read, so the rest must come from others.
+    row = trace.row[reads]
+    number, own = expand_ranges(np.searchsorted(trace.row, row), np.searchsorted(trace.row, row, side="right"))
+    number, own = number[~trace.reads[own]], own[~trace.reads[own]]
+    is_doubtful[number[updates.locate(reads[number], own) <= last[number]]] = True
     return reads[is_doubtful]
 
 

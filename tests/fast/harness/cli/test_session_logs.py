@@ -171,3 +171,7 @@ def test_the_details_do_not_pass_a_guarantee_that_was_not_tested(check):
     code, output = check([op("write", 1), op("read", 1, client=2)], "--format", "details", guarantees="pram")
     assert code == 2
     assert "? pram No violation, but pram was not tested." in output
+
+
+def test_a_transaction_cannot_read_its_own_append_twice(check):
+    assert check([op("txn", [["append", "x", 2], ["r", "x", [2, 2]]]), op("txn", [["r", "x", [2]]])])[0] == 1

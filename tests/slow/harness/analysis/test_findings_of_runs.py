@@ -68,7 +68,7 @@ LOSSY = "--replication async --nemesis partition --target leader --interval 0.7 
     ],
 )
 def test_the_anomalies_of_a_weak_setting_are_not_bugs_and_are_reported_alike_under_aliases(
-    tmp_path: Path, workload: str, settings: str
+    tmp_path: Path, workload: str, settings: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _, test = plan_arguments.parse(shlex.split(f"-w {workload} {settings} --time-limit 4 --seed 1"))
     finished = execute(test, tmp_path)
@@ -85,5 +85,8 @@ def test_the_anomalies_of_a_weak_setting_are_not_bugs_and_are_reported_alike_und
     assert all(finding.kind.name.startswith(PREFIX) for finding in second.findings)
     assert to_first_names(second.findings) == to_first_names(first.findings)
     assert second.headline == first.headline
-    counterexamples = [build_run_counterexample(finished.run, result) for result in (first, second)]
-    assert to_first_names(counterexamples[1]) == to_first_names(counterexamples[0])
+    expected = to_first_names(build_run_counterexample(finished.run, first))
+    # The report runs the installed checker again, on the events before the first fault.
+    installed = {checker.info.name: checker for checker in renaming}
+    monkeypatch.setattr("splitbrain.harness.analysis.prefix_check._find_checker", lambda name, _: installed.get(name))
+    assert to_first_names(build_run_counterexample(finished.run, second)) == expected
