@@ -105,11 +105,12 @@ Evidence = Callable[[], list[int]]
 def find_stale_reads(trace: ReadTrace, rules: Rules, pasts: Mapping[int, Past]) -> dict[int, Evidence]:
     """Find the reads that are stale under every attribution, by the bounds above."""
     reads = np.array(list(pasts), np.int64)
+    if trace.accesses.datatype == "counter":
+        return dict(_check_growth(trace, rules, pasts, reads, list_amounts(trace).tolist().__getitem__, 0))
+
     is_collection = trace.accesses.is_collection[trace.key[reads]]
     stale = dict(_check_registers(trace, rules, {read: pasts[read] for read in reads[~is_collection].tolist()}))
     stale.update(_check_versions(trace, rules, pasts))
-    if trace.accesses.datatype == "counter":
-        return dict(_check_growth(trace, rules, pasts, reads, list_amounts(trace).tolist().__getitem__, 0))
     for of_key in split_groups(reads[is_collection], trace.key):
         parser = Parser(trace, int(trace.key[of_key[0]]))
         if parser.only_grows:
@@ -185,8 +186,8 @@ def _check_growth(
     Args:
         measure: What a write adds, or a read has: a number, or a `Counter` of elements.
     """
-    invoke = trace.invoke.tolist()
-    response = trace.response.tolist()
+    invoke = trace.invoke
+    response = trace.response
     totals: dict[int, tuple[int, Any]] = {}  # by the first write of a session: how many are summed up, and their sum
     for read in reads.tolist():
         past = pasts[read]

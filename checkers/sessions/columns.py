@@ -45,6 +45,11 @@ def running_max(group: Column, score: Column) -> Column:
     return maximum
 
 
+def suffix_min(group: Column, score: Column) -> Column:
+    """The minimum score from each position to the end of its run: [7, 7, 7, 3] and [1, 5, 2, 0] give [1, 2, 2, 0]."""
+    return -running_max(group[::-1], -score[::-1])[::-1]
+
+
 def argsort_groups(groups: Column) -> Column:
     """A stable order by group, 16 bits at a time: NumPy sorts these in linear time."""
     order = np.argsort(groups.astype(np.uint16), kind="stable")

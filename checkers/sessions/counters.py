@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from splitbrain.base.deadline import check_deadline
-from splitbrain.checkers.sessions.columns import Column, argsort_groups, pair_codes, running_max
+from splitbrain.checkers.sessions.columns import Column, argsort_groups, pair_codes, running_max, suffix_min
 from splitbrain.checkers.sessions.definition import MW, RYW, WFR, Rules
 from splitbrain.checkers.sessions.trace import INITIAL, ImpossibleRead, ReadTrace
 from splitbrain.checkers.sessions.updates import Updates
@@ -151,7 +151,7 @@ def _order_by_urgency(trace: ReadTrace, rules: Rules, amounts: Column) -> Iterat
     value = amounts[reads[is_new]]
     writes = trace.writes[argsort_groups(trace.key[trace.writes])]
     stop = _count_begun(trace, writes, key, np.minimum.reduceat(trace.deadline[reads], np.flatnonzero(is_new)))
-    stop = _minimum_from_here(key, stop)
+    stop = suffix_min(key, stop)
     is_lowest = np.diff(key, prepend=-1) != 0
     first = np.where(is_lowest, np.searchsorted(trace.key[writes], key), np.roll(stop, 1))
     gap = np.where(is_lowest, value, np.diff(value, prepend=0))
@@ -182,10 +182,6 @@ def _order_by_urgency(trace: ReadTrace, rules: Rules, amounts: Column) -> Iterat
     yield Updates.of_ranges(len(trace), items, reads, start[level[reads]], np.cumsum(sizes)[level[reads]])
 
 
-def _minimum_from_here(group: Column, score: Column) -> Column:
-    return -running_max(group[::-1], -score[::-1])[::-1]
-
-
 def _minimum_after(
     trace: ReadTrace, writes: Column, others: Column, groups: Column, score: Column, default: int
 ) -> Column:
@@ -193,7 +189,7 @@ def _minimum_after(
     others = others[argsort_groups(groups[others])]
     position = _count_begun(trace, others, groups[writes], trace.response[writes], groups)
     exists = (np.append(groups[others], -1)[position] == groups[writes]) & (trace.response[writes] != NEVER)
-    return np.where(exists, np.append(_minimum_from_here(groups[others], score[others]), default)[position], default)
+    return np.where(exists, np.append(suffix_min(groups[others], score[others]), default)[position], default)
 
 
 def _fill_levels(

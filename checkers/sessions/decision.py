@@ -1,4 +1,4 @@
-"""Decides session guarantees for a trace, from the cheapest method to the dearest.
+"""Decides session guarantees for a trace, from the cheapest method to the most expensive.
 
 reads with known writes    `likely_order`, else `exact`
 ambiguous reads            `counters.guess_logs`, else `bounds`, else `attribution`

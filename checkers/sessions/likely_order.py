@@ -23,7 +23,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from splitbrain.checkers.sessions.columns import Column, Mask, argsort_groups, pair_codes, running_max
+from splitbrain.checkers.sessions.columns import Column, Mask, argsort_groups, pair_codes, suffix_min
 from splitbrain.checkers.sessions.definition import MR, MW, RYW, WFR, Rules
 from splitbrain.checkers.sessions.trace import INITIAL, NOTHING, UNKNOWN, ReadTrace
 from splitbrain.history.operations import NEVER
@@ -55,7 +55,7 @@ def _follow_updates(trace: ReadTrace, happened: Column) -> Column:
     is_last = is_unread & ~np.isin(trace.key, trace.key[trace.overwrites])
     np.minimum.at(first_unread, trace.key[is_last], happened[is_last])
     time = np.minimum(time, first_unread[trace.key[updates.items]])
-    np.minimum.at(happened, updates.items, -running_max(updates.chain[::-1], -time[::-1])[::-1])
+    np.minimum.at(happened, updates.items, suffix_min(updates.chain, time))
     position = np.where(is_last, len(updates.items), -1)
     position[updates.items] = np.arange(len(updates.items)) - updates.chain
     return trace.writes[argsort_groups(position[trace.writes] + 1)]

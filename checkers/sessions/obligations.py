@@ -22,6 +22,7 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from splitbrain.checkers.sessions.columns import Column, Mask, pair_codes
 from splitbrain.checkers.sessions.definition import GUARANTEES, MR, MW, RYW
 from splitbrain.history import History
 from splitbrain.history.op import FINAL_READS
@@ -29,8 +30,6 @@ from splitbrain.history.operations import NEVER, UNKNOWN_NODE
 from splitbrain.verdicts.guarantees import list_implied
 from splitbrain.verdicts.verdict import Obligations
 
-_Column = NDArray[np.int64]
-_Mask = NDArray[np.bool_]
 _NONE: Final = -1
 PREFIX_LENGTH: Final = 2_000
 
@@ -47,13 +46,13 @@ class AccessColumns(NamedTuple):
         saw_write: Whether it is a read that reflected any write.
     """
 
-    session: _Column
-    key: _Column
+    session: Column
+    key: Column
     node: NDArray[np.int32]
-    invoke: _Column
-    response: _Column
-    is_read: _Mask
-    saw_write: _Mask
+    invoke: Column
+    response: Column
+    is_read: Mask
+    saw_write: Mask
 
 
 def count_obligations(history: History, accesses: AccessColumns, guarantees: Collection[str]) -> dict[str, Obligations]:
@@ -98,13 +97,13 @@ class _Search:
         self.accesses = accesses
         self.has_real_time = has_real_time
         # A group is the accesses of one session to one key. In this order, the later sorts and bisections are cheap.
-        pair = accesses.key * (int(accesses.session.max(initial=0)) + 1) + accesses.session
+        pair = pair_codes(accesses.key, accesses.session)
         self.order = np.argsort(pair.astype(np.min_scalar_type(pair.max(initial=0))), kind="stable")
         self.group = np.empty_like(pair)
         self.group[self.order] = np.cumsum(np.diff(pair[self.order], prepend=0) != 0)
         self.reads = self._select(accesses.is_read & (accesses.invoke < end))
 
-    def find_causes(self, guarantee: str) -> _Column:
+    def find_causes(self, guarantee: str) -> Column:
         """Return the number of an access, or _NONE, for each read."""
         session, key, _, invoke, response, is_read, saw_write = self.accesses
         reads = self.reads
@@ -117,11 +116,11 @@ class _Search:
         ends = response[reads] if self.has_real_time else np.full(len(reads), NEVER)
         return np.where(saw_write[reads], _find_latest(key, writes, invoke[writes], reads, ends), _NONE)
 
-    def _select(self, mask: _Mask) -> _Column:
+    def _select(self, mask: Mask) -> Column:
         return self.order.compress(mask[self.order])
 
 
-def _find_latest(group: _Column, candidates: _Column, times: _Column, reads: _Column, limits: _Column) -> _Column:
+def _find_latest(group: Column, candidates: Column, times: Column, reads: Column, limits: Column) -> Column:
     """For each read, find the candidate of its group with the latest time before the read's limit; else _NONE."""
     if not len(candidates):
         return np.full(len(reads), _NONE)
