@@ -27,11 +27,11 @@ if TYPE_CHECKING:
     from splitbrain.harness.cli.check import check
     from splitbrain.harness.environments.simulation.environment import SimEnvironment
     from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind
+    from splitbrain.harness.planning.test import Test
     from splitbrain.harness.publishing.saving import save_run
     from splitbrain.harness.runs.execute import execute
     from splitbrain.harness.runs.finished import FinishedRun
     from splitbrain.harness.runs.observer import Observer
-    from splitbrain.harness.runs.resolve import Test
     from splitbrain.harness.testing.plans import resolve, run_plan
     from splitbrain.harness.testing.seeds import simulate
     from splitbrain.history import Header, History
@@ -62,7 +62,7 @@ else:
         "harness.analysis.analyze": ("analyze",),
         "harness.publishing.saving": ("save_run",),
         "harness.runs.observer": ("Observer",),
-        "harness.runs.resolve": ("Test",),
+        "harness.planning.test": ("Test",),
         "harness.testing.plans": ("resolve", "run_plan"),
         "harness.testing.seeds": ("simulate",),
         "checkers.core.recheck": ("verify",),

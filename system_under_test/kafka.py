@@ -16,9 +16,9 @@ from typing import Any
 
 from splitbrain.base.errors import PlanError
 from splitbrain.harness import products as sb
+from splitbrain.interfaces.clients import SLOW_REQUEST
 from splitbrain.interfaces.product_protocol import Address
 from splitbrain.interfaces.protocols import Cluster
-from splitbrain.interfaces.system import SLOW_REQUEST
 from splitbrain.plan import Plan
 from splitbrain.system_under_test.kafka_client import KafkaClient, add_topic, create_topics
 from splitbrain.system_under_test.kafka_metadata import TOPIC, broker_id, fetch_metadata

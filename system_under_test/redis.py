@@ -274,6 +274,7 @@ class Redis(sb.KeyValue):
     }
 
     options = (REPLICATION, FSYNC)
+    client_options = (REPLICATION.name,)
     hunt_options = {"replication": REPLICATION.choices, "fsync": FSYNC.choices}
     operations = sb.KeyValue.operations | {"delete", sb.LARGE_VALUE}
     has_versions = False

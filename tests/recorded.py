@@ -35,7 +35,7 @@ from typing import Any
 
 from splitbrain.base import registry
 from splitbrain.harness import cli
-from splitbrain.harness.runs.default_faults import CLIENT_KINDS
+from splitbrain.harness.planning.default_faults import CLIENT_KINDS
 
 ROOT = Path(__file__).resolve().parents[1]
 SHARED = ROOT.parent / "shared"

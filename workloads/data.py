@@ -6,8 +6,8 @@ from collections.abc import Collection
 from typing import Final
 
 from splitbrain.generator import BUSY, Context, Pending
+from splitbrain.interfaces.clients import VALUE_BYTES_MAX
 from splitbrain.interfaces.protocols import Option
-from splitbrain.interfaces.system import VALUE_BYTES_MAX
 from splitbrain.workloads.padding import BULK_VALUE_BYTES
 
 VALUE_BYTES: Final = Option(

@@ -20,8 +20,8 @@ from splitbrain.generator import Context, Generator, Pending
 from splitbrain.history import Header
 from splitbrain.history.infer_model import KAFKA_KEYS
 from splitbrain.history.op import Op
+from splitbrain.interfaces.clients import LARGE_VALUE, SLOW_REQUEST
 from splitbrain.interfaces.protocols import Option
-from splitbrain.interfaces.system import LARGE_VALUE, SLOW_REQUEST
 from splitbrain.plan import Plan
 from splitbrain.randomness.streams import Random
 from splitbrain.workloads import messages

@@ -11,8 +11,8 @@ from splitbrain.generator import BUSY, Context, Generator, Pending
 from splitbrain.history import Header
 from splitbrain.history.functions import READ_ONLY
 from splitbrain.history.op import Op
+from splitbrain.interfaces.clients import LARGE_VALUE
 from splitbrain.interfaces.protocols import Option
-from splitbrain.interfaces.system import LARGE_VALUE
 from splitbrain.plan import Plan, Setting
 from splitbrain.workloads.client_examples import Example
 from splitbrain.workloads.convergence import find_convergence_timeout_s, limit_convergence_s, read_until_complete

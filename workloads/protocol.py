@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Self
 from splitbrain.generator import Generator, clients, stagger
 from splitbrain.history import Header
 from splitbrain.history.op import Op
+from splitbrain.interfaces.clients import LARGE_VALUE
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.protocols import Client, Option
-from splitbrain.interfaces.system import LARGE_VALUE
 from splitbrain.plan import Plan, Setting
 from splitbrain.workloads.client_examples import Example
 from splitbrain.workloads.data import VALUE_BYTES

@@ -14,8 +14,8 @@ from typing import Any
 
 from splitbrain.generator import BUSY, Context, Generator, Pending
 from splitbrain.history.op import Op
+from splitbrain.interfaces.clients import SLOW_REQUEST
 from splitbrain.interfaces.protocols import Option
-from splitbrain.interfaces.system import SLOW_REQUEST
 from splitbrain.plan import Plan
 from splitbrain.randomness.streams import Random
 from splitbrain.workloads import messages

@@ -24,9 +24,9 @@ from splitbrain.generator import BUSY, Context, Generator, Pending
 from splitbrain.history import Header
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.validate import is_pair
+from splitbrain.interfaces.clients import LARGE_VALUE, SLOW_REQUEST
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.protocols import Client, Option
-from splitbrain.interfaces.system import LARGE_VALUE, SLOW_REQUEST
 from splitbrain.plan import Plan
 from splitbrain.workloads import messages
 from splitbrain.workloads.data import SLOW_MS, SLOW_TIMES_MS, VALUE_BYTES, VALUE_SIZES

@@ -27,8 +27,8 @@ from splitbrain.checkers.staleness import Staleness
 from splitbrain.generator import BUSY, Context, Generator, Pending
 from splitbrain.history import Header
 from splitbrain.history.op import Op
+from splitbrain.interfaces.clients import LARGE_VALUE
 from splitbrain.interfaces.protocols import Option
-from splitbrain.interfaces.system import LARGE_VALUE
 from splitbrain.plan import Plan
 from splitbrain.workloads import messages
 from splitbrain.workloads.data import VALUE_BYTES, VALUE_SIZES

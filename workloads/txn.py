@@ -22,9 +22,9 @@ from splitbrain.generator import BUSY, Context, Generator, Pending
 from splitbrain.history import Header
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.scans import WRITES
+from splitbrain.interfaces.clients import SLOW_REQUEST
 from splitbrain.interfaces.conditions import Condition, RunTraits, when_option
 from splitbrain.interfaces.protocols import Option
-from splitbrain.interfaces.system import SLOW_REQUEST
 from splitbrain.plan import Plan
 from splitbrain.workloads import messages
 from splitbrain.workloads.data import SLOW_MS, SLOW_TIMES_MS

@@ -20,8 +20,8 @@ from splitbrain.checkers.delivery.watch import WatchConsistency
 from splitbrain.generator import BUSY, Context, Generator, Pending, any_, on_threads, stagger, time_limit
 from splitbrain.history import Header
 from splitbrain.history.op import Op
+from splitbrain.interfaces.clients import LARGE_VALUE
 from splitbrain.interfaces.protocols import Option
-from splitbrain.interfaces.system import LARGE_VALUE
 from splitbrain.plan import Plan
 from splitbrain.randomness.streams import Random
 from splitbrain.workloads import messages

@@ -28,7 +28,7 @@ from splitbrain.harness.campaigns.hunt.campaign import Hunt, HuntOptions
 from splitbrain.harness.campaigns.nightly.campaign import ConfigurationRun, Nightly, NightlyConfiguration
 from splitbrain.harness.campaigns.planned_runs import WorkerResult
 from splitbrain.harness.campaigns.runner import run_campaign
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 
 SIGMA = 0.5
 BUSY_SHARE_MIN = 50 / 64
@@ -73,7 +73,7 @@ def main():
     parser.add_argument("--cases", type=int, default=960)
     parser.add_argument("--seconds", type=float, default=3.0, help="the median time of a case")
     options = parser.parse_args()
-    plan = resolve({"seed": 0, "nemesis": ("partition", "kill", "pause")}).plan
+    plan = prepare_test({"seed": 0, "nemesis": ("partition", "kill", "pause")}).plan
     dask.config.set(LESS_MONITORING)
     cluster = LocalCluster(
         n_workers=options.workers,

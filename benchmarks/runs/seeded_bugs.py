@@ -19,7 +19,7 @@ from splitbrain.harness.campaigns.executors import count_cores
 from splitbrain.harness.campaigns.shrinking import SIMULATED_LIMIT_S
 from splitbrain.harness.campaigns.statistics import describe_rate
 from splitbrain.harness.runs.execute import execute_in_scratch
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.shrink.candidates import choose_anomalies, find_wanted
 from splitbrain.harness.shrink.shrinker import shrink_run
 from splitbrain.reports.intervals import median_interval
@@ -44,7 +44,7 @@ class Search:
 
 def run_setting(setting, bug, seed):
     """Execute one run. `bug` is "" for the correct store."""
-    return execute_in_scratch(resolve(SETTINGS[setting].as_fields(bug, seed)))
+    return execute_in_scratch(prepare_test(SETTINGS[setting].as_fields(bug, seed)))
 
 
 def find_first_failure(bug, first_seed):
@@ -147,7 +147,7 @@ def measure_shrinking(names, jobs):
             are_all_found = False
             print_row(name, f"not found in {RUNS_MAX} runs")
             continue
-        failing = execute_in_scratch(resolve(first.exact))
+        failing = execute_in_scratch(prepare_test(first.exact))
         wanted = choose_anomalies(failing.result)
         shrunk, test = shrink_run(failing, wanted, SIMULATED_LIMIT_S, jobs)
         anomaly = find_wanted(execute_in_scratch(test), wanted)

@@ -17,7 +17,7 @@ from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.world import World
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.observer import Observer
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.randomness.streams import Streams
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
@@ -160,9 +160,9 @@ class LoopFinder(Observer):
 
 def time_short_runs(count=20):
     """Run and check the SHORT_PLAN plan. Return the CPU seconds, callbacks and operations of one run."""
-    plan = resolve(SHORT_PLAN).plan
+    plan = prepare_test(SHORT_PLAN).plan
     finder = LoopFinder()
-    finished = execute_in_scratch(resolve(plan), [finder])
+    finished = execute_in_scratch(prepare_test(plan), [finder])
     started = time.process_time()
     for _ in range(count):
         run_plan(plan)

@@ -25,8 +25,8 @@ from splitbrain.harness.cli import demo, matrix, run_options, runs
 from splitbrain.harness.cli.listing import find_workloads
 from splitbrain.harness.faults.catalogue import general_faults, usable_faults
 from splitbrain.harness.faults.fault import FaultKind
-from splitbrain.harness.runs.repeat_command import format_value
-from splitbrain.harness.runs.resolve import select
+from splitbrain.harness.planning.repeat_command import format_value
+from splitbrain.harness.planning.selection import select
 from splitbrain.interfaces.arguments import Parser, add_options
 from splitbrain.interfaces.environment_kind import all_environments
 from splitbrain.interfaces.protocols import Option

@@ -18,6 +18,9 @@ from splitbrain.archive.record import DECIDED, Record
 from splitbrain.archive.store import Run
 from splitbrain.base.errors import StoreError, UsageError
 from splitbrain.harness.analysis.run_facts import Failure
+from splitbrain.harness.planning.repeat_command import repeat_command
+from splitbrain.harness.planning.selection import find_system
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.publishing.html_reports import current_versions
 from splitbrain.harness.publishing.saving import save_run
 from splitbrain.harness.runs.cpu_limit import choose_limit_s
@@ -26,8 +29,7 @@ from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
 from splitbrain.harness.runs.monitors.early_stop import StopAtCrash
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.observer import Observer
-from splitbrain.harness.runs.repeat_command import repeat_command
-from splitbrain.harness.runs.resolve import Test, find_system, resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.plan import Plan
 from splitbrain.verdicts.verdict import Outcome
@@ -103,7 +105,7 @@ class PlannedRun(Generic[Facts]):
 
     def make(self, context: WorkerContext) -> WorkerResult[Facts]:
         """Execute the run. This is called in a worker."""
-        finished = context.execute(resolve(self.plan, base_image=self.base_image))
+        finished = context.execute(prepare_test(self.plan, base_image=self.base_image))
         return context.conclude(finished, should_store=True)
 
     def find_plan(self, result: WorkerResult[Facts]) -> Plan:

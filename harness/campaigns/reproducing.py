@@ -13,7 +13,7 @@ from splitbrain.base.words import format_count
 from splitbrain.harness.analysis.outcome import decide_for_search
 from splitbrain.harness.campaigns.planned_runs import PlannedRun, WorkerContext, WorkerResult
 from splitbrain.harness.campaigns.runner import Campaign
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.plan import Plan
 from splitbrain.verdicts.anomalies import list_anomalies
 from splitbrain.verdicts.result import Result
@@ -41,7 +41,7 @@ class _Rerun(PlannedRun[None]):
     """Like a run of a hunt, it ends early at a crash, and its outcome disregards expected anomalies."""
 
     def make(self, context: WorkerContext) -> WorkerResult[None]:
-        finished = context.execute(resolve(self.plan), is_search=True)
+        finished = context.execute(prepare_test(self.plan), is_search=True)
         return replace(
             context.conclude(finished, should_store=True), outcome=decide_for_search(finished.result).outcome
         )

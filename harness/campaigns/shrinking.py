@@ -27,11 +27,12 @@ from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.planned_runs import PlannedRun, WorkerContext, WorkerResult
 from splitbrain.harness.campaigns.runner import Campaign, run_campaign
 from splitbrain.harness.campaigns.tally import RunTally
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.publishing.counterexamples import build_run_counterexample, list_finished, read_result
 from splitbrain.harness.publishing.saving import begin_run, save_run, write_reports
 from splitbrain.harness.runs.execute import execute, execute_in_scratch, scratch_directory
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.resolve import Test, resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.shrink.candidates import WantedAnomalies, choose_anomalies, find_wanted
 from splitbrain.harness.shrink.experiments import SINGLES_MAX, Experiments, TrialCount, TrialOutcome, describe_control
 from splitbrain.harness.shrink.regression import name_test, render_test
@@ -121,7 +122,7 @@ def shrink_finding(
         campaign = _TrialCampaign(run, plan, wanted, base_image, report)
         return _shrink_real(campaign, store, time_limit_s or REAL_LIMIT_S, jobs, executor)
     try:
-        test = resolve(_read_exact_plan(run, plan))
+        test = prepare_test(_read_exact_plan(run, plan))
         _, anomaly_name = min(wanted)  # all wanted anomalies have the same name
         reduced = shrink_simulated(test, store, time_limit_s, jobs, anomaly_name, report)
     except KeyboardInterrupt:
@@ -180,7 +181,7 @@ class _TrialRun(PlannedRun[TrialOutcome]):
     wanted: WantedAnomalies
 
     def make(self, context: WorkerContext) -> WorkerResult[TrialOutcome]:
-        finished = context.execute(resolve(self.plan, base_image=self.base_image))
+        finished = context.execute(prepare_test(self.plan, base_image=self.base_image))
         trial = _classify(finished, self.wanted)
         return context.conclude(finished, trial, should_store=trial == "same")
 
@@ -426,7 +427,7 @@ def _run_controls(small: FinishedRun, wanted: WantedAnomalies, budget_s: float) 
         for number in range(SIMULATED_CONTROLS):
             if clock.cpu_ns() > deadline_ns:
                 break
-            test = resolve(reseed(control, number), system=small.test.system, workload=small.test.workload)
+            test = prepare_test(reseed(control, number), system=small.test.system, workload=small.test.workload)
             count.runs += 1
             if find_wanted(execute_in_scratch(test), wanted) is not None:
                 count.failures += 1

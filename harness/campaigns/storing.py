@@ -22,10 +22,10 @@ from splitbrain.base import shutdown
 from splitbrain.base.errors import StoreError, UsageError
 from splitbrain.harness.analysis.results import build_failed_result
 from splitbrain.harness.campaigns.planned_runs import PlannedRun, WorkerResult
+from splitbrain.harness.planning.repeat_command import repeat_command
 from splitbrain.harness.publishing import records
 from splitbrain.harness.publishing.counterexamples import build_counterexample_without_history
 from splitbrain.harness.publishing.saving import write_result
-from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.plan import Plan
 from splitbrain.verdicts.verdict import FAILED
 

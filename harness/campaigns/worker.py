@@ -22,8 +22,8 @@ from splitbrain.harness.runs.audit import limit_final_audit_s
 from splitbrain.harness.runs.cpu_limit import estimate_cost_s
 from splitbrain.harness.runs.deadlines import PHASE_TIMEOUTS_S
 from splitbrain.harness.runs.observer import Observer
+from splitbrain.harness.runs.preparation import enter_namespace
 from splitbrain.harness.runs.probes import SILENCE_S
-from splitbrain.harness.runs.resolve import enter_namespace
 from splitbrain.history.op import Op
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.lifecycle import Lifecycle

@@ -26,9 +26,11 @@ from splitbrain.harness.cli.check_result import (
     with_counterexample,
     with_counterexample_of_excerpt,
 )
+from splitbrain.harness.planning.selection import find_system
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.publishing import counterexamples, records, saving
+from splitbrain.harness.runs.preparation import resolve_stored
 from splitbrain.harness.runs.read_back import read_and_check
-from splitbrain.harness.runs.resolve import Test, find_system, resolve_stored
 from splitbrain.verdicts.fault_facts import require_facts
 from splitbrain.verdicts.result import Result
 

@@ -6,6 +6,7 @@ import argparse
 import shlex
 import sys
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, TextIO
 
@@ -22,10 +23,10 @@ from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.campaigns.shrinking import shrink_finding
 from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.cli import plan_arguments
+from splitbrain.harness.planning.selection import select
 from splitbrain.harness.publishing.progress import StatusLine
 from splitbrain.harness.publishing.records import read_counterexample
-from splitbrain.harness.runs.ignored_options import GivenSettings
-from splitbrain.harness.runs.resolve import enter_namespace, require_available, select
+from splitbrain.harness.runs.preparation import enter_namespace, require_available
 from splitbrain.interfaces import arguments
 from splitbrain.interfaces.arguments import Parser
 from splitbrain.plan.flags import format_flag
@@ -91,8 +92,8 @@ def main(argv: Sequence[str]) -> int:
         base_image=run_args.base_image,
         on_run=lambda ended: _print_run(ended, as_json=args.json, keeps_going=args.keep_going),
     )
-    given = GivenSettings(run_args.given, hunt.swarm.list_tests(), varies_options=True)
-    plan_arguments.warn_of_ignored(given)
+    spec = replace(run_args.spec, varies_options=True)
+    plan_arguments.check_settings(*((spec, test) for test in hunt.swarm.list_tests()))
     if args.executor is None:
         require_available(hunt.swarm.test)
 

@@ -14,7 +14,7 @@ from splitbrain.harness.campaigns.options import add_campaign_options
 from splitbrain.harness.campaigns.tally import AS_EXPECTED_CODE, FAILED_CODE
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.cli.many_runs import ManyRuns
-from splitbrain.harness.runs.resolve import require_available
+from splitbrain.harness.runs.preparation import require_available
 from splitbrain.interfaces import arguments
 from splitbrain.interfaces.arguments import Parser
 from splitbrain.plan import Plan

@@ -78,7 +78,8 @@ def find_workloads(system: str) -> list[str]:
 
 def _supports(system: str, workload: str) -> bool:
     """Whether the system's clients can do all that the workload needs with its default options."""
-    from splitbrain.harness.runs.resolve import fill_in_options, find_incompatibility, select
+    from splitbrain.harness.planning.resolve import find_incompatibility
+    from splitbrain.harness.planning.selection import fill_in_options, select
 
     try:
         selection = select({"system": system, "workload": workload})

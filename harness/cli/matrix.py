@@ -14,7 +14,8 @@ from splitbrain.guarantees.cells import Cell
 from splitbrain.harness.campaigns.nightly.matrix import build_configuration, build_row_plan, list_rows
 from splitbrain.harness.campaigns.options import add_campaign_options
 from splitbrain.harness.cli.many_runs import ManyRuns
-from splitbrain.harness.runs.resolve import require_available, resolve, select
+from splitbrain.harness.planning.selection import select
+from splitbrain.harness.runs.preparation import prepare_test, require_available
 from splitbrain.interfaces import arguments
 from splitbrain.interfaces.arguments import Parser
 from splitbrain.interfaces.environment_kind import all_environments
@@ -55,7 +56,7 @@ def main(argv: Sequence[str]) -> int:
     if not cells:
         raise UsageError(f"No row of the table contains {args.only!r}; --dry-run without --only lists them.")
     # If the system cannot run in this environment, report it once instead of in every row.
-    test = resolve({"system": args.system, "on": on, "nemesis": ()})
+    test = prepare_test({"system": args.system, "on": on, "nemesis": ()})
     if args.dry_run:
         _print_guarantees(cells, as_json=args.json)
     if args.executor is None:

@@ -36,8 +36,8 @@ from splitbrain.harness.campaigns.runner import Campaign, announce, run_campaign
 from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.cli.subject import allow_system_file
-from splitbrain.harness.runs.ignored_options import GivenSettings
-from splitbrain.harness.runs.resolve import enter_namespace, require_available, resolve, select
+from splitbrain.harness.planning.selection import select
+from splitbrain.harness.runs.preparation import enter_namespace, prepare_test, require_available
 from splitbrain.interfaces.arguments import Parser
 from splitbrain.plan import Plan
 from splitbrain.plan.flags import format_flag
@@ -91,18 +91,18 @@ def main(argv: Sequence[str]) -> int:
     # Invalid input is rejected now, not hours into the nightly run.
     shard = args.shard or WHOLE
     resolved = [written.resolve(nightly.runs) for written in configurations]
-    given = [GivenSettings(written.given, [resolve(written.fields)]) for written in configurations]
+    given = [(written.spec, prepare_test(written.fields)) for written in configurations]
     hunts = []
     for written, options in zip(hunt_configurations, nightly.hunts, strict=True):
         hunt = Hunt(written.fields, options, shard=shard)
         hunts.append(hunt)
-        given.append(GivenSettings(written.given, hunt.swarm.list_tests(), varies_options=True))
-    plan_arguments.warn_of_ignored(*given)
+        given += [(replace(written.spec, varies_options=True), test) for test in hunt.swarm.list_tests()]
+    plan_arguments.check_settings(*given)
     if args.dry_run:
         _print_nightly(resolved, hunts, nightly.hunts)
         if args.executor is None:  # otherwise the runs execute on other machines
             for plan in [*(each.planned_run.plan for each in resolved), *(hunt.swarm.plan for hunt in hunts)]:
-                require_available(resolve(plan))
+                require_available(prepare_test(plan))
         return 0
 
     runs = _build_nightly(resolved, hunts, shard, args.store)
@@ -195,5 +195,5 @@ def parse_configurations(
             if getattr(args, name):
                 what = "a second file" if name == "plan" else format_flag(name)
                 raise UsageError(f"splitbrain nightly does not take {what}.")
-        configurations.append(replace(written, fields=completed, given=args.given))
+        configurations.append(replace(written, fields=completed, spec=args.spec))
     return configurations

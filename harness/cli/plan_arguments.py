@@ -17,17 +17,20 @@ from splitbrain.base.errors import PlanError, UsageError
 from splitbrain.base.output import warn
 from splitbrain.harness.cli import run_options
 from splitbrain.harness.cli.subject import Subject, allow_system_file, find_subject
-from splitbrain.harness.runs.ignored_options import GivenSettings, describe_ignored
-from splitbrain.harness.runs.resolve import Test, resolve, select
+from splitbrain.harness.planning.selection import select
+from splitbrain.harness.planning.spec import Spec, reject_unused
+from splitbrain.harness.planning.test import Test
+from splitbrain.harness.runs.plan_secrets import register_secrets
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.interfaces import arguments
 from splitbrain.plan.flags import FLAGS, THRESHOLDS
-from splitbrain.plan.plan import Fields, is_generated, merge_fields, read_fields
+from splitbrain.plan.plan import Fields, merge_fields, read_fields
 
 
 def parse(argv: Sequence[str], base: Fields | None = None) -> tuple[argparse.Namespace, Test]:
     """Like `parse_fields`, and resolve the plan."""
     args, fields = parse_fields(argv, base)
-    return args, resolve(fields, base_image=args.base_image)
+    return args, prepare_test(fields, base_image=args.base_image)
 
 
 def parse_fields(
@@ -42,7 +45,7 @@ def parse_fields(
 
     Returns:
         The options with the plan file as `plan`, and the fields of the plan that are set, for `resolve`. The seed is
-        always set. `args.given` holds what the user has set, which excludes the fields of a stored plan.
+        always set. `args.spec` holds what the user has set.
 
     Raises:
         UsageError, PlanError: An argument or the plan file is wrong.
@@ -56,7 +59,9 @@ def parse_fields(
     early = _parse_early_options(command, subject.options)
     names = _find_typed(early, ("workload", "on", "check"))
     commands = _find_typed(early, ("client", "server"))
-    selection = select(merge_fields(fields, {**names, "options": commands}))
+    early_fields = merge_fields(fields, {**names, "options": commands})
+    register_secrets(early_fields)  # before any error can quote them
+    selection = select(early_fields)
 
     # Step 2: all options.
     defaults = select({**fields, "system": selection.plan.system}).plan
@@ -74,7 +79,7 @@ def parse_fields(
     args.plan = subject.plan
 
     typed = _collect_typed_fields(args)
-    args.given = merge_fields({} if is_generated(fields) else fields, typed) | _find_typed(args, ["base_image"])
+    args.spec = Spec(fields, typed | _find_typed(args, ["base_image"]))
     fields = merge_fields(fields, typed)
     _require_utf8(fields)
     if "seed" not in fields:
@@ -94,9 +99,9 @@ def read_plan_file(path: Path) -> dict[str, Any]:
     return fields
 
 
-def warn_of_ignored(*configurations: GivenSettings) -> None:
-    """Print a warning for each option that applies to none of a command's runs."""
-    for sentence in describe_ignored(configurations):
+def check_settings(*runs: tuple[Spec, Test]) -> None:
+    """Call `reject_unused` for all runs of a command, and print its warnings."""
+    for sentence in reject_unused(runs):
         warn(sentence)
 
 

@@ -19,7 +19,7 @@ from splitbrain.harness.cli.stored_runs import find_latest, find_run, open_trust
 from splitbrain.harness.clients.choices import COMMANDS, with_commands
 from splitbrain.harness.publishing.counterexamples import read_result
 from splitbrain.harness.publishing.records import read_counterexample
-from splitbrain.harness.runs.resolve import require_available, resolve
+from splitbrain.harness.runs.preparation import prepare_test, require_available
 from splitbrain.harness.shrink.replay import replay
 from splitbrain.interfaces import arguments
 from splitbrain.interfaces.arguments import Parser
@@ -87,7 +87,7 @@ def main(argv: Sequence[str]) -> int:
 def _reproduce(run: Run, args: argparse.Namespace) -> int:
     if args.trace:
         raise UsageError(f"{run.path} ran on {run.plan().on}. Only simulated runs can be traced.")
-    test = resolve(with_commands(run.plan(), arguments.collect_given_options(args)))
+    test = prepare_test(with_commands(run.plan(), arguments.collect_given_options(args)))
     original = read_result(run)
     if original.outcome != "violation":
         raise UsageError(

@@ -23,10 +23,11 @@ from splitbrain.harness.cli import plan_arguments, run_options
 from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.cli.subject import Subject, find_subject
 from splitbrain.harness.clients.choices import reopen
+from splitbrain.harness.planning.guarantees import list_uncheckable
+from splitbrain.harness.planning.selection import select
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.finished import RunInterrupted
-from splitbrain.harness.runs.guarantees import list_uncheckable
-from splitbrain.harness.runs.ignored_options import GivenSettings
-from splitbrain.harness.runs.resolve import Test, enter_namespace, require_available, resolve, select
+from splitbrain.harness.runs.preparation import enter_namespace, prepare_test, require_available
 from splitbrain.interfaces.arguments import Parser
 from splitbrain.plan import Plan
 from splitbrain.verdicts.guarantees import format_options_to_test
@@ -52,11 +53,11 @@ def main(argv: Sequence[str]) -> int:
     args, fields = plan_arguments.parse_fields(argv)
     if args.executor is None:  # a namespace has no route to a scheduler; each worker enters its own
         enter_namespace(select(fields).plan.on)
-    test = resolve(fields, base_image=args.base_image)
+    test = prepare_test(fields, base_image=args.base_image)
     _check_combination(args)
     if test.plan.check and "workload" not in fields:
         _require_one_workload(test)
-    plan_arguments.warn_of_ignored(GivenSettings(args.given, [test]))
+    plan_arguments.check_settings((args.spec, test))
     if args.dry_run:
         # The plan comes first: it is worth seeing even on a machine that cannot run it.
         sys.stdout.write(test.plan.to_json().decode() + "\n")

@@ -16,10 +16,10 @@ from splitbrain.harness.campaigns.options import add_campaign_options
 from splitbrain.harness.clients.programs import CHECK_CLIENT, CLIENT
 from splitbrain.harness.faults import targets
 from splitbrain.harness.faults.shapes import SHAPES
+from splitbrain.harness.planning.default_faults import names_faults
+from splitbrain.harness.planning.repeat_command import format_value
+from splitbrain.harness.planning.selection import Selection, find_environments_with
 from splitbrain.harness.products.custom_server import CustomServer
-from splitbrain.harness.runs.default_faults import names_faults
-from splitbrain.harness.runs.repeat_command import format_value
-from splitbrain.harness.runs.resolve import Selection, find_environments_with
 from splitbrain.interfaces import arguments
 from splitbrain.interfaces.arguments import Parser
 from splitbrain.interfaces.failover import find_failover

@@ -18,18 +18,21 @@ from splitbrain.harness.campaigns.shrinking import (
     shrink_finding,
     shrink_simulated,
 )
-from splitbrain.harness.cli.plan_arguments import warn_of_ignored
+from splitbrain.harness.cli.plan_arguments import check_settings
 from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.cli.stored_runs import find_latest, find_run, open_trusted, parse_run_path
 from splitbrain.harness.clients.choices import COMMANDS, with_commands
-from splitbrain.harness.runs.ignored_options import GivenSettings
-from splitbrain.harness.runs.resolve import Test, resolve, select
+from splitbrain.harness.planning.selection import select
+from splitbrain.harness.planning.spec import Spec
+from splitbrain.harness.planning.test import Test
+from splitbrain.harness.runs.plan_secrets import register_secrets
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.shrink.shrinker import ShrinkResult
 from splitbrain.interfaces import arguments
 from splitbrain.interfaces.arguments import Parser
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.protocols import Option
-from splitbrain.plan.plan import Fields, is_generated, merge_fields, read_fields
+from splitbrain.plan.plan import Fields, read_fields
 
 COUNTEREXAMPLE_LINES_MAX: Final = 60
 
@@ -79,7 +82,7 @@ def main(argv: Sequence[str]) -> int:
         reduced = shrink_simulated(test, store, args.time_limit, args.jobs, args.anomaly, report)
     else:
         run = open_trusted(source, args.run, "shrink")
-        plan = resolve(with_commands(run.plan(), commands)).plan
+        plan = prepare_test(with_commands(run.plan(), commands)).plan
         reduced = shrink_finding(
             run, plan, store, time_limit_s=args.time_limit, jobs=args.jobs, anomaly=args.anomaly, report=report
         )
@@ -120,12 +123,12 @@ def _print_listing(reduced: ShrunkFinding, shrunk: ShrinkResult) -> None:
 
 def _resolve_file(path: Path, commands: Fields) -> Test:
     fields = read_fields(path)
+    register_secrets(fields)
     selection = select(fields)
     if not selection.environment.is_simulated:
         raise UsageError(f"{path} is a plan for {selection.plan.on}. Run it, and name the directory of a failing run.")
-    test = resolve(fields)
-    given = merge_fields({} if is_generated(fields) else fields, {"options": commands})
-    warn_of_ignored(GivenSettings(given, [test]))
+    test = prepare_test(fields)
+    check_settings((Spec(fields, {"options": commands}), test))
     return test
 
 

@@ -135,7 +135,9 @@ class HttpSession:
         """Return the headers that follow from the URL. Host names the node, also if a proxy stands in between."""
         clients = self._clients
         server = clients.members_of(clients.servers or self._cluster)[node]  # after the run, the cluster has no proxy
-        headers = {"Host": format_address(server.host, server.ports["client"]).removesuffix(f":{clients.port}")}
+        headers = {
+            "Host": format_address(server.host, server.ports["client"]).removesuffix(f":{clients.ports['client']}")
+        }
         if clients.url.user:
             headers["Authorization"] = f"Basic {encode_login(clients.url)}"
         return headers

@@ -39,7 +39,6 @@ class HttpByUrl(UrlClients):
 
     def __init__(self, url: ClientUrl, options: Mapping[str, Setting]) -> None:
         super().__init__(url, options)
-        redaction.add(encode_login(url))
         self._trial_prefix = f"trial-{secrets.token_hex(3)}"
         self.ports = {"client": DEFAULT_PORTS[url.scheme]}
         self.why_no_proxy = ""
@@ -48,6 +47,10 @@ class HttpByUrl(UrlClients):
             self.defaults = {"workload": "ids"}
         elif declared:
             self.defaults = {"workload": WORKLOADS[declared[0]]}
+
+    def register_secrets(self) -> None:
+        super().register_secrets()
+        redaction.add(encode_login(self.url))
 
     def find_tls_mode(self) -> TlsMode:
         return TlsMode.VERIFY_NAME if self.url.scheme == "https" else TlsMode.OFF

@@ -1,6 +1,6 @@
 """The client programs of one run: `--client "CMD"` takes the place of a system's own client.
 
-    system = with_client_programs(system, plan, workload)
+    clients = ProgramClients(plan, workload)
 
 A program outlives the processes of its worker: after an indeterminate operation it gets `open` with a new one. It is
 replaced if it exits, or if it does not respond within a second after the plan's timeout. While it is late, another
@@ -31,10 +31,10 @@ from splitbrain.harness.clients.program_check import ClientCheck
 from splitbrain.history.header import Header
 from splitbrain.history.op import Op
 from splitbrain.history.responses import MALFORMED, ResponseCheck
+from splitbrain.interfaces.clients import VALUE_BYTES_MAX, ClientFactory
 from splitbrain.interfaces.conditions import Condition
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.protocols import Cluster, Option
-from splitbrain.interfaces.system import VALUE_BYTES_MAX, CustomClients, System
 from splitbrain.plan import Plan
 from splitbrain.workloads.client_examples import Example
 
@@ -452,62 +452,53 @@ async def check_program(
         )
 
 
-def with_client_programs(system: System, plan: Plan, workload: WorkloadOperations) -> System:
-    """Return a copy of the system whose clients are programs.
+class ProgramClients(ClientFactory):
+    """The clients of `--client CMD`.
 
     Args:
-        system: Starts the servers, and reports when they are ready.
         plan: Has the command and the number of workers.
         workload: Names the operations that the programs must offer.
+        why_no_proxy: That of the system's own clients, since programs speak the same protocol.
 
     Raises:
         PlanError: The plan is for the simulation.
     """
-    if environment_traits(plan.on).is_simulated:
-        raise PlanError("A client program needs real time, so it cannot run in the simulation: add --on local.")
-    changed = system.with_clients(_GivenPrograms(system, plan, workload))
-    changed.operations = workload.operations
-    changed.follows_node = True
-    changed.compares_by_reading = False
-    changed.reads_ranges = True
-    return changed
 
-
-class _GivenPrograms(CustomClients):
-    """Client programs, in the place of a system's own clients."""
-
+    follows_node = True
+    reads_ranges = True
     may_take_large_values = True
 
-    def __init__(self, system: System, plan: Plan, workload: WorkloadOperations) -> None:
-        super().__init__(system)
+    def __init__(self, plan: Plan, workload: WorkloadOperations, why_no_proxy: str = "") -> None:
+        if environment_traits(plan.on).is_simulated:
+            raise PlanError("A client program needs real time, so it cannot run in the simulation: add --on local.")
+        self.operations = workload.operations
+        self.why_no_proxy = why_no_proxy
         self._plan = plan
         self._workload = workload
         self._programs = ClientPrograms(plan, workload)
         self._trial_processes = itertools.count(FIRST_TRIAL_PROCESS, step=100)
 
-    async def wait_ready(self, cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
-        await super().wait_ready(cluster, options, timeout_s)
+    async def set_up_clients(self, cluster: Cluster, options: Mapping[str, Any], deadline_s: float) -> None:
         await self._programs.prepare(cluster.for_clients(), options)
 
-    async def check(self, cluster: Cluster, options: Mapping[str, Any]) -> None:
+    async def check_clients(self, cluster: Cluster, options: Mapping[str, Any]) -> None:
         await check_program(self._programs, self._plan, self._workload, cluster, options)
 
-    def open(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> ProgramClient:
+    def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> ProgramClient:
         return ProgramClient(self._programs, cluster, home, options)
 
     def open_for_trial(self, cluster: Cluster, home: str, options: Mapping[str, Any], change: str) -> _TrialClient:
         request = _open_request(cluster, options, next(self._trial_processes), home)
         return _TrialClient(ClientPrograms(self._plan, self._workload), request, options["deadline_s"])
 
-    async def close(self) -> None:
+    async def close_clients(self) -> None:
         await self._programs.close()
-        await super().close()
 
-    def find_operations(self) -> frozenset[str] | None:
+    def find_declared_operations(self) -> frozenset[str] | None:
         return self._programs.offered
 
     def find_value_bytes_max(self) -> int:
-        return self._programs.value_bytes_max
+        return self.measured_value_bytes or self._programs.value_bytes_max
 
     def are_nodes_assumed(self) -> bool:
         return not self._programs.has_named_a_node

@@ -1,9 +1,7 @@
 """Clients without code: `--client postgresql://app:$PASSWORD@{host}:{port}/shop`.
 
 The scheme names an entry point of the group `splitbrain.clients`, which is a subclass of `UrlClients`. Its clients take
-the place of the system's own, as client programs do:
-
-    system = with_url_clients(system, find_url_clients(plan.options), plan)
+the place of the system's own, as client programs do.
 
 The servers may hold the user's data. So each run creates one table, topic or range of keys under a new name, works only
 in there, and removes it at the end. The undo log has its name, so that `cleanup` or the next run can remove it instead.
@@ -17,7 +15,7 @@ import json
 import os
 import re
 import secrets
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 from urllib.parse import parse_qsl, unquote
@@ -39,10 +37,11 @@ from splitbrain.harness.clients.url_tls import (
 )
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.history.circumstances import ClusterStatus
+from splitbrain.interfaces.clients import ClientFactory, ReplicaMethod
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.product_protocol import LOOPBACK, Members, members_at
-from splitbrain.interfaces.protocols import CLIENTS, Client, Cluster
-from splitbrain.interfaces.system import CustomClients, System
+from splitbrain.interfaces.protocols import CLIENTS, Cluster, Option
+from splitbrain.interfaces.system import EMPTY, Deployment, combine_roles, query_statuses
 from splitbrain.plan import Plan, Setting
 
 SCHEME: Final = re.compile(r"([A-Za-z][\w+.-]*)://")
@@ -167,33 +166,36 @@ def _read_variable(text: str) -> str:
     return os.environ[name]
 
 
-class UrlClients(System):
-    """The clients of one protocol. It is a system of which only the client side is used.
+class UrlClients(ClientFactory):
+    """The clients of one protocol.
 
-    A subclass usually also inherits from the product that speaks the protocol. `prepare` creates the run's data under
-    `Members.name`. It is called until it succeeds, so it doubles as a readiness check. Of `defaults`, a plan gets
-    the fields that it does not set. `ports` has the protocol's usual port. `options` have safe defaults, with which a
-    correct server is linearizable.
+    A subclass usually also inherits the client code of the product that speaks the protocol.
 
     Attributes:
+        prepare: Creates the run's data under `Members.name`. It is called until it succeeds, so it doubles as a
+            readiness check.
+        status: Queries a node's role. It is needed for `queries_roles`, and must work with the URL's login.
+        ports: Has the protocol's usual port.
+        options: Their defaults are safe: with them, a correct server is linearizable.
+        defaults: The fields that a plan gets unless it sets them.
         tls_parameters: The TLS parameters that the URL may have, by name.
         known_parameters: Its other parameters; None if `check_login` leaves that to the driver.
         target_variables: The environment variables from which the driver takes the database or the schema.
         tls_mode: The mode that the URL selects.
-        reports_roles: Whether `status` works with the URL's login, so that the nodes can report their roles.
-        may_take_large_values: As in `CustomClients`. The option `change` then names the operation that a client tries.
         url: The user's URL.
         data_name: The name of the run's table, topic or range of keys.
         servers: The cluster, once it is ready. Clients may get another one, whose addresses are those of proxies.
     """
 
+    prepare: Callable[..., Any]
+    status: Callable[..., Any]
+    ports: Any  # products declare it as a dict or as a Mapping
+    options: tuple[Option, ...] = ()
+    defaults: Mapping[str, Any] = EMPTY
     isolates_runs = True
-    has_shards = True  # the user's servers may be sharded
     tls_parameters: Mapping[str, TlsParameter] = {}
     known_parameters: Collection[str] | None = ()
     target_variables: Collection[str] = ()
-    reports_roles = False
-    may_take_large_values = False
 
     def __init__(self, url: ClientUrl, options: Mapping[str, Setting]) -> None:
         """Take the URL, and the options that the plan has set.
@@ -202,7 +204,6 @@ class UrlClients(System):
             PlanError: The URL has a parameter that these clients do not know, or invalid TLS parameters.
         """
         super().__init__()
-        redaction.add(url.password)
         if self.known_parameters is not None:
             known = {*self.known_parameters, *self.tls_parameters}
             for name in url.parameters:
@@ -220,6 +221,7 @@ class UrlClients(System):
         self._change: Change | None = None
         self._may_have_created = False
         self._has_reported_role = False
+        self._data_outlives_run = True
 
     # ── what a protocol implements ───────────────────────────────────────────────────────────────────────────────────
 
@@ -230,6 +232,9 @@ class UrlClients(System):
     def keeps_name_behind_proxy(self) -> bool:
         """Whether TLS still verifies the URL's host name when clients connect to the proxy of client faults."""
         return all(host == LOOPBACK for host, _ in self.url.hosts)
+
+    def check_plan(self, plan: Plan) -> None:
+        """Raise `PlanError` if these clients cannot run the plan."""
 
     def check_login(self) -> None:
         """Raise any exception if the driver rejects the URL's parameters. It must not connect."""
@@ -248,15 +253,47 @@ class UrlClients(System):
     async def wait_until_served(self, cluster: Cluster, deadline_s: float) -> None:
         """After the faults, wait until requests are served, not just accepted. Raise `SetupError` on timeout."""
 
-    def find_level(self, options: Mapping[str, Any]) -> str:
-        """Return the isolation level that transactions request with these options; "" is the strongest."""
-        return ""
-
     # ── what a protocol inherits ─────────────────────────────────────────────────────────────────────────────────────
+
+    def register_secrets(self) -> None:
+        """Register the URL's password for redaction, in every form in which the clients send it."""
+        redaction.add(self.url.password)
+
+    def configure(self, plan: Plan, servers: Deployment) -> None:
+        """Adapt to a resolved plan.
+
+        Raises:
+            PlanError: The plan is for the simulation, or the clients cannot run it.
+        """
+        environment = environment_traits(plan.on)
+        if environment.is_simulated:
+            raise PlanError("A URL needs real servers, so it cannot be used in the simulation: add --on local.")
+        self.check_plan(plan)
+        if self.tls_mode is TlsMode.VERIFY_NAME and not self.keeps_name_behind_proxy():
+            for name in plan.nemesis:
+                if CLIENTS in find_fault(name).needs:
+                    raise PlanError(
+                        f"The fault {name} sends clients through a proxy, so TLS would verify the certificate for"
+                        f" {LOOPBACK} instead of the server's name. Choose other faults."
+                    )
+        names_hosts = any(host != "{host}" for host, _ in self.url.hosts)
+        self._data_outlives_run = environment.attaches or servers.may_hold_old_data or names_hosts
+        if plan.has_roles:
+            self.queries_roles = False  # a service that clients call knows nothing of the others' roles
+
+    async def set_up_clients(self, cluster: Cluster, options: Mapping[str, Any], deadline_s: float) -> None:
+        try:
+            self.check_login()
+        except Exception as error:  # a driver may raise anything
+            raise PlanError(f"--client: the driver rejects the URL's parameters: {_describe(error)}.") from error
+        if self.servers is None:
+            await self.begin_run(cluster, options, deadline_s - CALL_S)
+        else:
+            await self.wait_until_served(cluster, deadline_s)
 
     def list_fixed_addresses(self) -> str:
         """Format the hosts of a fixed URL as `--addresses`."""
-        return ",".join(format_address(host, int(port or self.port)) for host, port in self.url.hosts)
+        return ",".join(format_address(host, int(port or self.ports["client"])) for host, port in self.url.hosts)
 
     def members_of(self, cluster: Cluster) -> Members:
         """Return the nodes, each with the address that the URL gives its clients."""
@@ -276,6 +313,10 @@ class UrlClients(System):
         members.login = self.build_login()
         return members
 
+    def has_replica_method(self, name: ReplicaMethod) -> bool:
+        """The methods that a subclass inherits from its product do not know where these clients keep their keys."""
+        return False
+
     def are_nodes_assumed(self) -> bool:
         """Whether the URL bypasses the nodes' addresses, for example through a load balancer."""
         servers = self.servers
@@ -288,7 +329,7 @@ class UrlClients(System):
         unknown = ClusterStatus(None, is_known=False)
         if self.servers is None or self.are_nodes_assumed():
             return unknown
-        status = System.find_leaders(self, await self.statuses(self.members_of(cluster)))
+        status = combine_roles(await query_statuses(self.status, self.members_of(cluster)))
         self._has_reported_role |= bool(status.answers)
         return status if self._has_reported_role else unknown
 
@@ -322,7 +363,7 @@ class UrlClients(System):
                     self.servers = None
                     self._half_prepared = cluster
                     raise SetupError(f"The {self.url.scheme}:// client cannot create its data: {reason}.") from error
-            await self.check_servers(cluster)
+            await Deployment.check_servers(cluster)
             await asyncio.sleep(RETRY_S)
 
         if self._change is not None:
@@ -345,13 +386,13 @@ class UrlClients(System):
             variables=fingerprint_variables(self._url_text, self.target_variables),
         )
 
-    async def end_run(self, *, removes: bool) -> None:
-        """Remove the run's data if requested, and close what the clients share."""
+    async def close_clients(self) -> None:
+        """Remove the run's data if it would outlive the run, and close what the clients share."""
         servers = self.servers or self._half_prepared
         # If the servers rejected every attempt, removal is best effort, since `cleanup` would be rejected too.
         must_remove = self._change is not None and (self.servers is not None or self._may_have_created)
         try:
-            if removes and servers is not None:
+            if self._data_outlives_run and servers is not None:
                 await self.remove_data(self._fill_in_url(servers), retries=must_remove)
         except InfrastructureError as error:
             if self._change is not None and must_remove:
@@ -360,7 +401,7 @@ class UrlClients(System):
             output.warn(f"If this run has created {self.data_name}, it is still on the servers: {error}")
         finally:
             self.servers = self._half_prepared = None
-            await self.close_clients()
+            await super().close_clients()
         if self._change is not None:
             self._change.mark_undone()
 
@@ -398,7 +439,7 @@ class UrlClients(System):
             elif port or host == "{host}":
                 number = own_port
             else:
-                number = self.port
+                number = self.ports["client"]
             addresses[node] = (host.replace("{host}", own_host).replace("{node}", node), number)
         return addresses
 
@@ -441,94 +482,3 @@ def find_url_clients(options: Mapping[str, Setting]) -> UrlClients | None:
         raise PlanError(f"--client: there is no client for {url.scheme}://. Give a program, or one of {known}.")
     clients: UrlClients = registry.load("clients", url.scheme)(url, options)
     return clients
-
-
-def with_url_clients(system: System, clients: UrlClients, plan: Plan) -> System:
-    """Return a copy of the system with these clients. The system still starts the servers.
-
-    Raises:
-        PlanError: The plan is for the simulation, or the clients cannot run it.
-    """
-    if environment_traits(plan.on).is_simulated:
-        raise PlanError("A URL needs real servers, so it cannot be used in the simulation: add --on local.")
-    clients.check_plan(plan)
-    if clients.tls_mode is TlsMode.VERIFY_NAME and not clients.keeps_name_behind_proxy():
-        for name in plan.nemesis:
-            if CLIENTS in find_fault(name).needs:
-                raise PlanError(
-                    f"The fault {name} sends clients through a proxy, so TLS would verify the certificate for"
-                    f" {LOOPBACK} instead of the server's name. Choose other faults."
-                )
-    given = _GivenUrl(system, clients, plan)
-    changed = system.with_clients(given)
-    changed.operations = clients.operations
-    changed.value_bytes_max = clients.value_bytes_max
-    changed.follows_node = clients.follows_node
-    changed.compares_by_reading = clients.compares_by_reading
-    changed.reads_ranges = clients.reads_ranges
-    changed.isolates_runs = clients.isolates_runs
-    changed.why_no_proxy = clients.why_no_proxy
-    changed.only_leader_answers = system.only_leader_answers or clients.only_leader_answers
-    changed.has_shards = system.has_shards or given.queries_roles
-    return changed
-
-
-class _GivenUrl(CustomClients):
-    """The clients of a URL, in the place of a system's own.
-
-    Attributes:
-        queries_roles: Whether they query the nodes for the leader, if the system cannot report it.
-    """
-
-    def __init__(self, system: System, clients: UrlClients, plan: Plan) -> None:
-        super().__init__(system)
-        self._clients = clients
-        self.may_take_large_values = clients.may_take_large_values
-        names_hosts = any(host != "{host}" for host, _ in clients.url.hosts)
-        self._data_outlives_run = environment_traits(plan.on).attaches or system.may_hold_old_data or names_hosts
-        # A service that clients call knows nothing of the others' roles.
-        self.queries_roles = clients.reports_roles and not plan.has_roles
-
-    async def wait_ready(self, cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
-        deadline_s = asyncio.get_running_loop().time() + timeout_s
-        try:
-            self._clients.check_login()
-        except Exception as error:  # a driver may raise anything
-            raise PlanError(f"--client: the driver rejects the URL's parameters: {_describe(error)}.") from error
-        await super().wait_ready(cluster, options, timeout_s)
-        if self._clients.servers is None:
-            await self._clients.begin_run(cluster, options, deadline_s - CALL_S)
-        else:
-            await self._clients.wait_until_served(cluster, deadline_s)
-
-    def open(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> Client:
-        return self._clients.client(cluster, home, options, seed)
-
-    def open_for_trial(self, cluster: Cluster, home: str, options: Mapping[str, Any], change: str) -> Client:
-        return self._clients.client(cluster, home, {**options, "change": change}, 0)
-
-    async def cluster_status(self, cluster: Cluster) -> ClusterStatus:
-        status = await super().cluster_status(cluster)
-        if status.is_known or not self.queries_roles:
-            return status
-        return await self._clients.query_leaders(cluster)
-
-    async def leader(self, cluster: Cluster) -> str | None:
-        status = await self.cluster_status(cluster)
-        return status.leader
-
-    async def close(self) -> None:
-        await self._clients.end_run(removes=self._data_outlives_run)
-        await super().close()
-
-    def find_operations(self) -> frozenset[str] | None:
-        return self._clients.find_operations()
-
-    def find_value_bytes_max(self) -> int:
-        return self._clients.find_value_bytes_max()
-
-    def are_nodes_assumed(self) -> bool:
-        return self._clients.are_nodes_assumed()
-
-    def find_level(self, options: Mapping[str, Any]) -> str:
-        return self._clients.find_level(options)

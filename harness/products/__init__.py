@@ -10,11 +10,12 @@ from splitbrain.harness.products.membership import Elastic
 from splitbrain.harness.products.recipes import apt, conda, go_module, maven, wheel
 from splitbrain.harness.products.sql import Sql
 from splitbrain.harness.products.tls import make_certificate, make_tls_context
+from splitbrain.interfaces.clients import LARGE_VALUE
 from splitbrain.interfaces.conditions import Condition, when_option
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.interfaces.product_protocol import Digest, Members, Node, Start, Status
 from splitbrain.interfaces.protocols import Option
-from splitbrain.interfaces.system import LARGE_VALUE, Recipe, System
+from splitbrain.interfaces.system import Recipe, System
 from splitbrain.interfaces.upgrades import Upgrades
 
 __all__ = [

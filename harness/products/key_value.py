@@ -29,9 +29,10 @@ from splitbrain.base.blocking_calls import call
 from splitbrain.base.clock import sleep_s
 from splitbrain.history.op import Op, Version
 from splitbrain.history.scans import SCANS, WRITES, select_rows
+from splitbrain.interfaces.clients import SLOW_REQUEST
 from splitbrain.interfaces.product_protocol import Members
 from splitbrain.interfaces.protocols import Cluster
-from splitbrain.interfaces.system import SLOW_REQUEST, System
+from splitbrain.interfaces.system import System
 
 MARGIN_S: Final = 0.1
 """The client gives up this long before the interpreter does, so that it can still distinguish `fail` from `info`."""

@@ -22,10 +22,10 @@ from typing import Any, Final
 from splitbrain.harness.products.key_value import KeyValue, Pauses, Refused
 from splitbrain.history.functions import OPENING_BALANCE
 from splitbrain.history.scans import COMPARISONS, SCANS, WRITES
+from splitbrain.interfaces.clients import LARGE_VALUE
 from splitbrain.interfaces.conditions import TRANSACTIONS
 from splitbrain.interfaces.product_protocol import Members, Node
 from splitbrain.interfaces.protocols import Option
-from splitbrain.interfaces.system import LARGE_VALUE
 from splitbrain.plan import Setting
 
 TABLE: Final = "CREATE TABLE IF NOT EXISTS splitbrain (k varchar(100) PRIMARY KEY, v text NOT NULL, n bigint NOT NULL)"

@@ -34,7 +34,7 @@ def read_result(run: Run) -> Result:
     Raises:
         UsageError: The verdict or the plan is missing or broken, or the verdict was made for another plan.
     """
-    from splitbrain.harness.runs.repeat_command import FROM_FILE, repeat_command
+    from splitbrain.harness.planning.repeat_command import FROM_FILE, repeat_command
 
     result = run.result()
     plan = run.plan()
@@ -94,7 +94,7 @@ def list_finished(finished: FinishedRun, anomaly: Anomaly | None) -> str:
 
 def load_stored(run: Run, result: Result, system: System | None = None) -> RunContents:
     """Read the history and the logs of a run, with the log patterns of its system."""
-    from splitbrain.harness.runs.resolve import find_system
+    from splitbrain.harness.planning.selection import find_system
     from splitbrain.reports.counterexample.stored import read_run_contents
 
     system = system or find_system(str(result.plan.get("system", "")))

@@ -21,7 +21,7 @@ from splitbrain.checkers import sessions
 from splitbrain.checkers.core.compose import check_in_process
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.analysis import suites
-from splitbrain.harness.runs.repeat_command import add_directory
+from splitbrain.harness.planning.repeat_command import add_directory
 from splitbrain.history import History
 from splitbrain.history.files import digest_of
 from splitbrain.interfaces.environment_kind import environment_traits

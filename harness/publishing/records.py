@@ -20,7 +20,7 @@ from splitbrain.archive.store import FORMAT, Run
 from splitbrain.base.errors import PlanError, StoreError, UsageError
 from splitbrain.base.system_files import short_name
 from splitbrain.harness.clients.choices import forget_values
-from splitbrain.harness.runs.resolve import find_system, select
+from splitbrain.harness.planning.selection import find_system, select
 from splitbrain.interfaces.options import unprefix_options
 from splitbrain.interfaces.product_protocol import OFFICIAL, RECIPE
 from splitbrain.plan import Plan, Setting

@@ -21,19 +21,19 @@ import msgspec
 from splitbrain.archive.store import Run, create_run
 from splitbrain.base.deadline import DeadlineExceeded, deadline_after
 from splitbrain.base.errors import StoreError
+from splitbrain.harness.planning.repeat_command import repeat_command
 from splitbrain.harness.publishing import records
 from splitbrain.harness.publishing.counterexamples import (
     build_counterexample_without_history,
     build_run_counterexample,
     render_run,
 )
-from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.verdicts.result import Result
 
 if TYPE_CHECKING:
     from splitbrain.archive.record import Record
+    from splitbrain.harness.planning.test import Test
     from splitbrain.harness.runs.finished import FinishedRun
-    from splitbrain.harness.runs.resolve import Test
     from splitbrain.reports.counterexample import Counterexample
 
 

@@ -23,10 +23,10 @@ from pathlib import Path
 from typing import Any, Final
 
 from splitbrain.base import plugin_files
+from splitbrain.harness.planning.repeat_command import add_directory, repeat_command
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.publishing.progress import PlainLines
 from splitbrain.harness.runs.observer import Observer
-from splitbrain.harness.runs.repeat_command import add_directory, repeat_command
-from splitbrain.harness.runs.resolve import Test
 from splitbrain.history.op import Op
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.protocols import Cluster

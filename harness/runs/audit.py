@@ -24,6 +24,7 @@ from msgspec.structs import replace
 
 from splitbrain.base.redaction import redact_report
 from splitbrain.harness.health.exemptions import may_stay_down
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.replicas import (
     BATCH_S,
     LEAD,
@@ -47,6 +48,7 @@ from splitbrain.history.faults import FaultWindow, fault_windows
 from splitbrain.history.op import AUDITING, NEMESIS, Op
 from splitbrain.history.recorder import Recorder
 from splitbrain.history.servers import find_unready, to_event
+from splitbrain.interfaces.clients import ClientFactory
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.interfaces.protocols import ChangesMembers, Cluster
 from splitbrain.interfaces.system import System
@@ -140,6 +142,7 @@ class Auditor:
         self,
         plan: Plan,
         system: System,
+        factory: ClientFactory,
         workload: Workload,
         cluster: Cluster,
         recorder: Recorder,
@@ -152,6 +155,7 @@ class Auditor:
         self.has_ended = False
         self._final: _Progress | None = None
         self._system = system
+        self._factory = factory
         self._cluster = cluster
         self._recorder = recorder
         self._timeouts = AuditTimeouts.of(system.lifecycle, applies_in_order=system.applies_in_order)
@@ -162,25 +166,25 @@ class Auditor:
         self._wake_up = asyncio.Event()
         self._auditing: asyncio.Task[None] | None = None
 
-        read_f = _choose_read(system, workload)
-        is_declared = system.can_read_replicas() or system.can_digest_replicas()
+        read_f = _choose_read(factory, workload)
+        is_declared = factory.has_replica_method("read_replica") or factory.has_replica_method("digest_replica")
         self._changes = Changes(by_element=read_f == "contains" and not is_declared)
         self._marks = Marks(self._changes, self._clients)
         reads_own_copy = is_declared or read_f == READ_REPLICA
         self._read_share = 1.0 if reads_own_copy else ORDINARY_READS_SHARE
-        self._moves_leader = read_f != READ_REPLICA and LEAD in (system.find_operations() or ())
+        self._moves_leader = read_f != READ_REPLICA and LEAD in (factory.find_operations() or ())
         self._gap_s = GAP_S if reads_own_copy or self._moves_leader else ORDINARY_READS_GAP_S
         self._reader: Reader = ClientReader(self._clients, read_f, workload.header(plan).model)
-        if system.can_read_replicas():
-            self._reader = ProductReader(system, system.members_of(cluster), options, key_prefix)
+        if factory.has_replica_method("read_replica"):
+            self._reader = ProductReader(factory, system.members_of(cluster), options, key_prefix)
         # Eventual consistency applies to every node, even one that has shown no data yet.
         are_all_replicas = reads_own_copy or EVENTUAL in plan.check
         replicas = set(cluster.nodes if are_all_replicas else ())
         self._comparer: Comparer = KeyComparer(
-            self._reader, self._changes, self._marks, replicas, compares_mark=system.can_read_replicas()
+            self._reader, self._changes, self._marks, replicas, compares_mark=factory.has_replica_method("read_replica")
         )
-        if system.can_digest_replicas():
-            self._comparer = DigestComparer(system, system.members_of(cluster), self._marks, replicas)
+        if factory.has_replica_method("digest_replica"):
+            self._comparer = DigestComparer(factory, system.members_of(cluster), self._marks, replicas)
         recorder.listeners.append(self._on_event)
 
     @asynccontextmanager
@@ -215,7 +219,7 @@ class Auditor:
         self.has_ended = self._is_over(self._final)
         if self.has_ended:
             try:
-                if self._system.can_make_leaders() and audit.differences:
+                if self._factory.has_replica_method("make_leader") and audit.differences:
                     audit = await self._with_differing_keys(audit)
             finally:
                 self._record(audit)
@@ -230,7 +234,7 @@ class Auditor:
     async def _make_leader(self, node: str) -> bool:
         if self._moves_leader:
             return (await self._clients.send(node, Op(f=LEAD, node=node))).type == "ok"
-        return bool(await call_product(self._system.make_leader, self._system.members_of(self._cluster)[node]))
+        return bool(await call_product(self._factory.make_leader, self._system.members_of(self._cluster)[node]))
 
     async def _with_differing_keys(self, audit: Audit) -> Audit:
         """Add the keys to a final audit that has found different digests."""
@@ -441,14 +445,15 @@ def limit_final_audit_s(lifecycle: Lifecycle, nodes: int) -> float:
     return max(timeouts.total_s, UNSETTLED_S) + 2 * FINAL_READ_S + nodes * LEAD_S
 
 
-def can_audit(plan: Plan, system: System, workload: Workload, *, is_real: bool) -> bool:
+def can_audit(test: Test) -> bool:
     """Whether a run has replicas that should agree, and a way to read them."""
-    if plan.nodes < 2 or plan.has_roles or not system.lifecycle.converges or not workload.compares_replicas:
+    plan = test.plan
+    if plan.nodes < 2 or plan.has_roles or not test.system.lifecycle.converges or not test.workload.compares_replicas:
         return False
-    if system.can_read_replicas() or system.can_digest_replicas():
+    if test.clients.has_replica_method("read_replica") or test.clients.has_replica_method("digest_replica"):
         return True
     # In a simulation, reading every key through clients would take as long as the run itself.
-    return is_real and bool(_choose_read(system, workload))
+    return not test.environment.is_simulated and bool(_choose_read(test.clients, test.workload))
 
 
 def _redact(difference: Difference) -> Difference:
@@ -462,8 +467,8 @@ def _select_oldest(differences: Sequence[Difference]) -> tuple[Difference, ...]:
     return tuple(oldest_first[:DIFFERENCES_MAX])
 
 
-def _choose_read(system: System, workload: Workload) -> str:
+def _choose_read(factory: ClientFactory, workload: Workload) -> str:
     """Return the operation by which a client shows what a node holds; "" if there is none."""
-    if READ_REPLICA in (system.find_operations() or ()):
+    if READ_REPLICA in (factory.find_operations() or ()):
         return READ_REPLICA
     return next((f for f in ("contains", "read", "txn") if f in workload.operations), "")

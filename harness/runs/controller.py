@@ -20,6 +20,7 @@ from typing import Final
 from splitbrain.archive.store import Run
 from splitbrain.generator import phases
 from splitbrain.harness.faults.fault import cancel_repeating_faults
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs import deadlines
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.driver import Driver, PlanDriver
@@ -29,7 +30,6 @@ from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.probes import PROBES
 from splitbrain.harness.runs.provisioning import collect_logs, provision, reporting_full_disk
 from splitbrain.harness.runs.recovery import Phase, Recovery
-from splitbrain.harness.runs.resolve import Test
 from splitbrain.harness.runs.set_up import SetUp
 from splitbrain.history.op import ENDED_EARLY, FINAL_READS, INTERRUPTED, NEMESIS, Op
 from splitbrain.interfaces.environment_kind import Environment
@@ -121,7 +121,7 @@ class Controller:
                 with reporting_full_disk(cluster):
                     yield cluster
             finally:
-                await self.test.system.find_clients().close()
+                await self.test.close_clients()
                 self._enter_phase("collect logs")
                 timeout_s = deadlines.PHASE_TIMEOUTS_S["collect logs"]
                 if self.interrupts.is_abandoned:

@@ -10,8 +10,8 @@ from splitbrain.archive.store import Run
 from splitbrain.harness.faults.leaders import Leaders
 from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.faults.schedule.script import FaultScript
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.interpreter import Interpreter
-from splitbrain.harness.runs.resolve import Test
 from splitbrain.harness.runs.run_clients import RunClients
 from splitbrain.harness.runs.server_watch import ServerWatch
 from splitbrain.history.op import Op

@@ -15,8 +15,8 @@ from splitbrain.harness.faults.schedule.operations import build_final_script, bu
 from splitbrain.harness.faults.schedule.overtime import HealImmediately, WithOvertime
 from splitbrain.harness.faults.schedule.recording import build_exact_plan
 from splitbrain.harness.faults.schedule.script import FaultScript
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.controls import Controls
-from splitbrain.harness.runs.resolve import Test
 from splitbrain.harness.runs.run_clients import find_unsupported_operations
 from splitbrain.history.final_responses import any_final_read_succeeded
 from splitbrain.history.op import FINAL_READS_TIMED_OUT, NEMESIS, Op

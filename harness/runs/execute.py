@@ -30,6 +30,7 @@ from splitbrain.harness.analysis.run_facts import Failure
 from splitbrain.harness.clients.programs import UnsupportedWorkloadError
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.faults.catalogue import list_facts
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.client_logs import logging_to
 from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.cpu_limit import choose_limit_s, discard_quietly, limit_cpu_time
@@ -40,7 +41,6 @@ from splitbrain.harness.runs.monitors.catalogue import choose_monitors
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.read_back import read_and_check, result_of_failure
-from splitbrain.harness.runs.resolve import Test
 from splitbrain.harness.runs.set_up import UnreachableClockError
 from splitbrain.history.files import digest_of
 from splitbrain.interfaces.recording import MESSAGES

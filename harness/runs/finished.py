@@ -14,7 +14,7 @@ from splitbrain.verdicts.verdict import Anomaly, Outcome, flatten_verdicts
 
 if TYPE_CHECKING:
     from splitbrain.archive.store import Run
-    from splitbrain.harness.runs.resolve import Test
+    from splitbrain.harness.planning.test import Test
     from splitbrain.history import History
     from splitbrain.interfaces.recording import Recording
     from splitbrain.plan import Plan

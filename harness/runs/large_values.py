@@ -13,10 +13,10 @@ from dataclasses import dataclass, field
 from itertools import cycle
 from typing import Any, Final
 
-from splitbrain.harness.runs.resolve import Test
+from splitbrain.harness.planning.test import Test
 from splitbrain.history.op import Op
+from splitbrain.interfaces.clients import LARGE_VALUE, VALUE_BYTES_MAX
 from splitbrain.interfaces.protocols import Client, Cluster
-from splitbrain.interfaces.system import LARGE_VALUE, VALUE_BYTES_MAX
 
 CHANGES: Final = ("write", "cas", "append", "add")
 """The operations that a trial can send."""
@@ -32,10 +32,10 @@ POLL_S: Final = 0.05
 
 def list_changes_to_try(test: Test, operations: Collection[str]) -> list[str]:
     """List those of the operations that the clients have, and for which only a trial can find the size limit."""
-    clients = test.system.custom_clients
-    if clients is None or not clients.may_take_large_values:
+    clients = test.clients
+    if not clients.may_take_large_values:
         return []
-    declared = clients.find_operations() or frozenset()
+    declared = clients.find_declared_operations() or frozenset()
     if LARGE_VALUE in declared or "read" not in declared:
         return []
     changes = [f for f in CHANGES if f in operations and f in declared]
@@ -45,10 +45,10 @@ def list_changes_to_try(test: Test, operations: Collection[str]) -> list[str]:
 async def measure_large_values(test: Test, cluster: Cluster, key_prefix: str) -> None:
     """If the plan has `--value-bytes`, find the size that all operations of its workload take."""
     workload = test.workload
-    clients = test.system.custom_clients
+    clients = test.clients
     size = workload.find_value_bytes(test.plan) * workload.large_values_per_key
     changes = list_changes_to_try(test, workload.operations)
-    if clients is None or not size or not changes:
+    if not size or not changes:
         return
     for change in changes:
         if size and test.plan.options.get(change, True):  # `--cas false` turns that operation off
@@ -79,8 +79,7 @@ class SizeTrial:
 
     async def run(self, bytes_max: int) -> None:
         """Try sizes up to `bytes_max`, at the first node that takes a number. The others may be followers."""
-        clients = self.test.system.custom_clients
-        assert clients is not None
+        clients = self.test.clients
         options = self.test.settings | {"deadline_s": REQUEST_S}
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + TRIAL_S

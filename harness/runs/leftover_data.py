@@ -17,6 +17,7 @@ def remove_test_data(entry: UndoEntry) -> bool:
     redaction.add_text(entry.commands["url"])
     clients = find_url_clients({CLIENT.name: entry.commands["url"]})
     assert clients is not None
+    clients.register_secrets()
     clients.data_name = entry.details["name"]
     locations = json.loads(entry.details["locations"])
     addresses = {}

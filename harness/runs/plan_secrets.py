@@ -8,16 +8,19 @@ from typing import Final
 
 from splitbrain.base import passwords, redaction
 from splitbrain.harness.clients import http_requests
+from splitbrain.harness.clients.urls import UrlClients
+from splitbrain.harness.planning.test import Test
 from splitbrain.interfaces.environment_kind import Environment
-from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan
+from splitbrain.plan.plan import Fields, build_plan
 
 LABELLED_VARIABLE: Final = re.compile(r"""(?:(?P<label>[\w.-]+)["']? *[:=] *["']?(?:\w+ )?)?\$\{(?P<name>\w+)\}""")
 """A variable in a request, with the name of its header, parameter or field."""
 
 
-def register_secrets(plan: Plan) -> None:
+def register_secrets(fields: Plan | Fields) -> None:
     """Register the credentials in a plan's options and commands, and the value of every variable in its requests."""
+    plan = fields if isinstance(fields, Plan) else build_plan(fields)
     for name, values in plan.find_passwords().items():
         for value in values:
             redaction.add(value, name)
@@ -41,10 +44,13 @@ def _join_public_texts(plan: Plan) -> str:
     return " ".join(map(str, [masked.system, *masked.options.values(), *masked.list_fault_commands()]))
 
 
-def register_ambient_secrets(plan: Plan, system: System, environment: Environment) -> None:
+def register_ambient_secrets(test: Test, environment: Environment) -> None:
     """Register the target's credentials, and those in our own variables, which drivers and commands inherit."""
     from splitbrain.harness.health import log_pattern, missing_data  # `run --help` must not wait for NumPy
 
+    plan, system = test.plan, test.system
+    if isinstance(test.clients, UrlClients):
+        test.clients.register_secrets()
     redaction.add_environment(os.environ)
     environment.register_secrets(plan.options)
     redaction.mark_public(_join_public_texts(plan))

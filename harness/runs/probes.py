@@ -32,7 +32,7 @@ class Ready(Probe):
         limit_s = servers.recovery_s
         deadline_s = self.run.now_s() + limit_s
         try:
-            await servers.wait_ready(self.run.test.settings, limit_s)
+            await servers.wait_ready(limit_s)
         except (InfrastructureError, OSError, TimeoutError) as error:
             problem = str(error).rstrip(".") or f"the cluster was not ready within {limit_s:g} s"
             is_late = self.run.now_s() >= deadline_s

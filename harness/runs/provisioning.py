@@ -10,9 +10,9 @@ from contextlib import asynccontextmanager, contextmanager, nullcontext
 from splitbrain.archive.store import Run
 from splitbrain.base.errors import InfrastructureError, SplitbrainError
 from splitbrain.harness.faults.client_proxy import ClientProxy
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.deadlines import PHASE_TIMEOUTS_S, deadline
 from splitbrain.harness.runs.node_files import copy_directories, storing_redacted
-from splitbrain.harness.runs.resolve import Test
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.protocols import CLIENTS, Cluster, StopsProcesses
 

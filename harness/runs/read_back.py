@@ -12,10 +12,10 @@ from splitbrain.harness.analysis.analyze import analyze
 from splitbrain.harness.analysis.loading import read_within
 from splitbrain.harness.analysis.results import build_failed_result
 from splitbrain.harness.analysis.run_facts import Failure, read_run_facts
-from splitbrain.harness.runs.guarantees import guarantees_of
+from splitbrain.harness.planning.guarantees import guarantees_of
+from splitbrain.harness.planning.repeat_command import repeat_command
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.monitors.catalogue import choose_monitors
-from splitbrain.harness.runs.repeat_command import repeat_command
-from splitbrain.harness.runs.resolve import Test
 from splitbrain.history import History
 from splitbrain.history.reader import read_history
 from splitbrain.verdicts.result import Result
@@ -49,7 +49,7 @@ def read_and_check(
     facts = replace(
         read_run_facts(run, test.plan, test.system, history, failure),
         guarantees=guarantees_of(test.plan, test.system),
-        compares_by_reading=test.system.compares_by_reading,
+        compares_by_reading=test.clients.compares_by_reading,
         repeat=repeat_command(test.plan),
         unchecked=find_unchecked(test),
         not_tested=tuple(not_tested),

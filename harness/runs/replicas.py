@@ -31,8 +31,8 @@ from splitbrain.history.audits import Difference
 from splitbrain.history.functions import list_micro_ops, may_write
 from splitbrain.history.op import Op, encode_canonical
 from splitbrain.history.scans import WRITES
+from splitbrain.interfaces.clients import ClientFactory
 from splitbrain.interfaces.product_protocol import Digest, Members
-from splitbrain.interfaces.system import System
 
 READ_REPLICA: Final = "read-replica"
 """The operation by which a client program reads a node's own copy of a key."""
@@ -134,18 +134,18 @@ class Reader(Protocol):
 
 @dataclass(frozen=True)
 class ProductReader:
-    """Implements `Reader` with `System.read_replica`. `prefix` is what clients put before each key."""
+    """Implements `Reader` with `ClientFactory.read_replica`. `prefix` is what clients put before each key."""
 
     batch_size: ClassVar[int] = 100
 
-    system: System
+    factory: ClientFactory
     members: Members
     options: Mapping[str, Any]
     prefix: str
 
     async def read(self, node: str, items: Sequence[Item]) -> list[str | None] | None:
         keys = [self.prefix + item.key for item in items]
-        values = await call_product(self.system.read_replica, self.members[node], keys, self.options)
+        values = await call_product(self.factory.read_replica, self.members[node], keys, self.options)
         if values is None:
             return None
         return [shorten(values.get(key)) for key in keys]
@@ -480,13 +480,13 @@ class KeyComparer:
 
 @dataclass
 class DigestComparer:
-    """Implements `Comparer` with `System.digest_replica`.
+    """Implements `Comparer` with `ClientFactory.digest_replica`.
 
     Only digests at the newest position are compared. A replica that catches up may skip what was overwritten later, so
     its earlier positions need not match anything. While clients write, each replica is there only now and then.
     """
 
-    system: System
+    factory: ClientFactory
     members: Members
     marks: Marks
     replicas: set[str]
@@ -504,7 +504,7 @@ class DigestComparer:
         return await self.repeat()
 
     async def repeat(self) -> Comparison:
-        asking = [call_product(self.system.digest_replica, self.members[node]) for node in self._nodes]
+        asking = [call_product(self.factory.digest_replica, self.members[node]) for node in self._nodes]
         answers = zip(self._nodes, await asyncio.gather(*asking), strict=True)
         digests: dict[str, Digest] = {node: digest for node, digest in answers if digest is not None}
         newest = max((digest.position for digest in digests.values()), default=0)

@@ -6,9 +6,9 @@ from functools import partial
 
 from splitbrain.harness.clients.fresh_keys import UNSUPPORTED, FreshKeys
 from splitbrain.harness.clients.urls import is_program
+from splitbrain.harness.planning.guarantees import checks_sessions
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.clients_by_node import ClientsByNode
-from splitbrain.harness.runs.guarantees import checks_sessions
-from splitbrain.harness.runs.resolve import Test
 from splitbrain.harness.runs.unrecorded import UnrecordedClients
 from splitbrain.interfaces.protocols import Client, Cluster
 from splitbrain.plan import Plan
@@ -38,7 +38,7 @@ class RunClients:
         """Open the client of one of the workload's processes."""
         open_at_node = partial(self._open, self._streams, process=process, hops=self._hops, timeout_s=timeout_s)
         home = find_home_node(self._test.plan, worker)
-        if self._hops or self._test.system.follows_node:  # a session that switches nodes must stay with one client
+        if self._hops or self._test.clients.follows_node:  # a session that switches nodes must stay with one client
             return open_at_node(home)
         return ClientsByNode(open_at_node, home)
 
@@ -47,9 +47,9 @@ class RunClients:
         test = self._test
         options = test.settings | {"deadline_s": timeout_s, "hops": hops}
         seed = streams.stream(f"client/{process}").getrandbits(32)
-        client = test.system.find_clients().open(self._cluster.for_clients(), home, options, seed)
+        client = test.clients.client(self._cluster.for_clients(), home, options, seed)
         workload = test.workload.without(find_unsupported_operations(test))
-        client = workload.wrap_client(client, test.plan, test.system.find_value_bytes_max())
+        client = workload.wrap_client(client, test.plan, test.clients.find_value_bytes_max())
         return FreshKeys(client, self.key_prefix) if self.key_prefix else client
 
 
@@ -62,11 +62,11 @@ def find_home_node(plan: Plan, process: int) -> str:
 
 def find_unsupported_operations(test: Test) -> frozenset[str]:
     """Return the workload's optional operations that the system or its client program lacks."""
-    return test.workload.find_optional(test.plan).difference(test.system.find_operations() or ())
+    return test.workload.find_optional(test.plan).difference(test.clients.find_operations() or ())
 
 
 def _choose_key_prefix(test: Test, cluster: Cluster, run_id: str) -> str:
-    if test.system.isolates_runs:
+    if test.clients.isolates_runs:
         return ""
     if cluster.key_prefix:
         return cluster.key_prefix

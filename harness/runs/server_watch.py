@@ -8,15 +8,16 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
 from contextlib import asynccontextmanager, suppress
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
 from splitbrain.base import redaction
 from splitbrain.base.errors import InfrastructureError, SetupError
 from splitbrain.harness.health.exemptions import find_exit_exemption, leaves_no_majority
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.deadlines import QUERY_S, READY_GRACE_S, deadline
 from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.history.faults import fault_windows
@@ -30,7 +31,6 @@ from splitbrain.history.servers import (
     to_event,
 )
 from splitbrain.interfaces.protocols import Cluster
-from splitbrain.interfaces.system import System
 
 POLL_S: Final = 0.3
 RESTART_FACTOR: Final = 2.0
@@ -51,9 +51,10 @@ class ServerWatch:
         dead: The nodes whose server will not come back. It is kept up to date while `recovering` is active.
     """
 
-    def __init__(self, system: System, cluster: Cluster) -> None:
+    def __init__(self, test: Test, cluster: Cluster) -> None:
         self.dead: frozenset[str] = frozenset()
-        self._system = system
+        self._test = test
+        self._system = test.system
         self._cluster = cluster
         self._created_s = asyncio.get_running_loop().time()
         self._history_began_s = 0.0
@@ -95,9 +96,9 @@ class ServerWatch:
         """Query every node now. An exit may not have been noticed yet."""
         await self._update_dead(self._cluster.nodes)
 
-    async def wait_ready(self, options: Mapping[str, Any], timeout_s: float) -> None:
+    async def wait_ready(self, timeout_s: float) -> None:
         """Like `System.wait_ready`, but also raise SetupError as soon as a server exits at every restart."""
-        waiting = asyncio.create_task(self._system.find_clients().wait_ready(self._cluster, options, timeout_s))
+        waiting = asyncio.create_task(self._test.wait_ready(self._cluster, timeout_s))
         try:
             async with asyncio.timeout(timeout_s + READY_GRACE_S):
                 while not waiting.done():
@@ -159,7 +160,7 @@ class ServerWatch:
 
     async def cluster_status(self) -> ClusterStatus:
         """Query the system for its leader, and record the response."""
-        cluster_status = await self._system.find_clients().cluster_status(self._cluster)
+        cluster_status = await self._test.cluster_status(self._cluster)
         previous_leader = self._leaders[-1] if self._leaders else None
         if cluster_status.leader is not None and cluster_status.leader != previous_leader:
             self._leaders.append(cluster_status.leader)
@@ -175,9 +176,9 @@ class ServerWatch:
         end = Servers(
             exits=None if exits is None else (),
             recovery=self._system.lifecycle.recovery,
-            are_nodes_assumed=self._system.are_nodes_assumed(),
+            are_nodes_assumed=self._test.clients.are_nodes_assumed(),
             leaders=tuple(self._leaders),
-            only_leader_answers=self._system.only_leader_answers,
+            only_leader_answers=self._system.only_leader_answers or self._test.clients.only_leader_answers,
             events=len(recorder.events) + 1 if self._is_complete else None,
         )
         recorder.record(to_event(end))

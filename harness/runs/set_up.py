@@ -18,22 +18,22 @@ from splitbrain.harness.faults.not_tested import describe_not_tested, list_not_t
 from splitbrain.harness.faults.schedule.sampling import sample_faults
 from splitbrain.harness.faults.schedule.script import FaultScript
 from splitbrain.harness.faults.schedule.triggers import ELECTED
+from splitbrain.harness.planning.default_faults import without_clock_faults
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.deadlines import QUERY_S, READY_GRACE_S, deadline, limit_fault_s
-from splitbrain.harness.runs.default_faults import without_clock_faults
 from splitbrain.harness.runs.driver import clients_burst_at_faults
 from splitbrain.harness.runs.interpreter import Interpreter
 from splitbrain.harness.runs.large_values import list_changes_to_try, measure_large_values
 from splitbrain.harness.runs.observer import Observer
-from splitbrain.harness.runs.resolve import Test
 from splitbrain.harness.runs.run_clients import RunClients, find_home_node, find_unsupported_operations
 from splitbrain.harness.runs.server_watch import ServerWatch
 from splitbrain.history.holders import Holders
 from splitbrain.history.recorder import Recorder
 from splitbrain.history.responses import ResponseCheck
+from splitbrain.interfaces.clients import LARGE_VALUE
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.protocols import Client, Cluster, MayMissPrograms, Traced
-from splitbrain.interfaces.system import LARGE_VALUE
 from splitbrain.plan import Plan
 from splitbrain.randomness.streams import Streams
 
@@ -65,7 +65,7 @@ class SetUp:
         streams = self.environment.streams() if isinstance(self.environment, Traced) else Streams(self.test.plan.seed)
         clients = RunClients(self.test, cluster, streams, self.directory.run_id)
         script = self._build_fault_script(streams)
-        servers = ServerWatch(system, cluster)
+        servers = ServerWatch(self.test, cluster)
         election_pattern = system.events.get(ELECTED, "") if script.follows_system else ""
         # This comes before the wait, so that it sees the first election in the logs.
         leaders = Leaders(cluster, servers.cluster_status, election_pattern)
@@ -76,7 +76,7 @@ class SetUp:
             return None
 
         record_key_prefix(cluster, clients.key_prefix, has_own_client="client" in self.test.plan.options)
-        await system.find_clients().check(cluster, self.test.settings)
+        await self.test.clients.check_clients(cluster, self.test.settings)
         await measure_large_values(self.test, cluster, clients.key_prefix)
         why_no_clocks = await self._skip_unreachable_clocks()
         plan = self.test.plan
@@ -89,7 +89,7 @@ class SetUp:
         holders = Holders(partial(find_home_node, plan))
         head_start_s = HEAD_START_S if clients_burst_at_faults(self.test, script) else 0.0
         nemesis = FaultNemesis(plan, script.faults, cluster, leaders.cluster_status, holders.node, head_start_s)
-        first_leader = await system.find_clients().leader(cluster) if script.has_triggers else None
+        first_leader = (await self.test.cluster_status(cluster)).leader if script.has_triggers else None
 
         recorder = self._open_history()
         recorder.listeners += [holders.event, nemesis.phases.on_event]
@@ -118,7 +118,7 @@ class SetUp:
         deadline_s = loop.time() + limit.seconds
         try:
             async with deadline("set up", limit.seconds + READY_GRACE_S):
-                await system.find_clients().wait_ready(self.cluster, self.test.settings, limit.seconds)
+                await self.test.wait_ready(self.cluster, limit.seconds)
         except SetupError as error:
             if loop.time() < deadline_s or self.test.environment.attaches:
                 raise

@@ -24,8 +24,9 @@ from typing import Final
 from splitbrain.base.errors import PlanError, SetupError
 from splitbrain.harness.faults.leaders import FindClusterStatus
 from splitbrain.harness.faults.nemesis import FaultNemesis
+from splitbrain.harness.planning.guarantees import may_kill_all
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.products.custom_server import CANNOT_RUN_STATUSES, CustomServer
-from splitbrain.harness.runs.guarantees import ResolvedTest, may_kill_all
 from splitbrain.history.circumstances import LEADER
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.servers import ServerExit
@@ -49,7 +50,7 @@ CLOCK_CHECKS: Final = 3
 """How many checks in a row must find that clock faults miss a node. A process that is starting may fail one."""
 
 
-def check_upgrade(test: ResolvedTest) -> None:
+def check_upgrade(test: Test) -> None:
     """Reject an upgrade that cannot be made here, or that the vendor does not support.
 
     Raises:

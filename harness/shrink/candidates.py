@@ -18,10 +18,11 @@ from typing import Any, Self
 from splitbrain.base import clock
 from splitbrain.base.errors import PlanError, UsageError, suggest_name
 from splitbrain.base.workers import open_pool
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.cpu_limit import choose_limit_s
 from splitbrain.harness.runs.execute import execute, scratch_directory
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.resolve import Test, resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.shrink.failure import FailingRun, locate_anomaly
 from splitbrain.plan import Plan
 from splitbrain.randomness.timed_draws import format_memory
@@ -123,9 +124,9 @@ def _run_candidate(
     began_ns = clock.cpu_ns()
     try:
         if original is None:
-            test = resolve(plan)
+            test = prepare_test(plan)
         else:
-            test = resolve(plan, system=original.system, workload=original.workload)
+            test = prepare_test(plan, system=original.system, workload=original.workload)
     except PlanError:  # an edit went too far, and `splitbrain run` would reject its plan
         return None, 0
     with scratch_directory() as directory:

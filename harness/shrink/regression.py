@@ -7,8 +7,8 @@ from pprint import pformat
 from typing import Any, Final
 
 from splitbrain.base.output import escape_line
-from splitbrain.harness.runs.ignored_options import find_changed_fields, find_ignored
-from splitbrain.harness.runs.resolve import select
+from splitbrain.harness.planning.selection import select
+from splitbrain.harness.planning.spec import find_changed_fields, find_unused
 from splitbrain.plan import Plan
 from splitbrain.verdicts.verdict import Anomaly
 
@@ -45,7 +45,7 @@ def _find_needed_fields(plan: Plan) -> dict[str, Any]:
     """The fields and options that differ from the defaults of the plan's system, and still apply after shrinking."""
     selection = select(plan)
     fields = find_changed_fields(selection)
-    for path in find_ignored(fields, selection):
+    for path in find_unused(fields, selection):
         table, _, name = path.rpartition(".")
         settings = fields[table] if table else fields
         del settings[name]

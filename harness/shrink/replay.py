@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import hashlib
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import msgspec
 
 from splitbrain.archive.store import Run
-from splitbrain.base.errors import SplitbrainError
+from splitbrain.base.errors import SplitbrainError, UsageError
 from splitbrain.harness.publishing.counterexamples import list_finished
 from splitbrain.harness.publishing.saving import without_certificates
 from splitbrain.harness.runs.execute import execute, scratch_directory
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.history.files import digest_of, read_content
 from splitbrain.interfaces.recording import Recording
 from splitbrain.reports.traces.chrome_trace import build_chrome_trace
@@ -38,7 +39,7 @@ def replay(run: Run, trace_form: str | None = None) -> tuple[dict[str, Any], byt
         UsageError: The run cannot be executed here.
         SplitbrainError: It recorded no history this time.
     """
-    test = resolve(run.plan())
+    test = prepare_test(run.plan())
     with scratch_directory() as directory:
         replayed = execute(test, directory, record="everything" if trace_form else "nothing")
         if not replayed.history_digest or (trace_form and replayed.history is None):
@@ -68,6 +69,8 @@ def _hash_history(run: Run) -> str:
 def _hash_verdicts(run: Run, replayed: Result) -> dict[str, str]:
     """Return the digests of the stored verdict and of the new one."""
     stored = run.read_optional("verdict.json")
+    with suppress(UsageError):  # the command depends on the plugins of whoever last checked the run
+        replayed = msgspec.structs.replace(replayed, repeat=run.result().repeat)
     new = without_certificates(replayed).to_json()
     return {"stored": _hash_bytes(stored) if stored else "", "again": _hash_bytes(new)}
 

@@ -28,10 +28,11 @@ import msgspec
 from splitbrain.base import clock
 from splitbrain.base.errors import SplitbrainError, UsageError
 from splitbrain.base.words import format_count
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.cpu_limit import estimate_cost_s
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.resolve import Test, resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.shrink import draws, edits
 from splitbrain.harness.shrink.candidates import CandidateRunner, WantedAnomalies
 from splitbrain.harness.shrink.failure import FailingRun
@@ -194,7 +195,7 @@ def shrink_run(
 
 
 def _with_plan(test: Test, plan: Plan) -> Test:
-    return resolve(plan, system=test.system, workload=test.workload)
+    return prepare_test(plan, system=test.system, workload=test.workload)
 
 
 def _without_stop(exact: Plan) -> Plan:

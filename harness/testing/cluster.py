@@ -36,19 +36,22 @@ from splitbrain.harness.faults.catalogue import available_faults
 from splitbrain.harness.faults.schedule.recording import build_exact_plan
 from splitbrain.harness.faults.schedule.validation import check_lists, check_programs
 from splitbrain.harness.faults.targets import expand_service, expand_service_targets, validate
+from splitbrain.harness.planning.selection import select
+from splitbrain.harness.planning.spec import Spec, format_path, reject_unused
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.publishing.saving import begin_run, save_run
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.ignored_options import GivenSettings, describe_ignored, describe_overridden
-from splitbrain.harness.runs.resolve import Test, require_available, resolve, select
+from splitbrain.harness.runs.plan_secrets import register_secrets
+from splitbrain.harness.runs.preparation import prepare_test, require_available
 from splitbrain.harness.testing.values import CallCheck, to_json
 from splitbrain.history import Header
 from splitbrain.history.functions import READS, is_read_only
 from splitbrain.history.op import FINAL_READS, NEMESIS, OBSERVATIONS, Op
 from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan
-from splitbrain.plan.plan import FAULT_ALIASES, Fields, is_generated
+from splitbrain.plan.plan import FAULT_ALIASES, Fields
 from splitbrain.plan.script import PlannedFault
 from splitbrain.workloads.protocol import Workload
 
@@ -307,7 +310,7 @@ class DrivenRun:
         fault = expand_service_targets(fault, plan)
         validate(fault.target, plan.node_names())
         check_programs(replace(plan, faults=(fault,)), self.test.system)
-        check_lists(replace(plan, faults=(fault,)), self.test.system, observed=False)
+        check_lists(replace(plan, faults=(fault,)), self.test.system, (), observed=False)
 
         async def start() -> tuple[int, tuple[str, ...]]:
             planned = replace(fault, at_s=self._elapsed_s(), draw=plan.seed + len(self._faults))
@@ -435,21 +438,24 @@ def resolve_for_test(fields: Fields, system: System | None = None, workload: Wor
     for name in ("faults", "operations", "scenarios", "stop_on_violation"):
         if fields.get(name):
             raise PlanError(f"The test issues its own operations and faults: remove {name} from its plan.")
+    register_secrets(fields)
     selection = select(fields, system=system, workload=workload)
     if selection.environment.is_simulated:
         raise PlanError('A test cannot call simulated servers: add on="local" or on="docker", or use @simulate.')
     own_calls = _CheckOnlyWorkload(selection.workload)
-    given = {} if is_generated(fields) else fields
+    spec = Spec(fields)
     fields = {**fields, "time_limit_s": TIME_LIMIT_S}
 
-    plain = resolve({**fields, "nemesis": ()}, system=system, workload=own_calls)
+    plain = prepare_test({**fields, "nemesis": ()}, system=system, workload=own_calls)
     available = available_faults(plain.build_environment(), plain.plan.options)
     usual = [kind for kind in USUAL_FAULTS if kind in available and (kind != "partition" or plain.plan.nodes > 1)]
     kinds = tuple(dict.fromkeys([*usual, *fields.get("nemesis", ())]))
-    test = resolve({**fields, "nemesis": kinds}, system=system, workload=own_calls)
-    overridden = describe_overridden(given, DRIVEN_FIELDS, "the test issues its own operations and faults")
-    ignored = describe_ignored([GivenSettings(given, [dataclasses.replace(test, workload=selection.workload)])])
-    for sentence in [*overridden, *ignored]:
+    test = prepare_test({**fields, "nemesis": kinds}, system=system, workload=own_calls)
+    sentences = reject_unused([(spec, dataclasses.replace(test, workload=selection.workload))])
+    for name in spec.written:
+        if name in DRIVEN_FIELDS and not spec.is_resolved:  # not an error, since runs may use the same plan file
+            sentences.append(f"{format_path(name)} does not apply: the test issues its own operations and faults.")
+    for sentence in sentences:
         warnings.warn(sentence, stacklevel=2)
     require_available(test)
     return test

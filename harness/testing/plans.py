@@ -13,16 +13,16 @@ import msgspec
 from splitbrain.archive.store import default_store
 from splitbrain.base import system_files
 from splitbrain.base.errors import PlanError
+from splitbrain.harness.planning.spec import Spec, reject_unused
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.publishing.saving import begin_run, save_run
 from splitbrain.harness.runs.cpu_limit import choose_limit_s, discard_quietly
 from splitbrain.harness.runs.execute import execute, execute_in_scratch, scratch_directory
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.ignored_options import GivenSettings, describe_ignored, find_changed_fields
-from splitbrain.harness.runs.resolve import Test, require_available, select
-from splitbrain.harness.runs.resolve import resolve as resolve_quietly
+from splitbrain.harness.runs.preparation import prepare_test, require_available
 from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan
-from splitbrain.plan.plan import Fields, is_generated
+from splitbrain.plan.plan import Fields
 
 if TYPE_CHECKING:
     from splitbrain.workloads.protocol import Workload
@@ -35,7 +35,7 @@ def resolve(
     workload: Workload | None = None,
     base_image: str | None = None,
 ) -> Test:
-    """Return the test that a plan describes, and issue a `UserWarning` for each option that does not apply to it.
+    """Return the test that a plan describes. Where `splitbrain run` would warn, it issues a `UserWarning`.
 
     Args:
         plan: A whole plan, or the fields that differ from the system's defaults.
@@ -45,18 +45,11 @@ def resolve(
     Raises:
         PlanError, InfrastructureError: `splitbrain run` would reject the plan.
     """
-    test = resolve_quietly(plan, system=system, workload=workload, base_image=base_image)
-    given = {}
-    if isinstance(plan, Plan):
-        if plan != test.plan:  # otherwise splitbrain has written it
-            changed = find_changed_fields(select(plan, system=system, workload=workload))
-            given = {name: value for name, value in changed.items() if value != getattr(Plan(), name)}
-    elif not is_generated(plan):
-        given = dict(plan)
-    if base_image is not None:
-        given["base_image"] = base_image
-    for sentence in describe_ignored([GivenSettings(given, [test])]):
-        warnings.warn(sentence, stacklevel=2)
+    test = prepare_test(plan, system=system, workload=workload, base_image=base_image)
+    if plan != test.plan:  # otherwise splitbrain has resolved it, and nobody has changed it since
+        written = msgspec.to_builtins(plan) if isinstance(plan, Plan) else plan
+        for sentence in reject_unused([(Spec(written, {"base_image": base_image} if base_image else {}), test)]):
+            warnings.warn(sentence, stacklevel=2)
     return test
 
 

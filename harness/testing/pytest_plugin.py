@@ -201,8 +201,8 @@ def _can_restart(config: pytest.Config) -> bool:
 def checked(request: pytest.FixtureRequest) -> FinishedRun:
     """The finished run of this test's seed. A run outside the simulation is saved in the store, with its logs."""
     from splitbrain.archive.store import default_store
+    from splitbrain.harness.planning.selection import select
     from splitbrain.harness.runs import cpu_limit
-    from splitbrain.harness.runs.resolve import select
     from splitbrain.harness.testing.plans import allow_if_file, run_plan
 
     if not hasattr(request.function, MARK):

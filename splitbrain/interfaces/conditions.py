@@ -1,4 +1,4 @@
-"""Preconditions of options. An option declares a `Condition`, and `runs/ignored_options.py` evaluates it.
+"""Preconditions of options. An option declares a `Condition`, and `planning/spec.py` evaluates it.
 
 Option("lease_ms", 250, "length of a lease", applies=when_option("lease", "monotonic", "wall"))
 """
@@ -37,7 +37,7 @@ class Condition:
     """A precondition for an option to apply to a run.
 
     Attributes:
-        needs: Completes the warning "--option does not apply: it needs …".
+        needs: Completes the error "--option does not apply: it needs …".
         holds: Tests whether a run satisfies it.
         option: The other option that it depends on, if any. A hunt may vary that one.
     """

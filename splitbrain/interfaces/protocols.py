@@ -641,7 +641,7 @@ class Option(msgspec.Struct, frozen=True):
             TIME is in seconds, and also takes times such as "2m".
         is_implicit: Whether a plan omits it while it has its default.
         separator: Between the items of a list-valued string, usually ",". Repeating the flag then adds to the list.
-        applies: The condition under which the option has an effect. A user who sets it for another run gets a warning.
+        applies: The condition under which the option has an effect. Setting it for another run is an error.
     """
 
     name: str

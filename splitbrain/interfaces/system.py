@@ -30,10 +30,10 @@ from splitbrain.base.blocking_calls import call
 from splitbrain.base.errors import PlanError, SetupError, suggest_name
 from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.history.servers import SERVER
+from splitbrain.interfaces.clients import ClientFactory
 from splitbrain.interfaces.custom_build import CustomBuild, is_directory_path
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.interfaces.product_protocol import (
-    Digest,
     Members,
     Node,
     Start,
@@ -41,7 +41,7 @@ from splitbrain.interfaces.product_protocol import (
     is_listening,
     members_at,
 )
-from splitbrain.interfaces.protocols import Client, Cluster, Option
+from splitbrain.interfaces.protocols import Cluster, Option
 from splitbrain.interfaces.upgrades import Upgrades, is_version, parse_version
 from splitbrain.plan import Plan, Setting
 
@@ -53,13 +53,6 @@ STATUS_S: Final = 1.0
 POLL_S: Final = 0.1
 WARN_AFTER_S: Final = 15.0
 """How long to wait for a new cluster before logging why it is not ready."""
-LARGE_VALUE: Final = "large-value"
-"""Among a system's operations, this declares support for large string values."""
-SLOW_REQUEST: Final = "slow-request"
-"""Among a system's operations, this declares that its clients honour the option `slow_request_ms`."""
-RANGE_READ: Final = "range-read"
-"""Among the operations of a client program, this lets hunts send it transactions that read ranges."""
-VALUE_BYTES_MAX: Final = 1_000_000
 EMPTY: Final[Mapping[str, Any]] = MappingProxyType({})
 
 Starts = Start | Mapping[str, Start]
@@ -82,12 +75,11 @@ class Recipe:
     fetch: Callable[[Path, str], None] | None = None
 
 
-class System:
-    """The base class of every system under test. Every attribute has a default.
+class Deployment:
+    """The servers of a system: how they start, become a cluster and report their leader. Jepsen calls this a `DB`.
 
-    A subclass implements `start`, `status` and `client`. A run calls its methods in this order: `check_plan`, `start`
-    for each node, `form`, `status` until the cluster serves, `prepare`, `client` for each process, `close_clients`.
-    After a fault has killed a node, it calls `start` again.
+    A run calls its methods in this order: `check_plan`, `start` for each node, `form`, `status` until the cluster
+    serves, `prepare`. After a fault has killed a node, it calls `start` again.
 
     A system with `start` runs on docker, and on local and ssh where its executables are installed. A system with
     `program` (`protocols.Simulated`) runs in the simulation.
@@ -102,7 +94,6 @@ class System:
         image: The official image; `{version}` is filled in. "" if there is none.
         data: Where a container has the node's volume, unless its image has a volume in there. So use `Node.data`.
         may_hold_old_data: Whether new servers may find the data of earlier runs. Each run then uses its own keys.
-        isolates_runs: Whether its clients use a new namespace in each run, so that their keys need no prefix.
         ports: Port numbers by name. "client" is required; the fault `port` blocks "peer" if there is one.
         internal_ports: The names of the ports that only nodes connect to. No tunnel or proxy forwards them.
         extra_ports: Ports without a name that this machine connects to. A tunnel forwards them under their own numbers.
@@ -126,16 +117,6 @@ class System:
             programs sh, test, find, wc, dd and base64 on the node. They are not searched for crashes.
         options: The system's own options.
         hunt_options: By option name, the values that `splitbrain hunt` tries, starting with the safest.
-        operations: The `f` values that its clients understand; a family sets this. It may also list `LARGE_VALUE`
-            and `SLOW_REQUEST`.
-        value_bytes_max: The maximum size of a value in bytes, if it lists `LARGE_VALUE`.
-        follows_node: Whether its client sends an operation to the node that the operation names. If not, the final
-            reads open a client for each node.
-        why_no_proxy: A clause that explains why its clients cannot use a proxy; "" if they can. Hunts and default runs
-            then leave out the faults between clients and servers.
-        compares_by_reading: Whether its client detects a compare-and-set mismatch with a read. If reads may be stale,
-            so may that result.
-        reads_ranges: Whether its transactions can read ranges of keys.
         guarantees: Its guarantees in each configuration; None if unspecified.
         nodes: The default number of nodes. A hunt may try others, unless `defaults` names a number.
         defaults: Fields of a plan for which the usual default does not suit this system, such as the workload.
@@ -143,7 +124,6 @@ class System:
         requested_version: The version that the user gave after "@"; "" if nothing, or a directory.
         custom_build: The directory that the user wrote after "@", if any. `search_path` and `executables` then lead
             there, so only a product that starts from jars has to look at this.
-        custom_clients: The clients from `--client`, which replace its own; None if there are none.
     """
 
     name: str = ""
@@ -155,7 +135,6 @@ class System:
     image: str = ""
     data: str = "/data"
     may_hold_old_data: bool = False
-    isolates_runs: bool = False
     ports: Mapping[str, int] = MappingProxyType({"client": 7000})
     internal_ports: Sequence[str] = ("peer",)
     extra_ports: Sequence[int] = ()
@@ -172,18 +151,11 @@ class System:
     saved_directories: Sequence[str] = ()
     options: tuple[Option, ...] = ()
     hunt_options: Mapping[str, Sequence[Setting]] = EMPTY
-    operations: frozenset[str] = frozenset()
-    value_bytes_max: int = VALUE_BYTES_MAX
-    follows_node: bool = False
-    why_no_proxy: str = ""
-    compares_by_reading: bool = False
-    reads_ranges: bool = False
     guarantees: GuaranteeTable | None = None
     nodes: int = 3
     defaults: Mapping[str, Any] = EMPTY
     requested_version: str = ""
     custom_build: CustomBuild | None = None
-    custom_clients: CustomClients | None = None
 
     # ── what a system implements ─────────────────────────────────────────────────────────────────────────────────────
 
@@ -206,17 +178,6 @@ class System:
         """
         raise NotImplementedError(f"{type(self).__name__} has no method `status`")
 
-    def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> Client:
-        """Create the client of one process. It must not connect yet.
-
-        Args:
-            home: The node that receives requests, unless an operation names another.
-            options: The value of each of `System.options`, by name, and "deadline_s": the seconds that one operation
-                may take.
-            seed: For any random choice of the client, so that simulated runs are reproducible.
-        """
-        raise NotImplementedError
-
     def release_recipe(self, version: str) -> Recipe | None:
         """Return how to build a release that `versions` does not list; None if no package registry has it."""
         return None
@@ -237,33 +198,6 @@ class System:
     def prepare(self, cluster: Members, options: Mapping[str, Any]) -> Any:
         """Create what clients need: tables, buckets, topics. Called once per run, when the cluster first serves."""
 
-    def read_replica(
-        self, node: Node, keys: Sequence[str], options: Mapping[str, Any]
-    ) -> Mapping[str, Any] | Awaitable[Mapping[str, Any]]:
-        """Read up to 100 keys from a node's own copy, without contacting other nodes. The audits compare these.
-
-        Without this method, they read through a client at each node, and see only what that shows.
-
-        Returns:
-            The value of each key that exists, in any form that is equal on equal replicas.
-        """
-        raise NotImplementedError
-
-    def digest_replica(self, node: Node) -> Digest | Awaitable[Digest]:
-        """Return a digest of a node's local data, for a system that cannot read the keys of every node."""
-        raise NotImplementedError
-
-    def make_leader(self, node: Node) -> bool | Awaitable[bool]:
-        """Try to make a node the leader, and return whether it is. Calls may be repeated.
-
-        Implement it together with `digest_replica` if `read_replica` works only on the leader. Where digests differ at
-        the end of a run, each node is then made the leader in turn, so that the report can name the keys.
-        """
-        return False
-
-    async def close_clients(self) -> None:
-        """Stop whatever closed clients have left running. Called once, after the last operation."""
-
     # ── what a system inherits ───────────────────────────────────────────────────────────────────────────────────────
 
     @property
@@ -275,39 +209,6 @@ class System:
     def has_start(self) -> bool:
         """Whether it implements `start`."""
         return self._overrides("start")
-
-    def can_read_replicas(self) -> bool:
-        """Whether it has `read_replica`. That does not know where the clients of `--client` keep their keys."""
-        return self.custom_clients is None and self._overrides("read_replica")
-
-    def can_digest_replicas(self) -> bool:
-        """Whether it has `digest_replica`, and its own clients."""
-        return self.custom_clients is None and self._overrides("digest_replica")
-
-    def can_make_leaders(self) -> bool:
-        """Whether it has `make_leader`, and its own clients."""
-        return self.custom_clients is None and self._overrides("make_leader")
-
-    def find_clients(self) -> Clients:
-        """Return the clients through which a run uses it: those of `--client`, or else its own."""
-        return self.custom_clients or Clients(self)
-
-    def find_operations(self) -> frozenset[str] | None:
-        """Return the `f` values that its clients understand; None if they are programs that have not declared them."""
-        if self.custom_clients is None:
-            return self.operations
-        declared = self.custom_clients.find_operations()
-        return declared | {LARGE_VALUE} if declared and self.custom_clients.measured_value_bytes else declared
-
-    def find_value_bytes_max(self) -> int:
-        """Return `value_bytes_max`, or the limit of the clients of `--client`."""
-        if self.custom_clients is None:
-            return self.value_bytes_max
-        return self.custom_clients.measured_value_bytes or self.custom_clients.find_value_bytes_max()
-
-    def are_nodes_assumed(self) -> bool:
-        """Whether the clients of `--client` cannot tell which node responded."""
-        return self.custom_clients is not None and self.custom_clients.are_nodes_assumed()
 
     def find_faulty_port(self, name: str = "") -> int:
         """Return the port that the fault `port` blocks: the named one, else "peer" if there is one, else "client".
@@ -363,12 +264,6 @@ class System:
             return self
         changed = copy.copy(self)
         changed.lifecycle = lifecycle
-        return changed
-
-    def with_clients(self, clients: CustomClients) -> Self:
-        """Return a copy that uses these clients instead of its own. It still starts the servers."""
-        changed = copy.copy(self)
-        changed.custom_clients = clients
         return changed
 
     def recipe(self) -> Recipe | None:
@@ -469,11 +364,7 @@ class System:
     def find_leaders(self, statuses: Mapping[str, Status]) -> ClusterStatus:
         """Find the leader: the node with the highest term among those that claim it. `statuses` are by node."""
         if self.has_shards:
-            reported_leaders = {}
-            for name, status in statuses.items():
-                if status.is_leader or status.follows or not status.not_ready_reason:
-                    reported_leaders[name] = name if status.is_leader else status.follows
-            return ClusterStatus.from_reported_leaders(reported_leaders, len(statuses))
+            return combine_roles(statuses)
         claims = sorted((status.term, name) for name, status in statuses.items() if status.is_leader)
         if not claims:
             return ClusterStatus(None)
@@ -552,22 +443,10 @@ class System:
 
     async def statuses(self, members: Members) -> dict[str, Status]:
         """Query the status of all nodes concurrently."""
+        return await query_statuses(self.status, members)
 
-        async def query(node: Node) -> Status:
-            try:
-                async with asyncio.timeout(STATUS_S):
-                    status: Status = await call(self.status, node)
-                    return status
-            except TimeoutError:
-                return Status(is_leader=False, not_ready_reason="no response")
-            except Exception as error:  # a client library may raise anything when a node is down
-                system_files.report_bug_in_file(error)
-                return Status(is_leader=False, not_ready_reason=str(error) or type(error).__name__)
-
-        statuses = await asyncio.gather(*map(query, members.nodes))
-        return {node.name: status for node, status in zip(members.nodes, statuses, strict=True)}
-
-    async def check_servers(self, cluster: Cluster) -> None:
+    @staticmethod
+    async def check_servers(cluster: Cluster) -> None:
         """Raise SetupError, with the exit status and the last log lines, if a program has exited unexpectedly."""
         if cluster.members is None:
             return  # the simulation reports crashes itself, and a task here would change its order of events
@@ -602,7 +481,7 @@ class System:
             raise PlanError(f"There is no {self.name} {version!r}. Known: {', '.join(self.versions)}.")
 
     def _overrides(self, method: str) -> bool:
-        return getattr(type(self), method) is not getattr(System, method)
+        return getattr(type(self), method) is not getattr(Deployment, method)
 
     async def _form(self, cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
         time_limit = asyncio.timeout(timeout_s)
@@ -633,66 +512,38 @@ class System:
                 )
 
 
-class Clients:
-    """The steps of a run that depend on the clients. This class delegates them all to the system."""
+class System(Deployment, ClientFactory):
+    """The base class of every system under test: its servers, and the clients that a run uses without `--client`.
 
-    def __init__(self, system: System) -> None:
-        self.system = system
-
-    async def wait_ready(self, cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
-        """Return once the clients can be served. Raises `SetupError`, as `System.wait_ready` does."""
-        await self.system.wait_ready(cluster, options, timeout_s)
-
-    async def check(self, cluster: Cluster, options: Mapping[str, Any]) -> None:
-        """Raise `PlanError` if the clients violate the client protocol. Called once, just before the history begins."""
-
-    def open(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> Client:
-        """Create the client of one process, as `System.client` does."""
-        return self.system.client(cluster, home, options, seed)
-
-    async def cluster_status(self, cluster: Cluster) -> ClusterStatus:
-        """Query the nodes for their leaders."""
-        return await self.system.cluster_status(cluster)
-
-    async def leader(self, cluster: Cluster) -> str | None:
-        """Return the leader; None if there is none."""
-        return await self.system.leader(cluster)
-
-    async def close(self) -> None:
-        """Stop whatever closed clients have left running. Called once, after the last operation."""
-        await self.system.close_clients()
-
-
-class CustomClients(Clients):
-    """The clients given with `--client`. `System` delegates its queries about clients to them.
-
-    Attributes:
-        may_take_large_values: Whether large values may work although they do not list `LARGE_VALUE`.
-        measured_value_bytes: The size of the largest value that a trial has written and read back; 0 if none.
+    A subclass implements `start`, `status` and `client`. Every attribute has a default.
     """
 
-    may_take_large_values = False
-    measured_value_bytes = 0
 
-    def open_for_trial(self, cluster: Cluster, home: str, options: Mapping[str, Any], change: str) -> Client:
-        """Create a client that sends the operation `change` and its read. Its failures are not the run's."""
-        raise NotImplementedError
+async def query_statuses(query_node: Callable[[Node], Any], members: Members) -> dict[str, Status]:
+    """Call a `status` method for all nodes concurrently. A node that fails or takes `STATUS_S` is not ready."""
 
-    def find_operations(self) -> frozenset[str] | None:
-        """Return the `f` values that they understand; None if that is not known yet."""
-        raise NotImplementedError
+    async def query(node: Node) -> Status:
+        try:
+            async with asyncio.timeout(STATUS_S):
+                status: Status = await call(query_node, node)
+                return status
+        except TimeoutError:
+            return Status(is_leader=False, not_ready_reason="no response")
+        except Exception as error:  # a client library may raise anything when a node is down
+            system_files.report_bug_in_file(error)
+            return Status(is_leader=False, not_ready_reason=str(error) or type(error).__name__)
 
-    def find_value_bytes_max(self) -> int:
-        """Return the maximum size of a value in bytes."""
-        raise NotImplementedError
+    statuses = await asyncio.gather(*map(query, members.nodes))
+    return {node.name: status for node, status in zip(members.nodes, statuses, strict=True)}
 
-    def are_nodes_assumed(self) -> bool:
-        """Whether they cannot tell which node responded."""
-        raise NotImplementedError
 
-    def find_level(self, options: Mapping[str, Any]) -> str:
-        """Return the isolation level that their transactions request; "" for the strongest, or if that is unknown."""
-        return ""
+def combine_roles(statuses: Mapping[str, Status]) -> ClusterStatus:
+    """Find the leaders of a cluster that may be sharded, from the role that each node reports."""
+    reported_leaders = {}
+    for name, status in statuses.items():
+        if status.is_leader or status.follows or not status.not_ready_reason:
+            reported_leaders[name] = name if status.is_leader else status.follows
+    return ClusterStatus.from_reported_leaders(reported_leaders, len(statuses))
 
 
 async def _find_unreachable_nodes(nodes: Sequence[Node]) -> str:

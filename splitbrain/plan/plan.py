@@ -302,11 +302,6 @@ def merge_fields(base: Fields, changes: Fields) -> dict[str, Any]:
     return merged
 
 
-def is_generated(fields: Fields) -> bool:
-    """Whether splitbrain wrote these fields, as in a run's plan.json: no user spells out all of them."""
-    return all(name in fields for name in (*FAULT_FIELDS, *TABLES, "operations"))
-
-
 def read_fields(path: Path) -> dict[str, Any]:
     """Read the fields that a TOML or JSON file sets.
 

@@ -82,7 +82,7 @@ class EtcdByUrl(UrlClients, WatchableEtcd):
     }
     options = (READ,)
     operations = WatchableEtcd.operations - {"compact"}
-    reports_roles = True
+    queries_roles = True
 
     def find_tls_mode(self) -> TlsMode:
         return TlsMode.VERIFY_NAME if self.url.parameters else TlsMode.OFF

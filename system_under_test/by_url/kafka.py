@@ -81,7 +81,7 @@ class KafkaByUrl(UrlClients, Kafka):
 
     def check_plan(self, plan: Plan) -> None:
         """The cluster may have more brokers than the run has nodes."""
-        super().check_plan(replace(plan, nodes=max(plan.nodes, REPLICAS_MAX)))
+        Kafka.check_plan(self, replace(plan, nodes=max(plan.nodes, REPLICAS_MAX)))
 
     def find_tls_mode(self) -> TlsMode:
         given = self.url.parameters

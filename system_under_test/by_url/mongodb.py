@@ -51,7 +51,7 @@ class MongodbByUrl(UrlClients, Mongodb):
         "tlsdisableocspendpointcheck": TlsParameter(choices={"true": ENCRYPTED, "false": VERIFIED}),
     }
     options = (WRITE_CONCERN, READ_CONCERN, CAUSAL_SESSIONS, URL_READ_OPTION)
-    reports_roles = True
+    queries_roles = True
     _is_standalone = False
 
     def __init__(self, url: ClientUrl, options: Mapping[str, Setting]) -> None:
@@ -82,7 +82,7 @@ class MongodbByUrl(UrlClients, Mongodb):
         is_snapshot = options["read_concern"] in ("linearizable", "snapshot")
         return "snapshot-isolation" if is_snapshot else "read-committed"
 
-    def find_operations(self) -> frozenset[str]:
+    def find_declared_operations(self) -> frozenset[str]:
         """A server that is in no replica set has no transactions."""
         return self.operations - {"txn"} if self._is_standalone else self.operations
 

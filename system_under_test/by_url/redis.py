@@ -153,7 +153,7 @@ class RedisByUrl(UrlClients, sb.KeyValue):
     operations = Redis.operations
     has_versions = False
     only_leader_answers = True
-    reports_roles = True
+    queries_roles = True
 
     def __init__(self, url: ClientUrl, options: Mapping[str, Setting]) -> None:
         super().__init__(url, options)

@@ -41,7 +41,7 @@ class SqlByUrl(UrlClients, sb.Sql):
     """
 
     options = (URL_READ_OPTION, replace(ISOLATION_OPTION, default="serializable"))
-    reports_roles = True
+    queries_roles = True
     levels: Mapping[str, str]
     is_primary: str
 

@@ -18,7 +18,7 @@ class ZooKeeperByUrl(UrlClients, ZooKeeper):
     """A ZooKeeper ensemble."""
 
     options = (replace(READ, default="quorum"),)
-    reports_roles = True
+    queries_roles = True
 
     def build_login(self) -> Mapping[str, Any]:
         if not self.url.user:

@@ -6,8 +6,8 @@ from pathlib import Path
 
 from splitbrain.archive.store import FORMAT, FORMAT_FILE, Run
 from splitbrain.harness.analysis.run_facts import Failure
+from splitbrain.harness.runs.preparation import resolve_stored
 from splitbrain.harness.runs.read_back import read_and_check
-from splitbrain.harness.runs.resolve import resolve_stored
 from splitbrain.verdicts.result import Result
 
 RECORDINGS = Path(__file__).parent / "recordings"

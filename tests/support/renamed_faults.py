@@ -13,8 +13,8 @@ from splitbrain import execute, resolve
 from splitbrain.archive.store import Run
 from splitbrain.base import plugin_files
 from splitbrain.harness.publishing.counterexamples import load_stored
+from splitbrain.harness.runs.preparation import resolve_stored
 from splitbrain.harness.runs.read_back import read_and_check
-from splitbrain.harness.runs.resolve import resolve_stored
 from splitbrain.randomness.streams import Streams
 from splitbrain.reports.counterexample import build_counterexample
 from splitbrain.reports.counterexample.listing import list_run

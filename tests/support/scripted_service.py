@@ -9,8 +9,8 @@ from itertools import count
 
 from splitbrain.base.errors import SetupError
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.execute import execute
-from splitbrain.harness.runs.resolve import Test
 from splitbrain.history.op import Op
 from splitbrain.history.servers import ServerExit
 from splitbrain.interfaces.environment_kind import Environment, environment_traits
@@ -208,7 +208,7 @@ def run_service(service, directory, *, workload=WORKLOAD, driver=None, **fields)
 
 
 def build_test(plan, service, workload=WORKLOAD):
-    return _Test(plan, service, workload, environment_traits("sim"), tuple(workload.checkers(plan)))
+    return _Test(plan, service, service, workload, environment_traits("sim"), tuple(workload.checkers(plan)))
 
 
 def build_plan(*, after_s=4.0, workload=WORKLOAD, **fields):

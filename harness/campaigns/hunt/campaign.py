@@ -46,8 +46,8 @@ from splitbrain.harness.campaigns.planned_runs import WorkerResult
 from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.tally import INCONCLUSIVE_CODE, CampaignResult, RunTally
 from splitbrain.harness.faults.catalogue import find_fault
+from splitbrain.harness.planning.guarantees import uses_data_directory
 from splitbrain.harness.publishing.records import read_counterexample
-from splitbrain.harness.runs.guarantees import uses_data_directory
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import Fields
 from splitbrain.reports.html.hunt_page import render_hunt

@@ -12,10 +12,10 @@ from typing import Final, NamedTuple
 from splitbrain.harness.campaigns.hunt.dimensions import CALM, FAST, STEADY, Choice
 from splitbrain.harness.campaigns.hunt.subject import Subject
 from splitbrain.harness.faults.schedule.scenarios import BREAK_CONNECTIONS, SCENARIOS
-from splitbrain.harness.runs.default_faults import FIRST_SCENARIOS
-from splitbrain.harness.runs.guarantees import checks_sessions, find_checked
+from splitbrain.harness.planning.default_faults import FIRST_SCENARIOS
+from splitbrain.harness.planning.guarantees import checks_sessions, find_checked
+from splitbrain.interfaces.clients import LARGE_VALUE, RANGE_READ, SLOW_REQUEST
 from splitbrain.interfaces.protocols import TRACER
-from splitbrain.interfaces.system import LARGE_VALUE, RANGE_READ, SLOW_REQUEST
 from splitbrain.plan.script import CATCH_UP, SERVING
 from splitbrain.verdicts.guarantees import OF_SESSIONS
 from splitbrain.workloads.data import VALUE_BYTES

@@ -20,11 +20,11 @@ from splitbrain.harness.clients.choices import ChoicePlaceholder, find_choices
 from splitbrain.harness.faults.fault import FaultKind
 from splitbrain.harness.faults.process import PAUSE
 from splitbrain.harness.faults.schedule.scenarios import MINOR, SCENARIOS
-from splitbrain.harness.runs.default_faults import FIRST_SCENARIOS
-from splitbrain.harness.runs.repeat_command import format_value
-from splitbrain.harness.runs.resolve import MAXIMA
+from splitbrain.harness.planning.default_faults import FIRST_SCENARIOS
+from splitbrain.harness.planning.repeat_command import format_value
+from splitbrain.harness.planning.resolve import MAXIMA
+from splitbrain.interfaces.clients import SLOW_REQUEST
 from splitbrain.interfaces.protocols import CLIENTS
-from splitbrain.interfaces.system import SLOW_REQUEST
 from splitbrain.plan import Setting
 from splitbrain.plan.script import CATCH_UP, PHASES, SERVING, START
 from splitbrain.verdicts.hunt import Column

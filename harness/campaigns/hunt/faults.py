@@ -8,9 +8,9 @@ from collections.abc import Collection
 from splitbrain.base.words import join_words
 from splitbrain.harness.faults.catalogue import find_fault, system_faults, usable_faults
 from splitbrain.harness.faults.schedule.scenarios import find_scenario
-from splitbrain.harness.runs.default_faults import drop_unrequested_kills
-from splitbrain.harness.runs.guarantees import keeps_data
-from splitbrain.harness.runs.resolve import Test
+from splitbrain.harness.planning.default_faults import drop_unrequested_kills
+from splitbrain.harness.planning.guarantees import keeps_data
+from splitbrain.harness.planning.test import Test
 from splitbrain.interfaces.protocols import CLIENTS, Tunable
 
 
@@ -59,5 +59,5 @@ def _find_blockers(test: Test) -> dict[str, str]:
         if not obstacles[name] and not kind.needs <= environment.faults | of_system:
             obstacles[name] = f"the {test.plan.on} environment does not have them"
         if not obstacles[name] and CLIENTS in kind.needs:
-            obstacles[name] = test.system.why_no_proxy
+            obstacles[name] = test.clients.why_no_proxy
     return obstacles

@@ -30,7 +30,7 @@ from splitbrain.harness.health.log_pattern import LOG_PATTERN
 from splitbrain.harness.health.recovery import NO_RECOVERY, NOT_BACK
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.monitors.try_large_values import TryLargeValues
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.shrink.suspects import describe_fault
 from splitbrain.history.exit_reasons import make_signature
 from splitbrain.history.faults import FaultWindow, fault_windows
@@ -221,7 +221,7 @@ class HuntRun(PlannedRun[HuntRunFacts]):
     is_always_stored: ClassVar[bool] = False
 
     def make(self, context: WorkerContext) -> WorkerResult[HuntRunFacts]:
-        test = resolve(self.plan, base_image=self.base_image)
+        test = prepare_test(self.plan, base_image=self.base_image)
         deadline_s = clock.monotonic_ns() / 1e9 + self.time_left_s
         stopwatch = Stopwatch()
         monitors = [TryLargeValues] if self.tries_large_values else []
@@ -235,7 +235,7 @@ class HuntRun(PlannedRun[HuntRunFacts]):
             )
             if not self.may_be_unsupported or is_client_unusable:
                 raise
-            facts = HuntRunFacts(supported=test.system.find_operations())
+            facts = HuntRunFacts(supported=test.clients.find_operations())
             return WorkerResult(outcome="untested", reason=str(plan_error), facts=facts)
 
         if self.sample.has_other_size and not finished.result.counts.ok and not finished.result.interrupted:
@@ -292,7 +292,7 @@ class HuntRun(PlannedRun[HuntRunFacts]):
             faults=count_faults(events),
             profile=learn_profile(events),
             file_operations=finished.file_operations,
-            supported=test.system.find_operations(),
+            supported=test.clients.find_operations(),
             was_false_positive=was_stopped and finished.result.outcome != "violation",
             problem=_find_problem(finished.result, recovery_gap),
             is_caused_by_tracer=check.is_caused_by_tracer,

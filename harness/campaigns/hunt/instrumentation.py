@@ -25,7 +25,7 @@ from splitbrain.harness.health.exits import find_crash_before
 from splitbrain.harness.health.log_pattern import LOG_PATTERN
 from splitbrain.harness.health.recovery import LIVENESS
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.history.faults import FaultWindow, fault_windows
 from splitbrain.history.operations import OK
 from splitbrain.history.servers import RUNS, STABILITY
@@ -80,7 +80,7 @@ def check_instrumentation(
         if finished.result.interrupted or context.interrupted_by:
             return None
         try:
-            rerun = context.execute_extra(resolve(plan, base_image=finished.test.base_image))
+            rerun = context.execute_extra(prepare_test(plan, base_image=finished.test.base_image))
         except (SplitbrainError, OSError):  # the finding must not be lost over this
             return None
         if any(anomaly.identity in anomalies for anomaly in rerun.anomalies()):

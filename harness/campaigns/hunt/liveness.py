@@ -23,10 +23,11 @@ from splitbrain.harness.campaigns.planned_runs import WorkerContext
 from splitbrain.harness.health.log_pattern import LOG_PATTERN
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.health.recovery import LIVENESS, list_timed_out
+from splitbrain.harness.planning.guarantees import guarantees_of, may_kill_all
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.guarantees import guarantees_of, may_kill_all
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.runs.provisioning import restart_servers
-from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.history.faults import FaultWindow
 from splitbrain.history.servers import ProbeResult
 from splitbrain.interfaces.lifecycle import LIMIT_S_MAX, Lifecycle
@@ -124,7 +125,7 @@ def _confirm(first: FinishedRun, restarter: _Restarter, context: WorkerContext, 
         return Confirmation(("It was not rerun: the hunt's --time-limit had passed.",))
     try:
         plan = replace(first.plan, faults=(), watch_files=first.plan.traces_files)
-        control = context.execute_extra(resolve(plan, base_image=first.test.base_image))
+        control = context.execute_extra(prepare_test(plan, base_image=first.test.base_image))
         if control.result.interrupted:
             return Confirmation(is_interrupted=True)
         if not _has_served_to_the_end(control):
@@ -200,7 +201,7 @@ def _rerun(first: FinishedRun, restarter: _Restarter, context: WorkerContext) ->
     option = f"--recovery-limit {limit_s:g}"
     reruns_max = 1 if first.test.environment.is_simulated else REAL_RERUNS_MAX
     for number in range(1, reruns_max + 1):
-        test = resolve(plan, base_image=first.test.base_image)
+        test = prepare_test(plan, base_image=first.test.base_image)
         rerun = context.execute_extra(test, replaces_run=lambda run: _reproduces(first, run) or _has_other_bug(run))
         if rerun.result.interrupted:
             return Confirmation(is_interrupted=True)

@@ -16,7 +16,7 @@ from splitbrain.harness.campaigns.hunt.sampler import Draw, Sampler
 from splitbrain.harness.campaigns.hunt.subject import NO_FAULTS, Subject
 from splitbrain.harness.faults.not_tested import BUGS, list_not_tested
 from splitbrain.harness.faults.schedule.scenarios import SCENARIOS
-from splitbrain.interfaces.system import LARGE_VALUE
+from splitbrain.interfaces.clients import LARGE_VALUE
 from splitbrain.plan.flags import format_flag
 from splitbrain.randomness.streams import Random
 from splitbrain.verdicts.fault_facts import name_fault

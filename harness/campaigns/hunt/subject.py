@@ -19,8 +19,10 @@ from splitbrain.harness.clients.choices import reopen
 from splitbrain.harness.faults.catalogue import available_faults, find_fault
 from splitbrain.harness.faults.fault import FaultKind
 from splitbrain.harness.faults.schedule.scenarios import SCENARIOS, find_scenario, list_feasible
-from splitbrain.harness.runs.guarantees import find_guaranteed, keeps_data, may_kill_all
-from splitbrain.harness.runs.resolve import Test, resolve, select
+from splitbrain.harness.planning.guarantees import find_guaranteed, keeps_data, may_kill_all
+from splitbrain.harness.planning.selection import select
+from splitbrain.harness.planning.test import Test
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.interfaces.options import find_option_name, unprefix_options
 from splitbrain.interfaces.protocols import CRASH_POINTS, HasFixedNodeCount
 from splitbrain.plan import Setting
@@ -85,7 +87,7 @@ class Subject:
         self.chooses_workload = self.fixed_fields.isdisjoint({"workload", "operations"})
         self._environment = self.test.build_environment()
         self.can_trace = CRASH_POINTS in available_faults(self._environment, self.plan.options)
-        self.supported = self.test.system.find_operations()
+        self.supported = self.test.clients.find_operations()
         self.has_programs = self.supported is None
         self.served_sizes: set[int] = set()
         self.rejected_sizes: set[int] = set()
@@ -118,16 +120,16 @@ class Subject:
         can_kill = "processes" in selection.environment(selection.plan.seed, base_image).faults
         if selection.plan.nodes == 1 and can_kill and FAULT_FIELDS.isdisjoint(fields):
             fields["nemesis"] = tuple(kind for kind in selection.plan.nemesis if find_fault(kind).effect != "cuts")
-        test = resolve(fields, base_image=base_image)
+        test = prepare_test(fields, base_image=base_image)
         self.fixed_fields = {*self.fields, *test.system.defaults}
         self.spares_majority = FAULT_TUNING_FIELDS.isdisjoint(fields) and not test.system.lifecycle.may_lose_majority
         may_use_scenarios = not self.spares_majority and not _are_faults_tuned(test, fields)
         if FAULT_FIELDS.isdisjoint(self.fixed_fields):
             if options := _choose_options_for_faults(test, fields):
                 fields["options"] = {**self.typed_options, **options}
-                test = resolve(fields, base_image=base_image)
+                test = prepare_test(fields, base_image=base_image)
             fields["nemesis"] = choose_kinds(test, self.fixed_fields, uses_scenarios=may_use_scenarios)
-        self.test = resolve(fields, base_image=base_image)
+        self.test = prepare_test(fields, base_image=base_image)
         self.uses_scenarios = may_use_scenarios and bool(_list_scenarios(self.test))
 
     # ── setups ───────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -145,7 +147,7 @@ class Subject:
             if setup.nodes != self.plan.nodes:
                 kinds = tuple(kind for kind in self.plan.nemesis if self.find_scenario(kind).nodes_min <= setup.nodes)
                 fields |= {"nodes": setup.nodes, "nemesis": kinds}
-            return resolve(fields, base_image=self.test.base_image)
+            return prepare_test(fields, base_image=self.test.base_image)
         except PlanError:
             return None
 

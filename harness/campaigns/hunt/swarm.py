@@ -20,11 +20,12 @@ from splitbrain.harness.campaigns.hunt.subject import Options, Subject
 from splitbrain.harness.campaigns.hunt.time_use import PHASES
 from splitbrain.harness.campaigns.hunt.trials import Trials
 from splitbrain.harness.clients.choices import ChoicePlaceholder, reopen, with_values
-from splitbrain.harness.runs.resolve import Test, can_stop_early
+from splitbrain.harness.planning.resolve import can_stop_early
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.shrink.suspects import describe_fault
 from splitbrain.history.profile import Profile
+from splitbrain.interfaces.clients import LARGE_VALUE
 from splitbrain.interfaces.protocols import TRACER
-from splitbrain.interfaces.system import LARGE_VALUE
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import Fields
 from splitbrain.plan.script import SAME_NODE, PlannedFault

@@ -29,7 +29,7 @@ from splitbrain.harness.campaigns.tally import (
 )
 from splitbrain.harness.clients.choices import sample_choices
 from splitbrain.harness.publishing.records import configuration_of
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.plan import Plan
 from splitbrain.verdicts.result import Result
 
@@ -52,7 +52,7 @@ class ConfigurationRun(PlannedRun[None]):
     configuration: int = 0
 
     def make(self, context: WorkerContext) -> WorkerResult[None]:
-        finished = context.execute(resolve(self.plan, base_image=self.base_image))
+        finished = context.execute(prepare_test(self.plan, base_image=self.base_image))
         return self.compare(finished.result, context.conclude(finished, should_store=True))
 
     def compare(self, result: Result, worker_result: WorkerResult[None]) -> WorkerResult[None]:

@@ -22,7 +22,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import date
 from pathlib import Path
 from typing import Annotated, Any, Final, get_args
@@ -37,7 +37,9 @@ from splitbrain.harness.analysis.anomaly_types import list_anomaly_types
 from splitbrain.harness.campaigns.hunt.campaign import HuntOptions
 from splitbrain.harness.campaigns.nightly.campaign import ConfigurationRun, NightlyConfiguration, find_combination
 from splitbrain.harness.clients.choices import reopen
-from splitbrain.harness.runs.resolve import Test, resolve
+from splitbrain.harness.planning.spec import Spec
+from splitbrain.harness.planning.test import Test
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.plan import Plan, read_plan
 from splitbrain.plan.plan import merge_fields
 
@@ -86,13 +88,13 @@ class WrittenConfiguration:
 
     Attributes:
         fields: Those of its plan, for `resolve`.
-        given: Those that the user has set, once the command line is parsed.
+        spec: What the user has set.
     """
 
     fields: dict[str, Any]
     expect: Expect
     finds: tuple[str, ...]
-    given: dict[str, Any] = field(default_factory=dict)
+    spec: Spec
 
     def resolve(self, runs: int) -> NightlyConfiguration:
         """Complete its plan.
@@ -100,7 +102,7 @@ class WrittenConfiguration:
         Raises:
             PlanError, UsageError: The plan is rejected, or `finds` is not an anomaly type.
         """
-        test = resolve(self.fields)
+        test = prepare_test(self.fields)
         for name in self.finds:
             if name not in _list_anomalies(test):
                 meant = find_closest_name(name, set(_list_anomalies(test)))
@@ -177,7 +179,7 @@ def list_configurations(
                 msgspec.convert(variant, Plan)
             except msgspec.ValidationError as error:
                 raise PlanError(f"Configuration {number} of this nightly run is invalid: {error}.") from error
-            configurations.append(WrittenConfiguration(fields=variant, expect=expect, finds=tuple(finds)))
+            configurations.append(WrittenConfiguration(variant, expect, tuple(finds), Spec(variant)))
     return configurations
 
 

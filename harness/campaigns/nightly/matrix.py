@@ -15,7 +15,7 @@ from splitbrain.harness.analysis.suites import checked_guarantees
 from splitbrain.harness.campaigns.nightly.campaign import ConfigurationRun, NightlyConfiguration
 from splitbrain.harness.campaigns.planned_runs import WorkerResult
 from splitbrain.harness.faults.catalogue import find_fault, system_faults, usable_faults
-from splitbrain.harness.runs.resolve import select
+from splitbrain.harness.planning.selection import select
 from splitbrain.interfaces.environment_kind import Environment, find_environment
 from splitbrain.interfaces.options import prefix_clashing
 from splitbrain.interfaces.protocols import Tunable

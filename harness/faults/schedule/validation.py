@@ -19,11 +19,12 @@ from splitbrain.plan import Plan
 from splitbrain.plan.script import SAME_NODE, PlannedFault, PlannedOp, split_target
 
 
-def check_lists(plan: Plan, system: System, *, observed: bool) -> None:
+def check_lists(plan: Plan, system: System, operations: Collection[str], *, observed: bool) -> None:
     """Validate each listed fault and operation.
 
     Args:
-        system: Defines the valid operations and log events.
+        system: Defines the log events.
+        operations: Those that the clients understand.
         observed: Whether the environment reports node events as they happen (`ObservesNodes`).
 
     Raises:
@@ -38,7 +39,7 @@ def check_lists(plan: Plan, system: System, *, observed: bool) -> None:
             raise PlanError(f"Fault {index + 1} of the plan: {error}") from error
     check_triggers(plan.faults or (), system.events, observed)
     for index, op in enumerate(plan.operations or ()):
-        _check_operation(plan, system, op, where=f"Operation {index + 1} of the plan")
+        _check_operation(plan, operations, op, where=f"Operation {index + 1} of the plan")
 
 
 def check_targets(plan: Plan, operations: Collection[str]) -> None:
@@ -93,14 +94,14 @@ def _check_program(target: str, kinds: Collection[str], system: System, on: str)
         )
 
 
-def _check_operation(plan: Plan, system: System, op: PlannedOp, where: str) -> None:
+def _check_operation(plan: Plan, operations: Collection[str], op: PlannedOp, where: str) -> None:
     if not 0 <= op.worker < plan.concurrency:
         last = plan.concurrency - 1
         raise PlanError(f"{where}: there is no worker {op.worker}; the concurrency makes {last} the last.")
     if op.at_s < 0:
         raise PlanError(f"{where}: at_s must not be negative, found {op.at_s:g}.")
-    if op.f not in system.operations:
-        raise PlanError(f"{where}: the system offers no {op.f!r}.{suggest_name(op.f, system.operations)}")
+    if op.f not in operations:
+        raise PlanError(f"{where}: the system offers no {op.f!r}.{suggest_name(op.f, operations)}")
     if op.node is not None and op.node not in plan.node_names():
         raise PlanError(f"{where}: there is no node {op.node!r}.{suggest_name(op.node, plan.node_names())}")
 

@@ -19,10 +19,11 @@ class AuditMonitor(Monitor):
         super().__init__(run)
         test = run.test
         self._auditor = None
-        if can_audit(test.plan, test.system, test.workload, is_real=not test.environment.is_simulated):
+        if can_audit(test):
             self._auditor = Auditor(
                 test.plan,
                 test.system,
+                test.clients,
                 test.workload,
                 run.cluster,
                 run.recorder,

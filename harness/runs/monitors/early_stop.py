@@ -20,9 +20,9 @@ import msgspec
 
 from splitbrain.checkers.core.separate_process import BackgroundCall
 from splitbrain.checkers.core.watching import Watcher, follow_file
-from splitbrain.harness.runs.guarantees import find_guaranteed
+from splitbrain.harness.planning.guarantees import find_guaranteed
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.monitors.monitor import Monitor
-from splitbrain.harness.runs.resolve import Test
 from splitbrain.history.op import Op
 from splitbrain.plan import Plan
 

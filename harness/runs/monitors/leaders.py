@@ -20,7 +20,7 @@ class LeaderMonitor(Monitor):
         is_needed = run.script.follows_system
         # The inference measures real traffic.
         may_need_inference = not run.test.environment.is_simulated and any(map(needs_leader, faults))
-        may_need_shards = run.test.system.has_shards and bool(faults)
+        may_need_shards = (run.test.system.has_shards or run.test.clients.queries_roles) and bool(faults)
         if not (is_needed or may_need_inference or may_need_shards):
             return nullcontext()
         run.recorder.listeners.append(run.leaders.on_event)

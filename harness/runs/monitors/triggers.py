@@ -52,7 +52,8 @@ class TriggerMonitor(Monitor):
 
     async def _poll_leader(self, triggers: TriggerWatch) -> None:
         while True:
-            triggers.note_leader(await self.run.test.system.find_clients().leader(self.run.cluster))
+            status = await self.run.test.cluster_status(self.run.cluster)
+            triggers.note_leader(status.leader)
             await asyncio.sleep(POLL_S)
 
     def _create_crash_points(self, triggers: TriggerWatch) -> CrashPoints:

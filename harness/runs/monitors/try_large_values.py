@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from splitbrain.harness.runs.large_values import CHANGES, SizeTrial, list_changes_to_try
 from splitbrain.harness.runs.monitors.monitor import Monitor
-from splitbrain.interfaces.system import VALUE_BYTES_MAX
+from splitbrain.interfaces.clients import VALUE_BYTES_MAX
 
 
 class TryLargeValues(Monitor):
@@ -15,8 +15,10 @@ class TryLargeValues(Monitor):
 
     async def before_tear_down(self) -> None:
         run = self.run
-        clients = run.test.system.custom_clients
-        if clients is None or clients.measured_value_bytes or run.test.environment.may_have_users or run.servers.dead:
+        clients = run.test.clients
+        if not clients.may_take_large_values:
+            return
+        if clients.measured_value_bytes or run.test.environment.may_have_users or run.servers.dead:
             return
         largest = 0
         for change in list_changes_to_try(run.test, CHANGES):

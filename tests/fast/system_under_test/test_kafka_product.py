@@ -11,7 +11,7 @@ from confluent_kafka import KafkaError, KafkaException
 
 from splitbrain.generator import clients, limit
 from splitbrain.harness.cli import plan_arguments
-from splitbrain.harness.runs.repeat_command import repeat_command
+from splitbrain.harness.planning.repeat_command import repeat_command
 from splitbrain.history.op import Op
 from splitbrain.interfaces.product_protocol import members_at
 from splitbrain.system_under_test import kafka_client, kafka_metadata

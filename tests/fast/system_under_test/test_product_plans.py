@@ -8,7 +8,8 @@ from splitbrain.guarantees.explain import RunGuarantees
 from splitbrain.harness.analysis.suites import checked_guarantees
 from splitbrain.harness.campaigns.nightly.matrix import build_row_plan
 from splitbrain.harness.cli import plan_arguments
-from splitbrain.harness.runs.resolve import Test, fill_in_options, select
+from splitbrain.harness.planning.selection import fill_in_options, select
+from splitbrain.harness.planning.test import Test
 
 
 def parse_test(arguments: str) -> Test:

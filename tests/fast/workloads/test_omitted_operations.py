@@ -8,7 +8,8 @@ from splitbrain.base import registry
 from splitbrain.base.errors import PlanError
 from splitbrain.generator import limit
 from splitbrain.generator.simulate import simulate
-from splitbrain.harness.runs.resolve import resolve, select
+from splitbrain.harness.planning.selection import select
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.testing.plans import run_plan
 from splitbrain.history.op import Op
 from splitbrain.plan import Plan
@@ -19,7 +20,7 @@ from tests.support.any_machine import pretend_docker_works
 
 def list_sent(system: str, workload: str, left_out: frozenset[str]) -> set[str]:
     """Return each `f` that a simulated run sends, including those of its micro-operations."""
-    test = resolve({"system": system, "workload": workload, "nemesis": ()})
+    test = prepare_test({"system": system, "workload": workload, "nemesis": ()})
     revisions = iter(range(1, 10_000))
 
     def complete(op: Op) -> tuple[Op, int]:
@@ -55,18 +56,18 @@ def test_a_run_reports_the_omitted_operations() -> None:
 
 def test_omitting_a_required_operation_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     pretend_docker_works(monkeypatch)
-    resolve({"system": "kubernetes", "workload": "watch"})
+    prepare_test({"system": "kubernetes", "workload": "watch"})
     with pytest.raises(PlanError, match="needs the operation events, which redis doesn't support"):
-        resolve({"system": "redis", "workload": "watch"})
+        prepare_test({"system": "redis", "workload": "watch"})
 
 
 def test_a_log_needs_transactions_only_if_they_are_enabled(monkeypatch: pytest.MonkeyPatch) -> None:
     pretend_docker_works(monkeypatch)
     system = select({"system": "kafka"}).system
     monkeypatch.setattr(system, "operations", system.operations - {"txn"})
-    resolve({"system": "kafka"})
+    prepare_test({"system": "kafka"})
     with pytest.raises(PlanError, match="needs the operation txn"):
-        resolve({"system": "kafka", "options": {"transactions": True}})
+        prepare_test({"system": "kafka", "options": {"transactions": True}})
 
 
 def test_kafka_needs_the_operations_of_groups_only_for_a_group() -> None:

@@ -9,7 +9,7 @@ import pytest
 from splitbrain import Budget, Header, History, Op, run_plan
 from splitbrain.checkers.datatypes import AtLeastOnce
 from splitbrain.harness.cli import main
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.history.op import FINAL_READS, FINAL_READS_TIMED_OUT, NEMESIS
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 
@@ -146,5 +146,5 @@ def test_the_headline_says_if_only_indeterminate_dequeues_explain_an_element(mon
 
 
 def test_the_guarantee_chooses_the_queue_and_checks_no_order():
-    test = resolve(PLAN)
+    test = prepare_test(PLAN)
     assert (test.plan.workload, [checker.info.name for checker in test.checkers]) == ("queue", ["at-least-once"])

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from splitbrain.base import registry
 from splitbrain.generator import limit, time_limit
 from splitbrain.generator.simulate import simulate
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.testing.plans import run_plan
 from splitbrain.history.op import Op
 from splitbrain.interfaces.protocols import Client, Cluster
@@ -109,7 +109,7 @@ def test_a_client_gets_neither_unless_it_lists_them() -> None:
 
 
 def test_a_cas_on_a_key_that_gets_deletes_only_creates() -> None:
-    test = resolve({"nemesis": (), "options": {"deletes": 0.5}})
+    test = prepare_test({"nemesis": (), "options": {"deletes": 0.5}})
     generator = limit(500, test.workload.generator(test.plan))
     events = simulate(generator, lambda op: (op.ok(), 1_000_000), test.plan.concurrency)
     deleted = {op.key for op in events if op.f == "write" and op.value is None}
@@ -168,7 +168,7 @@ def test_a_corrupted_value_is_never_read_as_a_number() -> None:
 @pytest.mark.parametrize(("system", "workload"), [("etcd", "watch"), ("kafka", "kafka")])
 def test_a_slow_consumer_reads_in_one_second_of_four(system: str, workload: str, monkeypatch: Any) -> None:
     pretend_docker_works(monkeypatch)
-    test = resolve({"system": system, "workload": workload, "nemesis": (), "options": {"slow-consumers": 1}})
+    test = prepare_test({"system": system, "workload": workload, "nemesis": (), "options": {"slow-consumers": 1}})
     generator = time_limit(8, test.workload.paced(test.plan))
     events = simulate(generator, lambda op: (op.fail("timeout"), 1_000_000), test.plan.concurrency)
     seconds = Counter((op.process, op.time // 10**9) for op in events if op.type == "invoke")

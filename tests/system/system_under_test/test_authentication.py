@@ -10,7 +10,7 @@ import pytest
 from splitbrain.base.passwords import OUR_PREFIX
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.observer import Observer
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.interfaces.protocols import Cluster
 
 pytestmark = pytest.mark.extended
@@ -32,7 +32,7 @@ class Stranger(Observer):
 @pytest.mark.docker
 def test_postgres_rejects_an_unauthenticated_client_and_its_run_keeps_no_password(tmp_path: Path) -> None:
     stranger = Stranger()
-    test = resolve({"system": "postgres", "nodes": 2, "nemesis": [], "time_limit_s": 1})
+    test = prepare_test({"system": "postgres", "nodes": 2, "nemesis": [], "time_limit_s": 1})
     finished = execute(test, tmp_path, [stranger])
     assert "password authentication failed" in stranger.rejection
     finished.assert_no_violation()

@@ -9,7 +9,7 @@ import pytest
 from splitbrain.archive.store import Run, create_run
 from splitbrain.base.errors import PlanError, UsageError
 from splitbrain.harness.cli import main
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 
 SERVER = "db --password hunter2 --every {choose:1,2,3}"
 
@@ -29,7 +29,7 @@ def started(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> list[str]:
 
 
 def store_run(store: Path, server: str) -> Run:
-    run = create_run(store, resolve({"nemesis": (), "options": {"server": server, "client": "ask"}}).plan)
+    run = create_run(store, prepare_test({"nemesis": (), "options": {"server": server, "client": "ask"}}).plan)
     run.write("verdict.json", b"{}")
     return run
 
@@ -59,7 +59,7 @@ def test_a_masked_command_is_given_again_and_keeps_its_choice(started, tmp_path,
 @pytest.mark.parametrize("options", [{"client": "ask"}, {"client": "ask", "server": "serve"}])
 def test_a_simulation_takes_no_commands(system, options) -> None:
     with pytest.raises(PlanError):
-        resolve({"system": system, "on": "sim", "options": options})
+        prepare_test({"system": system, "on": "sim", "options": options})
 
 
 def test_commands_are_trusted_only_in_the_directory_where_they_ran(started, tmp_path, monkeypatch, capsys) -> None:

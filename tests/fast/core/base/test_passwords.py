@@ -7,7 +7,7 @@ import pytest
 from splitbrain.base.errors import PlanError
 from splitbrain.base.passwords import mask
 from splitbrain.base.redaction import redact
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.plan import Plan
 
 
@@ -103,7 +103,7 @@ def test_an_unusual_password_is_masked(command: str, password: str) -> None:
 
 def test_a_password_is_redacted_from_logs_as_a_bare_argument_but_not_as_a_name() -> None:
     options = {"server": "db --password hunter2", "client": "ask hunter2 db://orders:orders@h"}
-    resolve({"nemesis": (), "options": options})
+    prepare_test({"nemesis": (), "options": options})
     assert redact("orders got hunter2 for orders:orders@h") == "orders got *** for orders:***@h"
 
 
@@ -111,7 +111,7 @@ def test_a_stored_plan_says_how_to_supply_its_password() -> None:
     plan = Plan(system="custom", on="local", options={"server": "serve", "client": "ask --password hunter2"})
     assert b"hunter2" not in plan.to_json()
     with pytest.raises(PlanError, match=r"Give --client again.*\$DB_PASSWORD"):
-        resolve(plan.masked())
+        prepare_test(plan.masked())
 
 
 @pytest.mark.parametrize(
@@ -151,7 +151,7 @@ def test_passwords_in_variables_are_redacted_from_logs(monkeypatch: pytest.Monke
     for name, value in {"A": "hunter2", "MY_TOKEN": "hunter3", "MODE": "fast1"}.items():
         monkeypatch.setenv(name, value)
     options = {"server": "db $MY_TOKEN $MODE", "client": "ask db://app:${A}@h"}
-    resolve({"nemesis": (), "options": options})
+    prepare_test({"nemesis": (), "options": options})
     assert redact("hunter2 hunter3 fast1") == "*** *** fast1"
 
 
@@ -160,10 +160,10 @@ def test_a_secret_does_not_hide_a_crash_from_the_checker(
     secret: str, line: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("MY_TOKEN", secret)
-    resolve({"nemesis": (), "options": {"server": "db", "client": "ask", "crash_log": "meltdown"}})
+    prepare_test({"nemesis": (), "options": {"server": "db", "client": "ask", "crash_log": "meltdown"}})
     assert redact(f"{line}, token={secret}") == f"{line}, token=***"
 
 
 def test_no_shell_gets_a_command_that_redaction_has_changed() -> None:
     with pytest.raises(PlanError, match="masked"):
-        resolve({"nemesis": (), "options": {"server": "rm ***.lock; db", "client": "ask"}})
+        prepare_test({"nemesis": (), "options": {"server": "rm ***.lock; db", "client": "ask"}})

@@ -53,7 +53,7 @@ def finish(plan: Plan, checker: str, took_s: float = 1000) -> Stub:
 def test_failures_are_attributed_to_the_tracer_only_for_servers_that_fail_with_it_and_not_without(
     first: str, untraced: str, traced: str, words: str, is_caused_by_tracer: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(instrumentation, "resolve", lambda plan, base_image: plan)
+    monkeypatch.setattr(instrumentation, "prepare_test", lambda plan, base_image: plan)
     context = Stub(
         interrupted_by="", execute_extra=lambda plan: finish(plan, traced if plan.traces_files else untraced)
     )
@@ -63,7 +63,7 @@ def test_failures_are_attributed_to_the_tracer_only_for_servers_that_fail_with_i
 
 
 def test_a_run_that_ended_at_its_finding_is_repeated_only_for_as_long(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(instrumentation, "resolve", lambda plan, base_image: plan)
+    monkeypatch.setattr(instrumentation, "prepare_test", lambda plan, base_image: plan)
     repeated = []
     context = Stub(interrupted_by="", execute_extra=lambda plan: repeated.append(plan) or finish(plan, ""))
     faults = tuple(PlannedFault(kind="kill", at_s=at_s) for at_s in (5, 40))
@@ -82,7 +82,7 @@ def test_a_failed_start_after_a_crash_point_is_not_repeated(
 ) -> None:
     crash = FaultWindow("kill-1", "kill", nodes=(node,), start_ns=10**9, stop_ns=2 * 10**9, crash_point=crash_point)
     failed_start = ServerExit(node=node, code=1, last_lines="", started_s=2, noticed_s=3)
-    monkeypatch.setattr(instrumentation, "resolve", lambda plan, base_image: plan)
+    monkeypatch.setattr(instrumentation, "prepare_test", lambda plan, base_image: plan)
     monkeypatch.setattr(instrumentation, "fault_windows", lambda _events: [crash])
     finished = finish(TRACED, "servers")
     finished.servers = Stub(exits=(failed_start,), probes=())
@@ -101,7 +101,7 @@ def test_a_failed_start_is_not_attributed_to_the_tracer_if_another_server_came_b
     crash = FaultWindow("kill-1", "kill", nodes=crashed, start_ns=10**9, stop_ns=2 * 10**9)
     failed_start = ServerExit(node="n1", code=1, last_lines="", started_s=2, noticed_s=3)
     servers = Stub(exits=(failed_start,), probes=[ProbeResult(probe=RUNS, node="n2", ending="passed")])
-    monkeypatch.setattr(instrumentation, "resolve", lambda plan, base_image: plan)
+    monkeypatch.setattr(instrumentation, "prepare_test", lambda plan, base_image: plan)
     monkeypatch.setattr(instrumentation, "fault_windows", lambda _events: [crash])
     finished = finish(TRACED, "servers")
     finished.servers = servers
@@ -144,7 +144,7 @@ def test_a_failed_start_is_not_attributed_to_the_tracer_if_the_server_has_served
 ) -> None:
     earlier = FaultWindow("first", earlier_kind, nodes=("n1",), injected_proven=True, certain_from=-1)
     crash = FaultWindow("last", "kill", nodes=("n1",), start_ns=10**9, start_index=2)
-    monkeypatch.setattr(instrumentation, "resolve", lambda plan, base_image: plan)
+    monkeypatch.setattr(instrumentation, "prepare_test", lambda plan, base_image: plan)
     monkeypatch.setattr(instrumentation, "fault_windows", lambda _events: [earlier, crash])
     finished = finish(Plan(on="local", nodes=nodes, watch_files=True, faults=()), "servers")
     finished.servers = Stub(exits=[ServerExit(node="n1", code=1, last_lines="", started_s=2, noticed_s=3)], probes=())

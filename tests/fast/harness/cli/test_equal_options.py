@@ -12,9 +12,9 @@ from splitbrain.base import registry
 from splitbrain.guarantees.cells import Cell
 from splitbrain.harness.campaigns.nightly import matrix
 from splitbrain.harness.cli import plan_arguments
+from splitbrain.harness.planning import selection
+from splitbrain.harness.planning.repeat_command import repeat_command
 from splitbrain.harness.products import Option
-from splitbrain.harness.runs import resolve
-from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.interfaces.options import unprefix_options
 from splitbrain.system_under_test.etcd import Etcd
 from splitbrain.workloads.register import WORKLOAD
@@ -46,7 +46,7 @@ def parse_plan(monkeypatch: pytest.MonkeyPatch) -> Any:
         load = staticmethod(parts.load)
         names = staticmethod(registry.names)
 
-    monkeypatch.setattr(resolve, "registry", FakeRegistry)
+    monkeypatch.setattr(selection, "registry", FakeRegistry)
     return lambda words: plan_arguments.parse(["etcd", *shlex.split(words)])[1].plan
 
 

@@ -10,7 +10,7 @@ import pytest
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.cli import main
 from splitbrain.harness.environments.compose.environment import ComposeEnvironment
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.plan.plan import Service, read_fields
 from tests.support import ROOT
 
@@ -33,7 +33,7 @@ def init(services: str) -> dict:
     Path("compose.yaml").write_text(f"services:\n{services}")
     assert main(["init"]) == 0
     assert len(PLAN.read_text().splitlines()) <= 15
-    resolve(read_fields(PLAN))
+    prepare_test(read_fields(PLAN))
     return read_fields(PLAN)["options"]
 
 
@@ -46,7 +46,7 @@ def test_the_plan_for_an_empty_directory_runs(capsys: Output) -> None:
 def test_its_last_two_lines_make_it_a_plan_for_a_server() -> None:
     assert main(["init"]) == 0
     PLAN.write_text(PLAN.read_text().replace("# server =", "server =").replace("# client =", "client ="))
-    assert resolve(read_fields(PLAN) | {"nemesis": []}).plan.system == "custom"
+    assert prepare_test(read_fields(PLAN) | {"nemesis": []}).plan.system == "custom"
 
 
 @pytest.mark.parametrize(
@@ -122,7 +122,7 @@ def test_a_run_of_the_plan_for_a_service_soon_kills_its_database(monkeypatch: py
     services = (Service(name="app", is_called=True, is_hit=False), behind, behind)
     monkeypatch.setattr(ComposeEnvironment, "list_services", lambda _self, _options: services)
     init("  app: {build: ., ports: [80]}\n  db: {image: redis}")
-    plan = resolve(read_fields(PLAN)).plan
+    plan = prepare_test(read_fields(PLAN)).plan
     assert "durability" in plan.check
     assert "kill-all" in plan.scenarios[:2]
 
@@ -131,7 +131,7 @@ def test_a_run_of_the_plan_for_a_service_soon_kills_its_database(monkeypatch: py
 def test_a_field_at_the_end_of_the_plan_gets_a_hint_where_it_belongs(line: str) -> None:
     PLAN.write_text(f"[options]\n{line}\n")
     with pytest.raises(PlanError, match=r"move its line above \[options\]"):
-        resolve(read_fields(PLAN))
+        prepare_test(read_fields(PLAN))
 
 
 def test_the_example_service_gets_the_roles_of_its_own_plan() -> None:

@@ -15,8 +15,8 @@ from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.cli import main, plan_arguments, run, subject
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.local.environment import LocalEnvironment
+from splitbrain.harness.planning.repeat_command import format_value, repeat_command
 from splitbrain.harness.products.custom_server import CustomServer
-from splitbrain.harness.runs.repeat_command import format_value, repeat_command
 from tests.support.any_machine import pretend_docker_works
 
 Output = pytest.CaptureFixture[str]

@@ -9,14 +9,14 @@ from splitbrain.harness.campaigns.nightly.campaign import ConfigurationRun, Nigh
 from splitbrain.harness.clients.choices import find_choices, reopen, with_commands
 from splitbrain.harness.products.custom_server import fill_in
 from splitbrain.harness.publishing.records import configuration_of
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 
 SERVER = """CONF='{"every":{choose:20,5000}}' db {port} --retry={choose:20,5000}"""
 ADDRESSES = {"n1": ("10.0.0.1", 80)}
 
 
 def make_plan(server, seed=1):
-    return resolve({"options": {"server": server, "client": "ask"}, "nemesis": (), "seed": seed}).plan
+    return prepare_test({"options": {"server": server, "client": "ask"}, "nemesis": (), "seed": seed}).plan
 
 
 def format_command(plan):

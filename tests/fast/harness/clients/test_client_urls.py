@@ -18,12 +18,12 @@ from splitbrain.base.undo_log import UndoLog, list_leftovers
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.cli.plan_arguments import parse
 from splitbrain.harness.clients import urls
-from splitbrain.harness.clients.programs import with_client_programs
 from splitbrain.harness.clients.urls import find_url_clients, parse_url
-from splitbrain.harness.runs.repeat_command import repeat_command
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.planning.repeat_command import repeat_command
+from splitbrain.harness.planning.resolve import Survey, resolve
+from splitbrain.harness.planning.selection import select
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.history.op import Op
-from splitbrain.plan import Plan
 from splitbrain.system_under_test import redis
 from splitbrain.system_under_test.by_url.etcd import rename_keys
 from splitbrain.system_under_test.by_url.sql import PerRunTable
@@ -75,7 +75,7 @@ def test_a_url_has_a_login_from_variables_and_several_hosts(monkeypatch) -> None
 )
 def test_a_wrong_url_is_rejected(url: str, message: str) -> None:
     with pytest.raises(PlanError, match=message):
-        resolve({"options": {"client": url}})
+        prepare_test({"options": {"client": url}})
 
 
 def test_a_missing_driver_names_the_extra(monkeypatch) -> None:
@@ -99,7 +99,7 @@ def test_a_fixed_host_is_a_running_cluster_whose_command_reproduces_the_plan(sch
 )
 def test_transactions_are_checked_by_the_requested_level(scheme: str, isolation: str, level: str) -> None:
     options = {"client": f"{scheme}://db", "isolation": isolation}
-    assert resolve({"workload": "txn", "options": options}).plan.level == level
+    assert prepare_test({"workload": "txn", "options": options}).plan.level == level
 
 
 @pytest.mark.parametrize(
@@ -162,7 +162,7 @@ def test_client_faults_are_rejected_if_tls_would_verify_the_name_of_the_proxy(ur
     settings = {"options": {"client": url}, "custom_faults": {"nothing": {"inject": "true", "heal": "true"}}}
     assert list(Swarm(settings).subject.scenarios) == ["nothing"]
     with pytest.raises(PlanError, match="instead of the server's name"):
-        resolve({**settings, "nemesis": ["nothing", "lost-response"]})
+        prepare_test({**settings, "nemesis": ["nothing", "lost-response"]})
 
 
 def test_a_transient_login_failure_does_not_shorten_the_start_limit(monkeypatch) -> None:
@@ -170,7 +170,6 @@ def test_a_transient_login_failure_does_not_shorten_the_start_limit(monkeypatch)
     monkeypatch.setattr(urls, "RETRY_S", 0.02)
     clients = find_url_clients({"client": "redis://{host}:{port}"})
     clients.prepare = AsyncMock(side_effect=[OSError("database does not exist"), ConnectionRefusedError(), None])
-    clients.check_servers = AsyncMock()
     asyncio.run(clients.begin_run(CLUSTER, {}, deadline_s=math.inf))
     assert clients.prepare.call_count == 3
 
@@ -188,7 +187,7 @@ def test_data_created_by_a_failed_start_is_removed_through_a_node_that_responds(
     clients.remove = remove
     with pytest.raises(SetupError, match="cannot create its data"):
         asyncio.run(clients.begin_run(CLUSTER, {}, deadline_s=0))
-    asyncio.run(clients.end_run(removes=True))
+    asyncio.run(clients.close_clients())
     assert asked == ["n1", "n2"]
 
 
@@ -200,12 +199,8 @@ def test_the_drivers_of_a_product_are_closed_although_other_clients_ran(monkeypa
         closed.append(type(system))
 
     monkeypatch.setattr(Mongodb, "close_clients", close_clients)
-    plan = Plan(on="docker", options={"client": client})
-    if clients := find_url_clients(plan.options):
-        system = urls.with_url_clients(Mongodb(), clients, plan)
-    else:
-        system = with_client_programs(Mongodb(), plan, registry.load("workloads", "register"))
-    asyncio.run(system.find_clients().close())
+    test = resolve(select({"system": "mongodb", "options": {"client": client}}), Survey())
+    asyncio.run(test.close_clients())
     assert Mongodb in closed
 
 
@@ -227,7 +222,7 @@ def test_a_hunt_expects_snapshots_only_if_the_clients_request_them(scheme: str, 
 
 @pytest.mark.parametrize("client", ["redis://{host}:{port}", "./client.py"])
 def test_other_clients_hide_no_method_of_the_system(client: str) -> None:
-    system = resolve({"nemesis": (), "options": {"server": "true", "client": client}}).system
+    system = prepare_test({"nemesis": (), "options": {"server": "true", "client": client}}).system
     assert not [name for name, value in vars(system).items() if callable(value)]
 
 
@@ -243,7 +238,7 @@ def test_data_stays_in_the_undo_log_unless_its_creation_definitely_failed(
         monkeypatch.setattr(CLUSTER, "undo_log", undo_log)
         with pytest.raises(SetupError):
             asyncio.run(clients.begin_run(CLUSTER, {}, deadline_s=0))
-        asyncio.run(clients.end_run(removes=True))
+        asyncio.run(clients.close_clients())
     assert any(clients.data_name in change.entry.name for change in list_leftovers()) == is_kept
 
 

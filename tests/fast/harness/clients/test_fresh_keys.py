@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.clients.fresh_keys import FreshKeys
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.runs.run_clients import RunClients
 from splitbrain.history.op import Op
 from splitbrain.history.scans import select_rows
@@ -60,7 +60,7 @@ def test_scans_find_only_the_keys_of_their_run() -> None:
 def test_a_server_with_its_own_directory_gets_other_keys_in_each_run(
     server: str, workload: str, is_fresh: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    test = resolve({"workload": workload, "nemesis": (), "options": {"server": server, "client": "ask"}})
+    test = prepare_test({"workload": workload, "nemesis": (), "options": {"server": server, "client": "ask"}})
     keys = set()
 
     class KeyCollector:
@@ -68,7 +68,7 @@ def test_a_server_with_its_own_directory_gets_other_keys_in_each_run(
             keys.add(op.key)
             return op
 
-    monkeypatch.setattr(test.system.find_clients(), "open", lambda *_arguments: KeyCollector())
+    monkeypatch.setattr(test.clients, "client", lambda *_arguments: KeyCollector())
     for name in ("first", "second"):
         client = RunClients(test, Cluster(), Streams(1), name).open_for_worker(0, 0, timeout_s=1)
         asyncio.run(client.invoke(Op(process=0, f="read", key="k1")))

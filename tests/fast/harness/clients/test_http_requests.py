@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.clients.http_requests import format_values, parse_api
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 
 READ = {"http_read": "GET /items/{key}"}
 WRITE = {"http_write": "PUT /items/{key} {value}"}
@@ -77,7 +77,7 @@ def test_only_an_idempotency_key_allows_a_retry(rest: str, is_idempotent: bool) 
     ],
 )
 def test_the_workload_follows_from_the_requests(options: dict[str, str], workload: str) -> None:
-    assert resolve(plan_with(options)).plan.workload == workload
+    assert prepare_test(plan_with(options)).plan.workload == workload
 
 
 @pytest.mark.parametrize(
@@ -99,7 +99,7 @@ def test_the_workload_follows_from_the_requests(options: dict[str, str], workloa
 )
 def test_an_error_is_rejected(options: dict[str, str], workload: str, message: str) -> None:
     with pytest.raises(PlanError, match=message):
-        resolve(plan_with(options, workload=workload))
+        prepare_test(plan_with(options, workload=workload))
 
 
 def test_a_variable_with_a_line_break_is_rejected_and_not_shown(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -113,8 +113,8 @@ def test_a_variable_with_a_line_break_is_rejected_and_not_shown(monkeypatch: pyt
 def test_a_list_whose_reads_may_lag_is_rejected_with_advice_that_works(guarantee: str) -> None:
     request = "POST /items/{key} {value}"
     with pytest.raises(PlanError, match="as --http-add, with --check eventual"):
-        resolve(plan_with(READ | {"http_append": request}, check=(guarantee,)))
-    test = resolve(plan_with(READ | {"http_add": request}, check=("eventual",)))
+        prepare_test(plan_with(READ | {"http_append": request}, check=(guarantee,)))
+    test = prepare_test(plan_with(READ | {"http_add": request}, check=("eventual",)))
     assert [checker.info.name for checker in test.checkers] == ["eventual"]
 
 

@@ -12,7 +12,7 @@ from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.simulation.fault_interfaces import SimClocks
 from splitbrain.harness.faults.not_tested import list_not_tested
 from splitbrain.harness.runs.execute import execute
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.interfaces.system import System
 
 REASON = "libfaketime cannot reach the server, because x is a Go program; use another machine"
@@ -24,7 +24,7 @@ def arm_engine(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(availability, "find_machine", lambda: machine)
     monkeypatch.setattr(availability, "why_no_queue", lambda: None)
     monkeypatch.setattr(DockerEnvironment, "preflight", lambda *_: None)
-    monkeypatch.setattr("splitbrain.harness.runs.resolve._suggest_options", lambda _: "")
+    monkeypatch.setattr("splitbrain.harness.runs.preparation._suggest_options", lambda _: "")
 
 
 @pytest.fixture
@@ -53,8 +53,8 @@ def test_each_method_omits_its_unsupported_capabilities() -> None:
 @pytest.mark.usefixtures("arm_engine")
 def test_clock_faults_are_rejected_for_a_go_product_and_its_default_run_says_that_it_has_none() -> None:
     with pytest.raises(PlanError, match="cannot inject clock-skew: libfaketime cannot reach the server, because etcd"):
-        resolve({"system": "etcd", "nemesis": ("clock-skew",)})
-    test = resolve({"system": "etcd"})
+        prepare_test({"system": "etcd", "nemesis": ("clock-skew",)})
+    test = prepare_test({"system": "etcd"})
     assert "clock-skew" not in test.plan.nemesis
     assert "libfaketime cannot reach" in " ".join(list_not_tested(test.build_environment(), test.plan.options))
 
@@ -63,7 +63,7 @@ def test_clock_faults_are_rejected_for_a_go_product_and_its_default_run_says_tha
 def test_a_default_run_leaves_out_the_clock_faults_that_would_not_affect_its_servers(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    test = resolve({"seed": 1, "time_limit_s": 6.0, "rate": 20.0})
+    test = prepare_test({"seed": 1, "time_limit_s": 6.0, "rate": 20.0})
     assert "clock-skew" in test.plan.nemesis
     finished = execute(test, tmp_path)
     assert f"This run leaves out clock faults: {REASON}." in caplog.messages
@@ -77,4 +77,4 @@ def test_a_default_run_leaves_out_the_clock_faults_that_would_not_affect_its_ser
 @pytest.mark.parametrize("scenarios", [(), ("clock-in-partition", "partition-leader")])
 def test_requested_clock_faults_are_rejected_if_they_would_have_no_effect(scenarios: tuple, tmp_path: Path) -> None:
     with pytest.raises(PlanError, match=f"cannot inject clock faults: {REASON}"):
-        execute(resolve({"nemesis": ("clock-skew", "partition"), "scenarios": scenarios}), tmp_path)
+        execute(prepare_test({"nemesis": ("clock-skew", "partition"), "scenarios": scenarios}), tmp_path)

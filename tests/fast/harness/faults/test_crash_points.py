@@ -26,7 +26,7 @@ from splitbrain.harness.faults.runner import FaultRunner
 from splitbrain.harness.faults.schedule.script import TRIGGERED, WITHDRAWN
 from splitbrain.harness.faults.targets import ClusterView
 from splitbrain.harness.runs.execute import execute_in_scratch
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.history.faults import fault_windows
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.interfaces.environment_kind import Environment
@@ -224,7 +224,7 @@ def test_interleaved_reports_of_strace_are_distinguished(monkeypatch):
 
 def test_a_simulated_run_counts_its_file_system_calls_and_fires_at_one_of_them():
     fields = {"nodes": 3, "time_limit_s": 1.5, "quiet_s": 0.2, "rate": 40.0, "seed": 1}
-    without_faults = execute_in_scratch(resolve(fields | {"nemesis": (), "watch_files": True}))
+    without_faults = execute_in_scratch(prepare_test(fields | {"nemesis": (), "watch_files": True}))
     counts = [operation.count for operation in without_faults.file_operations]
     assert counts == sorted(counts)
     commonest = without_faults.file_operations[-1]
@@ -234,7 +234,7 @@ def test_a_simulated_run_counts_its_file_system_calls_and_fires_at_one_of_them()
     for file in (commonest.file, "no-such-file"):
         trigger = Trigger("sync", file=file, when="after")
         faults.append(PlannedFault(kind="kill", at_s=0.5, duration_s=0.1, target="there", after=trigger))
-    events = execute_in_scratch(resolve(fields | {"faults": faults})).history.events
+    events = execute_in_scratch(prepare_test(fields | {"faults": faults})).history.events
     (window,) = fault_windows(events)
     assert window.start_ns >= 0.5e9
     assert window.detail == f"{window.nodes[0]}, just after `{commonest.file}` is synced"
@@ -310,7 +310,7 @@ def test_a_simulated_crash_waits_for_the_phase_that_another_fault_causes(writes,
         for awaited in ("start", "catch-up")
     ]
     fields = {"nodes": 3, "time_limit_s": 2.5, "quiet_s": 0.2, "rate": 40.0, "seed": 1, "combine": True}
-    finished = execute_in_scratch(resolve(fields | {"faults": [cause, *crashes]}))
+    finished = execute_in_scratch(prepare_test(fields | {"faults": [cause, *crashes]}))
     away, crash = fault_windows(finished.history.events)
     assert crash.nodes == away.nodes
     assert crash.start_ns >= away.healing_ns
@@ -337,7 +337,7 @@ def test_maintenance_waits_until_its_server_responds(monkeypatch):
 def test_a_phase_that_does_not_exist_is_rejected():
     crash = PlannedFault(kind="kill", after=Trigger("sync", phase="catchup"))
     with pytest.raises(PlanError, match=r"no phase 'catchup'.*catch-up"):
-        resolve({"faults": [crash]})
+        prepare_test({"faults": [crash]})
 
 
 def test_a_crash_point_is_rejected_where_servers_cannot_be_traced():

@@ -4,13 +4,13 @@ import pytest
 
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.runs.execute import execute_in_scratch
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.plan.script import PlannedFault
 
 
 def resolve_with(kind, delay_ms):
     fault = PlannedFault(kind=kind, at_s=0.5, duration_s=0.5, target="n1", delay_ms=delay_ms)
-    return resolve({"nodes": 3, "time_limit_s": 3.0, "rate": 50.0, "seed": 1, "faults": (fault,)})
+    return prepare_test({"nodes": 3, "time_limit_s": 3.0, "rate": 50.0, "seed": 1, "faults": (fault,)})
 
 
 def test_latency_has_the_delay_of_the_plan():

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from splitbrain.base.errors import PlanError
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.reports.counterexample.faults import describe_fault_end, describe_fault_start
 from tests.support.synthetic_evidence import build_evidence
 from tests.support.two_programs import TwoPrograms
@@ -36,7 +36,7 @@ class Registers(TwoPrograms):
 )
 def test_a_target_that_cannot_be_resolved_is_rejected(fields, rejection):
     with pytest.raises(PlanError, match=rejection):
-        resolve({"on": "local", "nemesis": ["kill"], **fields}, system=Registers())
+        prepare_test({"on": "local", "nemesis": ["kill"], **fields}, system=Registers())
 
 
 def test_a_counterexample_names_the_program():

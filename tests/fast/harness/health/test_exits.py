@@ -8,8 +8,8 @@ import pytest
 from splitbrain.harness.health.exemptions import may_stay_down
 from splitbrain.harness.health.exits import check_servers
 from splitbrain.harness.runs.execute import execute
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.runs.read_back import read_and_check
-from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history.faults import FaultWindow
 from splitbrain.history.servers import ServerExit
 from splitbrain.history.upgrades import NodeUpgrade
@@ -162,7 +162,7 @@ class HangingSystem(LeaderFollower):
 
 def run(system, directory, *faults):
     fields = {"nodes": 3, "concurrency": 2, "rate": 20.0, "time_limit_s": 4.0, "quiet_s": 0.2, "faults": list(faults)}
-    return execute(resolve(fields, system=system), directory)
+    return execute(prepare_test(fields, system=system), directory)
 
 
 def test_a_crash_is_a_finding_with_status_and_last_lines_also_when_checked_again(tmp_path):

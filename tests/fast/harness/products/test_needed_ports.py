@@ -3,7 +3,7 @@
 import pytest
 
 from splitbrain.base import registry
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 
 
 @pytest.mark.parametrize(("system", "needed"), [("etcd", {"client"}), ("nats", {"client", "monitor"})])
@@ -22,7 +22,7 @@ def test_a_product_does_not_need_its_internal_ports(system, needed):
 )
 def test_a_custom_system_needs_the_ports_that_commands_on_this_machine_name(commands, called, uncalled):
     options = {"server": "db {port} {port:raft} {port:admin}", "client": "redis://{host}", **commands}
-    system = resolve({"options": options, "nemesis": []}).system
+    system = prepare_test({"options": options, "nemesis": []}).system
     assert system.list_needed_ports(is_called=True) == called
     assert system.list_needed_ports(is_called=False) == uncalled
 
@@ -30,4 +30,4 @@ def test_a_custom_system_needs_the_ports_that_commands_on_this_machine_name(comm
 def test_a_port_that_a_command_gives_as_a_number_is_forwarded():
     commands = {"leader_command": "curl {host}:8008/primary", "ready_command": "redis-cli -h {host} -p 26379 ping"}
     options = {"server": "db {port} {host}:9000", "client": "redis://{host}", **commands}
-    assert resolve({"options": options, "nemesis": []}).system.extra_ports == [8008, 26379]
+    assert prepare_test({"options": options, "nemesis": []}).system.extra_ports == [8008, 26379]

@@ -8,7 +8,7 @@ import pytest
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.products.custom_server import parse_leader_output
 from splitbrain.harness.products.placeholders import fill_placeholders, reject_typos
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.interfaces.product_protocol import members_at
 from tests.support import ROOT
 
@@ -63,7 +63,7 @@ def test_an_error_gets_advice(command, advice):
 
 
 def resolve_own(**options):
-    return resolve({"nemesis": ["kill"], "options": {"client": "c", **options}}).system
+    return prepare_test({"nemesis": ["kill"], "options": {"client": "c", **options}}).system
 
 
 def test_the_ports_that_the_server_names_get_distinct_numbers():
@@ -94,5 +94,5 @@ def test_a_node_reports_itself_or_another_as_leader(output, answer):
 
 def test_the_plan_of_valkey_defines_a_complete_system(monkeypatch):
     monkeypatch.setattr("splitbrain.harness.environments.local.environment.why_no_namespaces", lambda: "")
-    system = resolve(tomllib.loads((ROOT / "examples/valkey.toml").read_text())).system
-    assert (system.name, list(system.ports), system.has_shards) == ("custom", ["client", "bus"], True)
+    system = prepare_test(tomllib.loads((ROOT / "examples/valkey.toml").read_text())).system
+    assert (system.name, list(system.ports)) == ("custom", ["client", "bus"])

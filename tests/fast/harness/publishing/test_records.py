@@ -10,9 +10,9 @@ import pytest
 
 from splitbrain.archive.record import RunConfiguration
 from splitbrain.checkers.core.kinds import COMMON_KINDS
+from splitbrain.harness.planning.guarantees import guarantees_of
+from splitbrain.harness.planning.selection import find_system
 from splitbrain.harness.publishing.records import configuration_of, versions_of
-from splitbrain.harness.runs.guarantees import guarantees_of
-from splitbrain.harness.runs.resolve import find_system
 from splitbrain.plan import Plan, Thresholds
 from splitbrain.reports.counterexample.logs import read_origin
 

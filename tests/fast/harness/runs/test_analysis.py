@@ -9,8 +9,8 @@ from splitbrain.base import registry
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.analysis.run_facts import Failure, find_log_checkers, read_failure
 from splitbrain.harness.publishing import counterexamples, saving
+from splitbrain.harness.runs.preparation import prepare_test, resolve_stored
 from splitbrain.harness.runs.read_back import find_unchecked, read_and_check
-from splitbrain.harness.runs.resolve import resolve, resolve_stored
 from splitbrain.history import Header, History
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.interfaces.system import System
@@ -76,13 +76,13 @@ def test_a_directory_of_data_is_not_searched_for_crashes(run):
 
 
 def test_a_plan_chooses_other_checkers_than_its_workload():
-    test = resolve(Plan(workload="session"))
+    test = prepare_test(Plan(workload="session"))
     defaults = test.checkers
     left_out = find_unchecked(test)
     assert [checker.info.name for checker in defaults[:2]] == ["sessions", "durability"]
     assert left_out == []
     plan = Plan(workload="session", check=("durability", "writes-follow-reads"))
-    test = resolve(plan)
+    test = prepare_test(plan)
     chosen = test.checkers
     left_out = find_unchecked(test)
     assert [checker.info.name for checker in chosen] == ["durability", "staleness", "writes-follow-reads"]

@@ -12,9 +12,9 @@ from splitbrain.harness.health.evidence import check_requirements
 from splitbrain.harness.health.exits import check_servers
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.health.upgrade import UPGRADED
+from splitbrain.harness.planning.repeat_command import repeat_command
 from splitbrain.harness.products.custom_server import CustomServer
-from splitbrain.harness.runs.repeat_command import repeat_command
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.runs.upgrade import RollingUpgrade
 from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.history.op import NEMESIS
@@ -88,7 +88,7 @@ def test_an_upgrade_goes_only_as_far_as_upstream_supports(reach, old, new, objec
 )
 def test_an_impossible_upgrade_is_rejected(fields, words):
     with pytest.raises(PlanError) as rejection:
-        resolve({**fields, "nemesis": []})
+        prepare_test({**fields, "nemesis": []})
     assert words in str(rejection.value)
 
 
@@ -96,13 +96,13 @@ def test_an_impossible_upgrade_is_rejected(fields, words):
     ("system", "new"), [("mysql@8.0", "8.4"), ("mysql-group@8.0.40", "8.4"), ("mongodb@7.0", "8.0")]
 )
 def test_the_step_to_the_next_long_lived_series_is_allowed(system, new):
-    assert resolve({"system": system, "options": {"upgrade_to": new}, "nemesis": []}).plan.upgrade_options
+    assert prepare_test({"system": system, "options": {"upgrade_to": new}, "nemesis": []}).plan.upgrade_options
 
 
 def test_the_reproduce_command_names_the_upgrade():
-    plan = resolve({"system": "etcd@3.6", "nemesis": [], "options": {"upgrade_to": "3.7"}}).plan
+    plan = prepare_test({"system": "etcd@3.6", "nemesis": [], "options": {"upgrade_to": "3.7"}}).plan
     assert "--upgrade-to 3.7" in repeat_command(plan)
-    assert resolve(plan).plan == plan
+    assert prepare_test(plan).plan == plan
 
 
 # ── how nodes are replaced ───────────────────────────────────────────────────────────────────────────────────────────

@@ -9,13 +9,13 @@ from uuid import UUID
 import pytest
 
 from splitbrain.base.errors import UsageError
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.testing.cluster import DrivenCluster, DrivenRun
 
 
 class UnstartedRun(DrivenRun):
     def __init__(self, workload="register"):
-        super().__init__(resolve({"workload": workload}), store=None)
+        super().__init__(prepare_test({"workload": workload}), store=None)
         self.events = []
 
     def _record(self, op):

@@ -7,7 +7,7 @@ import pytest
 
 import splitbrain.system_under_test.leader_follower as store
 from splitbrain.base import registry
-from splitbrain.harness.runs.repeat_command import repeat_command
+from splitbrain.harness.planning.repeat_command import repeat_command
 from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS
 from splitbrain.system_under_test.leader_follower.configuration import Configuration
 from splitbrain.system_under_test.leader_follower.system import SYSTEM

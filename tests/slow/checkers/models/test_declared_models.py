@@ -11,7 +11,7 @@ from splitbrain.base import registry
 from splitbrain.checkers import models
 from splitbrain.harness.analysis import suites
 from splitbrain.harness.cli import main
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.history import Header
 from splitbrain.history.validate import MODELS
 from tests.support import ROOT
@@ -131,6 +131,6 @@ def test_a_free_mutex_must_not_be_rejected_as_held(check):
 
 
 def test_a_checker_that_a_plan_names_decides_even_if_the_workload_takes_it_only_as_advice():
-    checkers = resolve({"workload": "queue", "check": ("linearizability",)}).checkers
+    checkers = prepare_test({"workload": "queue", "check": ("linearizability",)}).checkers
     [checker] = [checker for checker in checkers if checker.info.name == "linearizability"]
     assert checker.info.role == "guarantee"

@@ -11,7 +11,7 @@ from splitbrain.base import plugin_files, registry
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.cli import main
 from splitbrain.harness.faults.process import KILL
-from splitbrain.harness.runs.guarantees import guarantees_of
+from splitbrain.harness.planning.guarantees import guarantees_of
 from splitbrain.harness.shrink.replay import replay
 from splitbrain.history.reader import read_history
 from splitbrain.reports.counterexample.faults import describe_fault_end, describe_fault_start

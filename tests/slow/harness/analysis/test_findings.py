@@ -13,7 +13,7 @@ from splitbrain.harness.analysis.analyze import analyze
 from splitbrain.harness.analysis.anomaly_types import list_anomaly_types
 from splitbrain.harness.analysis.run_facts import RunFacts
 from splitbrain.harness.cli import plan_arguments
-from splitbrain.harness.runs.guarantees import guarantees_of
+from splitbrain.harness.planning.guarantees import guarantees_of
 from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
 from splitbrain.verdicts.result import Result
 from tests.support.anomaly_aliases import rename_kind, to_first_names

@@ -13,9 +13,9 @@ from splitbrain.archive.store import Run
 from splitbrain.harness.analysis.analyze import analyze
 from splitbrain.harness.analysis.run_facts import RunFacts
 from splitbrain.harness.cli import main, plan_arguments
+from splitbrain.harness.planning.guarantees import guarantees_of
 from splitbrain.harness.publishing.counterexamples import build_run_counterexample
 from splitbrain.harness.runs.execute import execute
-from splitbrain.harness.runs.guarantees import guarantees_of
 from splitbrain.verdicts.anomalies import list_anomalies
 from tests.support import ROOT, documents
 from tests.support.anomaly_aliases import PREFIX, Renaming, to_first_names

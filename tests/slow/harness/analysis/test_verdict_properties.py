@@ -22,7 +22,7 @@ from splitbrain.harness.cli import main
 from splitbrain.harness.health import exemptions as node_exemptions
 from splitbrain.harness.health.exemptions import Exemption
 from splitbrain.harness.runs.observer import Observer
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from splitbrain.plan import Plan
@@ -199,7 +199,9 @@ def test_check_agrees_with_a_hunt_that_attributes_a_failure_to_its_tracer(tmp_pa
     blame = InstrumentationCheck(sentence="It fails only when traced.", is_caused_by_tracer=True)
     monkeypatch.setattr("splitbrain.harness.campaigns.hunt.hunt_run.check_instrumentation", lambda *_: blame)
     options = {"bug": "cas-outside-log", "keys": 1}
-    plan = resolve({"nodes": 3, "time_limit_s": 0.3, "rate": 1000, "nemesis": [], "seed": 1, "options": options}).plan
+    plan = prepare_test(
+        {"nodes": 3, "time_limit_s": 0.3, "rate": 1000, "nemesis": [], "seed": 1, "options": options}
+    ).plan
     run = create_run(tmp_path, plan)
     hunted = HuntRun(name="hunt", plan=plan).make(WorkerContext(run, Observer()))
     assert (hunted.outcome, hunted.reason, hunted.facts.violations) == ("untested", blame.sentence, ())

@@ -12,7 +12,7 @@ from splitbrain.harness.campaigns import runner
 from splitbrain.harness.campaigns.hunt.campaign import Hunt, HuntOptions
 from splitbrain.harness.campaigns.nightly.campaign import ConfigurationRun, Nightly, NightlyConfiguration
 from splitbrain.harness.campaigns.planned_runs import WorkerResult
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from tests.support.campaigns import workers_here
 
 pytestmark = pytest.mark.extended
@@ -44,7 +44,7 @@ class VirtualCluster(Executor):
 
 @pytest.mark.parametrize("command", ["nightly", "hunt"])
 def test_at_least_50_of_64_workers_are_busy_on_average(command, tmp_path, monkeypatch):
-    plan = resolve({"seed": 0}).plan
+    plan = prepare_test({"seed": 0}).plan
     if command == "nightly":
         campaign = Nightly([NightlyConfiguration(ConfigurationRun(name="sleep", plan=plan), CASES)])
     else:

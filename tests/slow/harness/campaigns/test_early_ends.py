@@ -25,7 +25,7 @@ from splitbrain.harness.cli import main, plan_arguments
 from splitbrain.harness.products import custom_server
 from splitbrain.harness.publishing.terminal import handling_keys
 from splitbrain.harness.runs.execute import execute
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from tests.support.campaigns import Listed, execute_runs_here, is_running, make_here
 
 PATIENCE_S = 120
@@ -55,7 +55,7 @@ class DiesOnce(PlannedRun[None]):
     def make(self, context):
         if not self.has_died.exists():
             self.has_died.touch()
-            execute(resolve(self.plan), context.run.path)
+            execute(prepare_test(self.plan), context.run.path)
             os.kill(os.getpid(), signal.SIGKILL)
         return super().make(context)
 

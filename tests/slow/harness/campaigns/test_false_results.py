@@ -19,7 +19,8 @@ from splitbrain.harness.campaigns.hunt.hunt_run import HuntRun
 from splitbrain.harness.campaigns.nightly import matrix
 from splitbrain.harness.campaigns.planned_runs import WorkerResult
 from splitbrain.harness.cli import main, plan_arguments
-from splitbrain.harness.runs.resolve import resolve, select
+from splitbrain.harness.planning.selection import select
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.system_under_test.leader_follower.client import StoreClient
 from tests.support.campaigns import execute_runs_here, make_here
 
@@ -79,7 +80,7 @@ def test_a_matrix_tests_registers_although_the_system_lacks_compare_and_set(monk
     system = select({}).system
     monkeypatch.setattr(type(system), "operations", system.operations - {"cas"})
     cell = next(cell for cell in matrix.list_rows("leader-follower", "sim") if cell.workload == "register")
-    assert resolve(matrix.build_row_plan(cell, "leader-follower", "sim")).plan.workload == "register"
+    assert prepare_test(matrix.build_row_plan(cell, "leader-follower", "sim")).plan.workload == "register"
 
 
 # ── malformed answers ────────────────────────────────────────────────────────────────────────────────────────────────

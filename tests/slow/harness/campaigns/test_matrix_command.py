@@ -10,7 +10,7 @@ from splitbrain.guarantees.table import GuaranteeStatus
 from splitbrain.harness.campaigns.nightly import matrix as rows
 from splitbrain.harness.campaigns.planned_runs import WorkerResult
 from splitbrain.harness.cli import main
-from splitbrain.harness.runs.resolve import select
+from splitbrain.harness.planning.selection import select
 from tests.support.campaigns import execute_runs_here, make_here
 
 FEW = ("--runs", "1", "--time-limit", "3")

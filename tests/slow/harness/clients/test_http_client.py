@@ -19,7 +19,7 @@ from splitbrain.harness.cli import main
 from splitbrain.harness.clients import http_trial
 from splitbrain.harness.clients.http import open_pool, send_request
 from splitbrain.harness.environments.running.environment import RunningCluster
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.history.op import Op
 
 REGISTER = {
@@ -99,13 +99,13 @@ def store() -> Iterator[Store]:
 
 def send(store: Store, requests: dict[str, str], *ops: Op) -> list[Op]:
     """Try the requests, and then send the operations."""
-    test = resolve({"options": {"client": f"http://127.0.0.1:{store.server_port}", **requests}, "nemesis": ()})
+    test = prepare_test({"options": {"client": f"http://127.0.0.1:{store.server_port}", **requests}, "nemesis": ()})
     cluster = RunningCluster({"n1": ("127.0.0.1", store.server_port)}, test.system.ports, key_prefix="")
 
     async def run() -> list[Op]:
-        await test.system.find_clients().wait_ready(cluster, test.plan.options, 60)
+        await test.wait_ready(cluster, 60)
         store.ids.clear()
-        client = test.system.find_clients().open(cluster, "n1", {"deadline_s": 30}, 0)
+        client = test.clients.client(cluster, "n1", {"deadline_s": 30}, 0)
         completions = [await client.invoke(op) for op in ops]
         await client.close()
         return completions

@@ -14,7 +14,7 @@ from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.client_proxy import ClientProxy
 from splitbrain.harness.faults.connections import Disturber, Settings
 from splitbrain.harness.faults.fault import FaultContext
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.history.op import Op
 from splitbrain.interfaces.product_protocol import LOOPBACK, is_listening
 from splitbrain.plan import Plan
@@ -256,9 +256,9 @@ def test_an_address_that_a_server_names_leads_to_the_proxy():
 
 def test_only_a_plan_with_these_faults_needs_a_proxy_and_running_has_them_by_default():
     running = {"system": "etcd", "on": "running", "options": {"addresses": "127.0.0.1:1"}}
-    assert "lost-response" in resolve(running).plan.nemesis
-    assert resolve(running).build_environment().needs == {"clients"}
-    assert resolve({**running, "nemesis": []}).build_environment().needs == set()
+    assert "lost-response" in prepare_test(running).plan.nemesis
+    assert prepare_test(running).build_environment().needs == {"clients"}
+    assert prepare_test({**running, "nemesis": []}).build_environment().needs == set()
 
 
 @pytest.mark.parametrize(("mode", "has_them"), [("disable", True), ("verify-full", False)])

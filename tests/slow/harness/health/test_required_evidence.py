@@ -16,8 +16,8 @@ from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.health.recovery import check_recovery
 from splitbrain.harness.health.upgrade import UPGRADED
 from splitbrain.harness.runs.execute import execute
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.runs.read_back import read_and_check
-from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history.op import FINAL_READS, NEMESIS
 from splitbrain.history.reader import read_history
 from splitbrain.history.responses import MALFORMED
@@ -43,7 +43,7 @@ PLAN = {
 
 @pytest.fixture(scope="module")
 def valid_run(tmp_path_factory):
-    finished = execute(resolve(PLAN), tmp_path_factory.mktemp("valid"))
+    finished = execute(prepare_test(PLAN), tmp_path_factory.mktemp("valid"))
     finished.assert_valid()
     return finished
 

@@ -14,7 +14,7 @@ from splitbrain.base.errors import SetupError, UsageError
 from splitbrain.harness.cli.plan_arguments import parse, parse_fields
 from splitbrain.harness.clients.programs import ProgramClient
 from splitbrain.harness.products.custom_server import SYSTEM, fill_in
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.interfaces.product_protocol import members_at
 from tests.support.clusters import ClusterAt
 
@@ -173,9 +173,9 @@ def test_files_keep_their_relative_path_on_a_node(tmp_path, monkeypatch):
 
 
 def test_a_nightly_run_uses_the_commands_of_its_plan():
-    system = resolve(parse_own("--server-port", "81").plan).system
-    assert system.port == 81
-    assert isinstance(system.find_clients().open(CLUSTER, "n1", {"deadline_s": 1}, 0), ProgramClient)
+    test = prepare_test(parse_own("--server-port", "81").plan)
+    assert test.system.port == 81
+    assert isinstance(test.clients.client(CLUSTER, "n1", {"deadline_s": 1}, 0), ProgramClient)
 
 
 def test_repeated_services_add_up():

@@ -11,8 +11,8 @@ import pytest
 from splitbrain.harness.health.replicas import check_replicas, find_gaps
 from splitbrain.harness.runs.audit import CONFIRM_S, HOLD_S, Auditor
 from splitbrain.harness.runs.execute import execute
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.runs.replicas import FIRST_MARK
-from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.runs.unrecorded import UnrecordedClients
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.recorder import Recorder
@@ -138,6 +138,7 @@ class Audited:
         self.recorder = Recorder(directory / "history.jsonl", WORKLOAD.header(plan), lambda: round(now_s() * 1e9))
         self.auditor = Auditor(
             plan,
+            system,
             system,
             WORKLOAD,
             self.cluster,
@@ -373,14 +374,14 @@ def forgetful_n2(monkeypatch):
 @pytest.mark.parametrize(("workload", "key"), [("register", "w4"), ("set-remove", "k0"), ("session", "k0")])
 def test_a_replica_that_lacks_a_key_is_a_bug_also_where_stale_reads_are_allowed(workload, key, forgetful_n2, tmp_path):
     forgetful_n2.append(key)
-    result = execute(resolve({**PLAN, "workload": workload, "options": {"read": "follower"}}), tmp_path).result
+    result = execute(prepare_test({**PLAN, "workload": workload, "options": {"read": "follower"}}), tmp_path).result
     assert result.outcome == "violation"
     assert [finding.kind.name for finding in result.findings if finding.guaranteed] == ["replicas-differ"]
 
 
 def test_replicas_may_differ_if_the_plan_says_so(forgetful_n2, tmp_path):
     forgetful_n2.append("w4")
-    result = execute(resolve({**PLAN, "options": {"read": "follower", "converges": False}}), tmp_path).result
+    result = execute(prepare_test({**PLAN, "options": {"read": "follower", "converges": False}}), tmp_path).result
     assert not any(finding.guaranteed for finding in result.findings)
 
 
@@ -395,5 +396,5 @@ def test_a_write_is_not_called_lost_because_one_replica_serves_all_final_reads(f
         return client
 
     monkeypatch.setattr(LeaderFollower, "client", create_client_of_n2)
-    result = execute(resolve({**PLAN, "options": {"read": "follower"}}), tmp_path).result
+    result = execute(prepare_test({**PLAN, "options": {"read": "follower"}}), tmp_path).result
     assert [finding.kind.name for finding in result.findings if finding.guaranteed] == ["replicas-differ"]

@@ -9,9 +9,9 @@ import pytest
 from splitbrain.base.errors import UsageError
 from splitbrain.harness.cli import main, plan_arguments
 from splitbrain.harness.health.recorded_run import RecordedRun
-from splitbrain.harness.runs.guarantees import find_checked, guarantees_of
-from splitbrain.harness.runs.repeat_command import repeat_command
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.planning.guarantees import find_checked, guarantees_of
+from splitbrain.harness.planning.repeat_command import repeat_command
+from splitbrain.harness.runs.preparation import prepare_test
 from tests.support.any_machine import pretend_docker_works
 from tests.support.ground_truth import GUARANTEES, MAIN_JOB
 from tests.support.synthetic_histories import Script
@@ -83,7 +83,7 @@ def test_a_run_rejects_guarantees_that_need_different_workloads(other, capsys):
 
 
 def test_a_level_that_no_flag_implies_is_reproduced_from_the_plan_file():
-    plan = resolve({"workload": "txn", "level": "read-committed"}).plan
+    plan = prepare_test({"workload": "txn", "level": "read-committed"}).plan
     assert repeat_command(plan) == "splitbrain run plan.json"
 
 

@@ -12,10 +12,10 @@ from splitbrain.base.errors import InfrastructureError, SetupError
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.analysis.analyze import analyze
 from splitbrain.harness.analysis.run_facts import RunFacts
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.monitors import early_stop
 from splitbrain.harness.runs.observer import Observer
-from splitbrain.harness.runs.resolve import Test
 from splitbrain.history.op import ENDED_EARLY, FINAL_READS, FINAL_READS_TIMED_OUT, OBSERVATIONS
 from splitbrain.history.reader import read_history
 from splitbrain.history.servers import ServerExit, find_unready, read_servers
@@ -177,7 +177,8 @@ def make_controller(tmp_path, monkeypatch):
         settings = {"nemesis": (), "nodes": 3, "rate": 300.0, "time_limit_s": 0.5, "quiet_s": 0.05, "seed": 1} | changes
         plan = Plan(**settings, options=dict(SETTINGS))
         run = create_run(tmp_path, plan)
-        test = Test(plan, FakeSystem(), WORKLOAD, environment_traits("local"), checkers=())
+        system = FakeSystem()
+        test = Test(plan, system, system, WORKLOAD, environment_traits("local"), checkers=())
         return Controller(test, FakeEnvironment(), run, [RecordingObserver()])
 
     return build

@@ -12,7 +12,7 @@ from splitbrain.base.undo_log import UndoLog
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.environments.running.environment import RunningCluster
 from splitbrain.harness.faults.nemesis import FaultNemesis
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.plan import Plan
@@ -39,7 +39,7 @@ def with_mark(**changes):
 
 def perform(verbs, **changes):
     """Start or stop the fault on n2, end the run, and return the completions."""
-    plan = resolve(with_mark(**changes)).plan
+    plan = prepare_test(with_mark(**changes)).plan
     cluster = RunningCluster({"n1": ("127.0.0.1", 1), "n2": ("127.0.0.1", 2)}, {}, key_prefix="")
 
     async def find_status():
@@ -144,10 +144,10 @@ def test_no_password_reaches_the_evidence_or_the_stored_plan(monkeypatch):
     inject = "f() { echo $2 $CLOUD_TOKEN {node}; false; }; f --password hunter2"
     (start,) = perform(["start"], inject=inject)
     assert start.value["evidence"].endswith("*** *** n2")
-    plan = resolve(with_mark(inject=inject)).plan
+    plan = prepare_test(with_mark(inject=inject)).plan
     assert b"hunter2" not in plan.to_json()
     with pytest.raises(PlanError, match="masked"):
-        resolve(plan.masked())
+        prepare_test(plan.masked())
 
 
 def test_a_stored_plan_is_trusted_only_with_the_commands_that_the_user_has_run():
@@ -163,7 +163,7 @@ def test_a_plan_without_custom_faults_keeps_its_digest():
 
 
 def test_a_run_gets_the_custom_faults_and_a_hunt_adds_the_others():
-    assert resolve(with_mark()).plan.nemesis == ("mark",)
+    assert prepare_test(with_mark()).plan.nemesis == ("mark",)
     assert {"mark", "lost-response"} <= set(Swarm(with_mark()).subject.scenarios)
     assert "mark" not in Swarm(RUNNING).subject.scenarios
 
@@ -186,9 +186,9 @@ def test_a_hunt_leaves_the_settings_of_running_servers_alone():
     ],
 )
 def test_an_error_is_rejected_before_anything_runs(fields, reason):
-    resolve(with_mark())
+    prepare_test(with_mark())
     with pytest.raises(PlanError) as rejection:
-        resolve(fields)
+        prepare_test(fields)
     assert reason in str(rejection.value)
 
 

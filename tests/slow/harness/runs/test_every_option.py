@@ -5,9 +5,10 @@ import pytest
 
 from splitbrain.base import registry
 from splitbrain.harness.cli.listing import find_workloads
+from splitbrain.harness.planning.selection import select
+from splitbrain.harness.planning.spec import find_unused
 from splitbrain.harness.runs.execute import execute_in_scratch
-from splitbrain.harness.runs.ignored_options import GivenSettings, describe_ignored
-from splitbrain.harness.runs.resolve import resolve, select
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.plan.flags import FLAGS
 from splitbrain.plan.plan import FAULT_FIELDS, merge_fields
 
@@ -62,7 +63,7 @@ def choose_other(name, value, choices=()):
 
 
 def list_field_changes(base, names):
-    plan = resolve(base).plan
+    plan = prepare_test(base).plan
     return [{name: choose_other(name, getattr(plan, name))} for name in names if name in FLAGS.keys() - EXEMPT]
 
 
@@ -76,37 +77,37 @@ def record(test):
 
 
 def find_mismatches(base, changes):
-    """Return the changes that are ignored without a warning, or that have an effect in spite of one."""
-    usual = record(resolve(base))
+    """Return the changes that are accepted without an effect, or rejected although they have one."""
+    usual = record(prepare_test(base))
     mismatches = []
     for change in changes:
-        test = resolve(merge_fields(base, change))
-        warnings = describe_ignored([GivenSettings(change, [test])])
+        test = prepare_test(merge_fields(base, change))
+        unused = find_unused(change, select(test.plan))
         has_effect = record(test) != usual
-        if has_effect == bool(warnings):
-            mismatches.append((change, warnings))
+        if has_effect == bool(unused):
+            mismatches.append((change, unused))
     return mismatches
 
 
 @pytest.mark.extended
-def test_every_field_has_an_effect_or_a_warning():
+def test_every_field_has_an_effect_or_is_rejected():
     assert find_mismatches(FAULTY, list_field_changes(FAULTY, FLAGS)) == []
 
 
 @pytest.mark.extended
 @pytest.mark.parametrize("faults", [{}, {"faults": OVERLAPPING}])
-def test_every_fault_field_has_an_effect_or_a_warning_if_no_faults_are_sampled(faults):
+def test_every_fault_field_has_an_effect_or_is_rejected_if_no_faults_are_sampled(faults):
     base = SHORT | faults
     assert find_mismatches(base, list_field_changes(base, FAULT_FIELDS)) == []
 
 
 @pytest.mark.parametrize("kind", ["kill", "clog", "partition"])
-def test_the_shape_of_partitions_has_an_effect_or_a_warning(kind):
+def test_the_shape_of_partitions_has_an_effect_or_is_rejected(kind):
     assert find_mismatches(SHORT | {"nemesis": [kind]}, [{"partition": "bridge"}]) == []
 
 
 @pytest.mark.extended
-def test_every_option_of_the_system_has_an_effect_or_a_warning():
+def test_every_option_of_the_system_has_an_effect_or_is_rejected():
     selection = select(FAULTY)
     options = [*selection.system_options, *selection.lifecycle_options, *selection.environment_options]
     assert find_mismatches(FAULTY, list_option_changes(options)) == []
@@ -115,6 +116,6 @@ def test_every_option_of_the_system_has_an_effect_or_a_warning():
 # The only option of `jobs` is required, and matters only if a job is late: see tests/fast/workloads/test_jobs.py.
 @pytest.mark.extended
 @pytest.mark.parametrize("workload", [name for name in find_workloads("leader-follower") if name != "jobs"])
-def test_every_option_of_a_workload_has_an_effect_or_a_warning(workload):
+def test_every_option_of_a_workload_has_an_effect_or_is_rejected(workload):
     options = registry.load("workloads", workload).options
     assert find_mismatches(SHORT | {"workload": workload}, list_option_changes(options)) == []

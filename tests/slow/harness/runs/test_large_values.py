@@ -9,7 +9,7 @@ import pytest
 from splitbrain.harness.runs import large_values
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.monitors.try_large_values import TryLargeValues
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 
 SERVER = """
 import http.server, json, os, sys
@@ -70,12 +70,12 @@ def run(directory, options, behavior=""):
     options = {"client": f"{sys.executable} -IS {directory}/client.py"} | options
     if behavior:
         options["server"] = f"{sys.executable} -IS {directory}/server.py {{host}} {{port}} {behavior} {directory}/sizes"
-    test = resolve(PLAN | {"options": options})
+    test = prepare_test(PLAN | {"options": options})
     result = execute(test, directory / f"run-{directory.name}", extra_monitors=[TryLargeValues]).result
     assert result.outcome in ("valid", "untested"), result.reason  # a busy machine sends too few operations
     assert result.counts.ok
     assert not result.counts.info
-    return test.system.find_value_bytes_max() if "large-value" in test.system.find_operations() else 0
+    return test.clients.find_value_bytes_max() if "large-value" in test.clients.find_operations() else 0
 
 
 @pytest.mark.extended

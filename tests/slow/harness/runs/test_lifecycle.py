@@ -11,10 +11,10 @@ from splitbrain.harness.analysis.analyze import analyze
 from splitbrain.harness.analysis.run_facts import RunFacts
 from splitbrain.harness.cli.plan_arguments import parse
 from splitbrain.harness.health.log_pattern import LogPattern
+from splitbrain.harness.planning.repeat_command import repeat_command
 from splitbrain.harness.runs.execute import execute
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.runs.read_back import read_and_check
-from splitbrain.harness.runs.repeat_command import repeat_command
-from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history import History
 from splitbrain.history.header import Header
 from splitbrain.history.servers import Overrun
@@ -65,7 +65,7 @@ class SlowSystem(LeaderFollower):
     ],
 )
 def test_a_slow_server_is_checked_by_its_limit(tmp_path, slow_start, lifecycle, options, outcome, words):
-    test = resolve({**SHORT, "faults": [KILL], "options": options}, system=SlowSystem(lifecycle, slow_start))
+    test = prepare_test({**SHORT, "faults": [KILL], "options": options}, system=SlowSystem(lifecycle, slow_start))
     finished = execute(test, tmp_path)
     sentences = [finished.result.reason, *(anomaly.sentence for anomaly in finished.anomalies())]
     assert finished.result.outcome == outcome
@@ -89,7 +89,7 @@ def test_a_kill_at_a_default_limit_is_not_a_violation(tmp_path, lifecycle, outco
         "rate": 1500,
         "options": {"bug": "cas-outside-log", "keys": 1},
     }
-    finished = execute(resolve(buggy), tmp_path)
+    finished = execute(prepare_test(buggy), tmp_path)
     assert finished.result.outcome == "violation"
     servers = make_servers(overruns=(Overrun.of_stop(lifecycle.stop, "n1", at_s=0),), events=0)
     result = analyze(finished.history, finished.test.checkers, Budget(60), RunFacts(finished.test.plan, servers))
@@ -100,7 +100,7 @@ def test_a_kill_at_a_default_limit_is_not_a_violation(tmp_path, lifecycle, outco
 
 
 def test_a_plan_stores_only_the_settings_that_it_changes():
-    assert not {option.name for option in OPTIONS} & set(resolve(Plan()).plan.options)
+    assert not {option.name for option in OPTIONS} & set(prepare_test(Plan()).plan.options)
 
 
 def test_every_setting_reaches_the_system_and_the_reproduce_command():
@@ -111,12 +111,12 @@ def test_every_setting_reaches_the_system_and_the_reproduce_command():
     assert (lifecycle.elects, lifecycle.normal_exits, lifecycle.harmless_log) == (False, {75}, "(?:fine)")
     assert lifecycle.crash_log == f"{LeaderFollower.lifecycle.crash_log}|(?:BUG)"
     assert parse(shlex.split(repeat_command(test.plan))[2:])[1].system.lifecycle == lifecycle
-    assert resolve(test.plan, system=test.system).system.lifecycle == lifecycle
+    assert prepare_test(test.plan, system=test.system).system.lifecycle == lifecycle
 
 
 def test_a_malformed_pattern_is_rejected_before_the_run():
     with pytest.raises(PlanError, match="--harmless-log must be a regular expression"):
-        resolve({"options": {"harmless_log": "("}})
+        prepare_test({"options": {"harmless_log": "("}})
 
 
 @pytest.mark.parametrize(
@@ -133,7 +133,7 @@ def test_a_malformed_pattern_is_rejected_before_the_run():
 )
 def test_a_value_that_would_flag_every_server_or_means_nothing_is_rejected(options, words):
     with pytest.raises(PlanError, match=words):
-        resolve({"options": options})
+        prepare_test({"options": options})
 
 
 def test_the_lines_that_the_harness_adds_to_a_log_are_not_a_crash(tmp_path):

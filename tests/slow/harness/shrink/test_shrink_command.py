@@ -11,7 +11,7 @@ from splitbrain import run_plan
 from splitbrain.archive.store import open_run
 from splitbrain.harness.cli import main
 from splitbrain.harness.runs.execute import execute
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.shrink import edits
 from splitbrain.harness.shrink.candidates import CandidateRunner, choose_anomalies
 from tests.support.torture import gate_or_torture
@@ -103,9 +103,9 @@ def test_candidates_fail_alike_with_one_job_and_with_two(shrunk):
 
 
 def test_a_run_over_its_time_limit_reports_that_and_cleans_up(capfd, tmp_path):
-    plan = resolve({"nodes": 3, "time_limit_s": 30.0}).plan
+    plan = prepare_test({"nodes": 3, "time_limit_s": 30.0}).plan
     handlers = [signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM, signal.SIGPROF)]
-    result = execute(resolve(plan), tmp_path, cpu_limit_s=0.1).result
+    result = execute(prepare_test(plan), tmp_path, cpu_limit_s=0.1).result
     assert result.outcome == "harness"
     assert result.reason == "The run exceeded its limit of 0.1 CPU seconds."
     assert [signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM, signal.SIGPROF)] == handlers

@@ -14,7 +14,7 @@ from splitbrain.harness.cli import main
 from splitbrain.harness.publishing.saving import write_result
 from splitbrain.harness.runs.cpu_limit import choose_limit_s
 from splitbrain.harness.runs.execute import execute
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.plan import Plan
 from splitbrain.system_under_test.leader_follower.bugs import BUGS, BugSetting
 from tests.support.counterexample_facts import find_false_claims
@@ -41,7 +41,7 @@ def weak_plans(seeds: range) -> Iterator[tuple[str, Plan]]:
     for name, (workload, options, nemesis, target) in WEAK.items():
         setting = BugSetting(workload, nemesis=nemesis, target=target, options=tuple(options.items()), time_limit_s=5.0)
         for seed in seeds:
-            yield f"{name}, seed {seed}", resolve(setting.as_fields("", seed)).plan
+            yield f"{name}, seed {seed}", prepare_test(setting.as_fields("", seed)).plan
 
 
 def seeded_plans(seeds: range) -> Iterator[tuple[str, Plan]]:
@@ -54,7 +54,7 @@ def check_counterexample(plan: Plan, directory: Path) -> tuple[Any, list[str]]:
     """Run a plan. Returns its outcome, and the false claims of its counterexample."""
     directory.mkdir()
     run = Run(directory)
-    finished = execute(resolve(plan), directory, cpu_limit_s=choose_limit_s(plan))
+    finished = execute(prepare_test(plan), directory, cpu_limit_s=choose_limit_s(plan))
     if finished.exact is None:  # a seeded bug may keep the cluster from starting
         return "failed", []
     result, _ = write_result(run, finished.result)

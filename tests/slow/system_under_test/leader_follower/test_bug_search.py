@@ -12,7 +12,7 @@ import pytest
 
 from splitbrain import run_plan
 from splitbrain.harness.runs.execute import execute_in_scratch
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS
 from splitbrain.verdicts.verdict import flatten_verdicts
 from tests.support import ROOT
@@ -38,14 +38,14 @@ QUICK = {
 def search(bug, limit):
     """The result of the first run that shows a violation, from seed 1 on; None if none does."""
     for seed in range(1, limit + 1):
-        result = execute_in_scratch(resolve(build_plan(BUGS[bug].setting, bug, seed))).result
+        result = execute_in_scratch(prepare_test(build_plan(BUGS[bug].setting, bug, seed))).result
         if result.outcome == "violation":
             return result
     return None
 
 
 def run_correct(setting, seed):
-    return execute_in_scratch(resolve(build_plan(setting, "", seed))).result
+    return execute_in_scratch(prepare_test(build_plan(setting, "", seed))).result
 
 
 @pytest.mark.extended

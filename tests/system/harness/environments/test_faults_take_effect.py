@@ -27,8 +27,8 @@ from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.local.environment import LocalEnvironment
 from splitbrain.harness.environments.ssh.environment import SshEnvironment
 from splitbrain.harness.faults.catalogue import general_faults
+from splitbrain.harness.planning.default_faults import CLIENT_KINDS
 from splitbrain.harness.products import Members, Node, Recipe, Start, Status, System
-from splitbrain.harness.runs.default_faults import CLIENT_KINDS
 from splitbrain.interfaces.protocols import BreaksDisks, CutsPorts
 from splitbrain.plan import Plan
 from tests.support import ROOT

@@ -13,7 +13,7 @@ from splitbrain.harness.environments.compose.environment import ComposeEnvironme
 from splitbrain.harness.environments.compose.services import ServiceSelection, choose_network, get_service_name
 from splitbrain.harness.faults.not_tested import list_not_tested
 from splitbrain.harness.faults.schedule.scenarios import list_feasible
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.testing.cluster import DrivenCluster
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import Service, read_fields
@@ -86,7 +86,7 @@ def resolve_with_services(monkeypatch: pytest.MonkeyPatch, **fields: Any) -> Any
     monkeypatch.setattr(ComposeEnvironment, "register_secrets", lambda _self, _options: None)
     monkeypatch.setattr(ComposeEnvironment, "count", lambda _self, _options: 3)
     monkeypatch.setattr(ComposeEnvironment, "list_services", lambda _self, _options: services)
-    return resolve({"on": "compose", "options": {"call": "web", "client": "redis://{host}:{port}"}, **fields})
+    return prepare_test({"on": "compose", "options": {"call": "web", "client": "redis://{host}:{port}"}, **fields})
 
 
 def test_the_name_of_a_service_stands_for_its_nodes(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -100,7 +100,7 @@ class FakeCluster:
 def test_a_scenario_is_a_valid_plan_of_the_fault_types_that_it_declares(name):
     faults = draw([name], 3.0)
     services = tuple(Service(name=name, is_called=name == "app", is_hit=True) for name in ("app", "db", "cache"))
-    check_lists(with_nodes_for_services(Plan(nodes=3, faults=faults, services=services)), System(), observed=False)
+    check_lists(with_nodes_for_services(Plan(nodes=3, faults=faults, services=services)), System(), (), observed=False)
     assert {fault.kind for fault in faults} == SCENARIOS[name].kinds
 
 

@@ -31,7 +31,7 @@ from splitbrain.harness.cli import main
 from splitbrain.harness.cli.stored_runs import find_latest, find_run
 from splitbrain.harness.clients.choices import find_choices
 from splitbrain.harness.runs.execute import execute_in_scratch
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.profile import Profile
 from splitbrain.plan import Plan
@@ -150,7 +150,7 @@ def test_a_few_runs_try_every_pair_of_choices_and_their_plans_hold_the_values():
     )
     sampled = set()
     for planned_run in planned_runs:
-        choices = find_choices(resolve(planned_run.plan).plan)
+        choices = find_choices(prepare_test(planned_run.plan).plan)
         sampled.add(tuple(choice.sampled for choice in choices))
     assert sampled == set(product("12", "xy"))
 
@@ -179,7 +179,7 @@ def test_deletes_are_sampled_only_if_the_checkers_can_check_them(guarantee, are_
 
 def test_with_a_target_runs_sample_fault_types_and_respect_it():
     planned_runs = sample_runs(Hunt({**STORE, "target": "n2"}, HuntOptions(runs=6)))
-    tests = [resolve(planned_run.plan) for planned_run in planned_runs]
+    tests = [prepare_test(planned_run.plan) for planned_run in planned_runs]
     for test in tests:
         assert test.plan.target == "n2"
         assert test.plan.faults is None
@@ -292,8 +292,8 @@ def test_exits_with_different_causes_are_different_findings(tmp_path):
 
 
 def test_a_run_with_only_allowed_stale_reads_is_valid_and_decided():
-    plan = resolve(STORE | {"time_limit_s": 2.0, "nemesis": (), "options": {"read": "follower"}}).plan
-    assert execute_in_scratch(resolve(plan)).result.outcome == "violation"
+    plan = prepare_test(STORE | {"time_limit_s": 2.0, "nemesis": (), "options": {"read": "follower"}}).plan
+    assert execute_in_scratch(prepare_test(plan)).result.outcome == "violation"
     result = make_here(HuntRun(name="the hunt", plan=plan))
     assert result.outcome == "valid"
     assert result.is_decided

@@ -16,8 +16,8 @@ from splitbrain.harness.campaigns.planned_runs import WorkerContext
 from splitbrain.harness.campaigns.storing import store_run
 from splitbrain.harness.publishing.records import read_counterexample
 from splitbrain.harness.runs.observer import Observer
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.runs.read_back import read_and_check
-from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history.faults import FaultWindow
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.lifecycle import Lifecycle
@@ -43,8 +43,8 @@ def hunt(monkeypatch, tmp_path):
             service = Service(lifecycle=(lifecycle or Lifecycle()).with_options(plan.options), **remaining.pop(0))
             return build_test(plan, service)
 
-        monkeypatch.setattr(hunt_run, "resolve", resolve_next)
-        monkeypatch.setattr(liveness, "resolve", resolve_next)
+        monkeypatch.setattr(hunt_run, "prepare_test", resolve_next)
+        monkeypatch.setattr(liveness, "prepare_test", resolve_next)
         monkeypatch.setattr(WorkerContext, "repeat", lambda _self, finished, _record: finished)
         run = create_run(tmp_path, PLAN)
         result = HuntRun(name="hunt", plan=PLAN, **fields).make(WorkerContext(run, Observer()))
@@ -148,13 +148,13 @@ def list_obstacles(test, kind, *nodes, damaged=()):
 
 
 def test_systems_that_may_need_an_operator_are_not_confirmed():
-    store = resolve({"nodes": 3})
+    store = prepare_test({"nodes": 3})
     assert not list_obstacles(store, "power", "n1", "n2", "n3")
     assert "damaged" in list_obstacles(store, "kill", "n1", damaged=["n1"])
     assert "restart" in list_obstacles(replace(store, environment=environment_traits("running")), "kill", "n1")
     assert not list_obstacles(replace(store, environment=environment_traits("compose")), "kill", "n1")
-    assert "failover" in list_obstacles(resolve({"options": {"election": "none"}}), "kill", "n1")
-    assert "lose data" in list_obstacles(resolve({"options": {"fsync": "never"}}), "power", "n1")
+    assert "failover" in list_obstacles(prepare_test({"options": {"election": "none"}}), "kill", "n1")
+    assert "lose data" in list_obstacles(prepare_test({"options": {"fsync": "never"}}), "power", "n1")
 
     diskless = build_test(PLAN, Service())
     assert "durable state" in list_obstacles(diskless, "kill", "n1", "n2")
@@ -169,6 +169,6 @@ def test_the_watchdog_allows_for_the_limit_of_a_rerun():
     limits = []
     planned_run = HuntRun(name="hunt", plan=msgspec.structs.replace(PLAN, on="local"))
     watchdog = worker._Watchdog(planned_run, SimpleNamespace(send=limits.append))
-    watchdog.on_start(resolve(liveness.with_recovery_limit(PLAN, 900.0)).build_environment())
+    watchdog.on_start(prepare_test(liveness.with_recovery_limit(PLAN, 900.0)).build_environment())
     watchdog.on_phase("recover")
     assert limits[0].seconds > 900

@@ -12,8 +12,8 @@ from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.campaigns.planned_runs import InvalidPlanError
 from splitbrain.harness.clients.programs import WrongClientError
 from splitbrain.harness.environments.docker import availability
-from splitbrain.harness.runs.guarantees import find_guaranteed
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.planning.guarantees import find_guaranteed
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.plan.script import FileOperation
 from splitbrain.randomness.streams import Streams
@@ -223,7 +223,7 @@ def test_a_race_leaves_the_options_of_the_user_alone():
 
 def test_redis_guarantees_durability_only_on_one_node_and_is_killed_as_a_whole_only_there():
     def guaranteed(nodes, fsync, kind):
-        test = resolve({"system": "redis", "nodes": nodes, "nemesis": (), "options": {"fsync": fsync}})
+        test = prepare_test({"system": "redis", "nodes": nodes, "nemesis": (), "options": {"fsync": fsync}})
         return find_guaranteed(test, [kind])
 
     assert "durability" in guaranteed(1, "always", "power")

@@ -11,7 +11,7 @@ from splitbrain.harness.campaigns.hunt.states import LAGGED, SENT_SNAPSHOT, Reac
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.faults.schedule.scenarios import LAG_WRITES, find_scenario, sample_scenarios
 from splitbrain.harness.runs.execute import execute_in_scratch
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.history.profile import Profile
 from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan
@@ -107,7 +107,7 @@ def test_a_loss_on_a_single_node_is_another_finding_but_an_exit_with_the_same_re
 
 
 def test_a_fault_that_was_written_for_a_known_bug_is_not_sampled():
-    kinds = choose_kinds(resolve({"system": "etcd"}), (), uses_scenarios=True)
+    kinds = choose_kinds(prepare_test({"system": "etcd"}), (), uses_scenarios=True)
     assert "etcd-defragment" in kinds
     assert "etcd-defragment-crash" not in kinds
     assert "etcd-defragment-crash" not in " ".join(Swarm({"system": "etcd"}).describe_undetectable_bugs())
@@ -145,7 +145,7 @@ def test_a_lagging_follower_is_seen_to_get_a_snapshot_only_if_the_store_takes_th
         faults = sample_scenarios(["snapshot-successor"], Profile(), 1.0, Streams(1).stream("schedule"), lag_writes=30)
         fields = {"nodes": 3, "seed": 1, "time_limit_s": 3.0, "rate": 100.0, "quiet_s": 0.2, "combine": True}
         options = {"snapshot_entries": snapshot_entries}
-        return find_states(execute_in_scratch(resolve(fields | {"faults": faults, "options": options})))
+        return find_states(execute_in_scratch(prepare_test(fields | {"faults": faults, "options": options})))
 
     assert find(10) & {LAGGED, SENT_SNAPSHOT} == {LAGGED, SENT_SNAPSHOT}
     assert find(0) & {LAGGED, SENT_SNAPSHOT} == {LAGGED}

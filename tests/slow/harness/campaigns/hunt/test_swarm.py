@@ -11,7 +11,7 @@ from splitbrain.harness.campaigns.hunt.novelty import Novelty, mask_line
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.environments.docker import availability
 from splitbrain.harness.faults.catalogue import available_faults, find_fault
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.interfaces.protocols import CRASH_POINTS
 
 LENGTH_S = 20.0
@@ -52,7 +52,7 @@ def test_runs_have_every_workload_size_and_load_and_can_all_run(open_hunt):
     assert len({plan.concurrency for plan in plans}) > 1
     assert {plan.options["keys"] for plan in plans if plan.workload == "register"} == {1, 4, 32}
     for plan in plans:
-        resolve(plan)
+        prepare_test(plan)
 
 
 def test_the_first_run_is_plain_but_the_seed_varies_its_scenarios():
@@ -92,7 +92,7 @@ def test_a_single_node_does_not_wait_for_a_successor(open_hunt):
 
 def test_the_strongest_guarantees_come_first_and_get_most_runs_and_the_defaults_get_some():
     swarm = Swarm({"system": "postgres", "workload": "txn", "nodes": 3, "nemesis": ("kill",)})
-    plans = [resolve(plan).plan for plan, _ in sample(swarm, 12)]
+    plans = [prepare_test(plan).plan for plan, _ in sample(swarm, 12)]
     isolations = [plan.options["isolation"] for plan in plans]
     assert isolations[0] == "serializable"
     assert isolations.count("serializable") > len(plans) / 2

@@ -7,7 +7,7 @@ import pytest
 from splitbrain import run_plan
 from splitbrain.harness.campaigns.hunt.hunt_run import HuntRun
 from splitbrain.harness.cli import main
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.history.faults import fault_windows
 from splitbrain.system_under_test.leader_follower.server import server
 from tests.support.campaigns import make_here
@@ -89,7 +89,9 @@ def test_a_hunt_names_the_first_step_that_differs_though_no_client_saw_it(monkey
         real(self, connection, {**answer, "leak": "x" * (count[0] // 100)})
 
     monkeypatch.setattr(server.NodeServer, "_reply", leaking)
-    plan = resolve({"nodes": 3, "concurrency": 3, "rate": 60.0, "time_limit_s": 3.0, "quiet_s": 0.2, "seed": 3}).plan
+    plan = prepare_test(
+        {"nodes": 3, "concurrency": 3, "rate": 60.0, "time_limit_s": 3.0, "quiet_s": 0.2, "seed": 3}
+    ).plan
     finding = make_here(HuntRun(name="leak", plan=plan, checks_determinism=True)).facts
     assert finding.difference.startswith("At event ")
     assert "first run" in finding.difference

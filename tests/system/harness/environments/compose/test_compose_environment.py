@@ -19,8 +19,8 @@ from splitbrain.harness.environments.compose.environment import ComposeEnvironme
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
 from splitbrain.harness.faults.nemesis import FaultNemesis
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.runs.provisioning import restart_servers
-from splitbrain.harness.runs.resolve import resolve
 from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.interfaces.system import System
@@ -95,7 +95,9 @@ def test_only_the_named_servers_are_restarted_between_runs(project: Any) -> None
         return [client.api.inspect_container(container)["State"]["StartedAt"] for container in containers.values()]
 
     before = list_starts()
-    test = resolve({"on": "compose", "options": {**options, "server_port": 7000, "client": "redis://{host}:{port}"}})
+    test = prepare_test(
+        {"on": "compose", "options": {**options, "server_port": 7000, "client": "redis://{host}:{port}"}}
+    )
     restart_servers(test, ["n2"], RUN_ID)
     assert [new != old for new, old in zip(list_starts(), before, strict=True)] == [False, True]
     assert states(client, containers) == ["running", "running"]

@@ -21,7 +21,7 @@ import pytest
 from splitbrain.harness.environments.doctor import examine_docker
 from splitbrain.harness.faults.catalogue import general_faults
 from splitbrain.harness.faults.targets import ROLES
-from splitbrain.harness.runs.default_faults import CLIENT_KINDS
+from splitbrain.harness.planning.default_faults import CLIENT_KINDS
 from tests.support.containers import made_by
 from tests.support.fault_evidence import assert_faults_are_proven
 from tests.support.torture import gate_or_torture

@@ -187,7 +187,7 @@ def test_the_keys_of_a_run_are_removed_and_no_others(cluster, remover, tmp_path,
             elif remover == "the next run":
                 await clients.begin_run(servers, options, asyncio.get_running_loop().time() + LIMIT_S)
             else:
-                await clients.end_run(removes=True)
+                await clients.close_clients()
             assert list_keys() == [foreign_key]
 
     with UndoLog("keys", ["etcd"]) as servers.undo_log:

@@ -15,7 +15,8 @@ from msgspec.structs import replace
 
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.schedule.scenarios import SCENARIOS, find_scenario, list_feasible
-from splitbrain.harness.runs.guarantees import ResolvedTest, find_guaranteed, may_kill_all
+from splitbrain.harness.planning.guarantees import find_guaranteed, may_kill_all
+from splitbrain.harness.planning.test import Test
 from splitbrain.interfaces.protocols import CLIENTS
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import FAULT_FIELDS
@@ -49,7 +50,7 @@ def names_faults(fields: Collection[str]) -> bool:
     return any(name in fields for name in ("scenarios", *FAULT_FIELDS))
 
 
-def drop_unrequested_kills(test: ResolvedTest, kinds: Collection[str], fields: Collection[str]) -> tuple[str, ...]:
+def drop_unrequested_kills(test: Test, kinds: Collection[str], fields: Collection[str]) -> tuple[str, ...]:
     """Return these fault types, without kills and power loss if a custom system persists no data.
 
     Outside scenarios they can target all nodes at once. They stay if the user's `fields` name faults or a target.
@@ -61,7 +62,7 @@ def drop_unrequested_kills(test: ResolvedTest, kinds: Collection[str], fields: C
     return tuple(kind for kind in kinds if not find_fault(kind).facts.crashes)
 
 
-def choose_other_kinds(test: ResolvedTest, fields: Collection[str], offered: Set[str]) -> tuple[str, ...]:
+def choose_other_kinds(test: Test, fields: Collection[str], offered: Set[str]) -> tuple[str, ...]:
     """Return the fault types that replace the usual defaults; () if those stay, or the user's `fields` name any.
 
     Args:
@@ -71,10 +72,10 @@ def choose_other_kinds(test: ResolvedTest, fields: Collection[str], offered: Set
         return ()
     if custom_faults := test.plan.list_custom_faults():
         return tuple(custom_faults)
-    return CLIENT_KINDS if offered == {CLIENTS} and not test.system.why_no_proxy else ()
+    return CLIENT_KINDS if offered == {CLIENTS} and not test.clients.why_no_proxy else ()
 
 
-def with_default_faults(test: ResolvedTest, available: Collection[str]) -> Plan:
+def with_default_faults(test: Test, available: Collection[str]) -> Plan:
     """Return the test's plan with the default scenarios; unchanged if its nodes cannot be partitioned or killed.
 
     Args:

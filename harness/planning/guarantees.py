@@ -9,13 +9,14 @@ The guarantees decide which checkers check a run, which faults it gets by defaul
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final
 
 from splitbrain.base import registry
 from splitbrain.base.errors import PlanError
 from splitbrain.guarantees.explain import RunGuarantees
 from splitbrain.guarantees.table import AllowedViolation, GuaranteeTable
 from splitbrain.harness.analysis import suites
+from splitbrain.harness.planning.test import Test
 from splitbrain.interfaces.options import unprefix_options
 from splitbrain.plan import Plan
 from splitbrain.verdicts.fault_facts import find_facts
@@ -45,19 +46,6 @@ WITHOUT_LOSS: Final = frozenset({EVENTUAL, AT_LEAST_ONCE, EXACTLY_ONCE})
 """The guarantees other than durability that a lost write violates."""
 
 
-class ResolvedTest(Protocol):
-    """The parts of a resolved `Test` that decide what it guarantees."""
-
-    @property
-    def plan(self) -> Plan: ...
-
-    @property
-    def system(self) -> System: ...
-
-    @property
-    def checkers(self) -> Sequence[Checker]: ...
-
-
 # ── looking guarantees up ─────────────────────────────────────────────────────────────────────────────────────────────
 
 
@@ -81,7 +69,7 @@ def guarantees_of(plan: Plan, system: System) -> RunGuarantees | None:
     )
 
 
-def find_checked(test: ResolvedTest) -> frozenset[str]:
+def find_checked(test: Test) -> frozenset[str]:
     """Return the guarantees whose checkers decide the outcome of a test."""
     checked: set[str] = set()
     for checker in test.checkers:
@@ -90,12 +78,12 @@ def find_checked(test: ResolvedTest) -> frozenset[str]:
     return frozenset(checked)
 
 
-def checks_sessions(test: ResolvedTest) -> bool:
+def checks_sessions(test: Test) -> bool:
     """Whether a checker of the test treats each process as one session."""
     return not find_checked(test).isdisjoint(OF_SESSIONS)
 
 
-def find_guaranteed(test: ResolvedTest, faults: Collection[str] | None = None) -> frozenset[str]:
+def find_guaranteed(test: Test, faults: Collection[str] | None = None) -> frozenset[str]:
     """Return the guarantees that a test checks, except those that its settings give up under these faults.
 
     A system that declares nothing gives up nothing, except under a fault that voids all guarantees, and what its
@@ -124,12 +112,9 @@ def find_guaranteed(test: ResolvedTest, faults: Collection[str] | None = None) -
     return frozenset(guaranteed)
 
 
-def _requests_snapshot_isolation(test: ResolvedTest) -> bool:
+def _requests_snapshot_isolation(test: Test) -> bool:
     """Whether the transactions of `--client` ask for snapshot isolation or more, as far as that is known."""
-    clients = test.system.custom_clients
-    if clients is None:
-        return True
-    asked = level_of(clients.find_level(unprefix_options(test.plan.options, test.system.name))) or STRICT
+    asked = level_of(test.clients.find_level(unprefix_options(test.plan.options, test.system.name))) or STRICT
     snapshots = level_of("snapshot-isolation")
     assert snapshots is not None
     return asked.implies(snapshots)
@@ -140,7 +125,7 @@ def uses_data_directory(plan: Plan) -> bool:
     return "{data}" in str(plan.options.get("server", ""))
 
 
-def may_kill_all(test: ResolvedTest) -> bool:
+def may_kill_all(test: Test) -> bool:
     """Whether all nodes may be killed at once: durability is guaranteed, or the server uses {data}."""
     if uses_data_directory(test.plan):
         return True
@@ -150,7 +135,7 @@ def may_kill_all(test: ResolvedTest) -> bool:
     return guarantees.table.survives_kills(guarantees.settings)
 
 
-def keeps_data(test: ResolvedTest) -> bool:
+def keeps_data(test: Test) -> bool:
     """Whether a hunt may kill all nodes: `may_kill_all`, or no replica could restore what `--check` forbids losing."""
     checked = test.plan.check or (find_checked(test) if test.plan.has_roles else ())
     return may_kill_all(test) or (_may_be_alone(test.plan) and not WITHOUT_LOSS.isdisjoint(checked))
@@ -224,8 +209,8 @@ def choose_level(plan: Plan, system: System, workload: Workload) -> str:
     return "" if level == STRICT.name else level
 
 
-def choose_checkers(plan: Plan, workload: Workload) -> list[Checker]:
-    """Return the checkers for the guarantees in `plan.check`, as far as the workload can test them.
+def choose_checkers(plan: Plan, workload: Workload) -> tuple[Checker, ...]:
+    """Return the checkers for the guarantees in `plan.check` that the workload can test; without any, its own.
 
     A guarantee that the workload cannot test directly is tested through the weaker guarantees that it implies.
 
@@ -235,6 +220,8 @@ def choose_checkers(plan: Plan, workload: Workload) -> list[Checker]:
     from splitbrain.checkers.core.advisory import Advisory
 
     names = plan.check
+    if not names:
+        return tuple({checker.info.name: checker for checker in workload.checkers(plan)}.values())
     model = workload.header(plan).model
     allowed = set(_build_table(plan, names).guarantees)
     # A checker that the user asked for is not just advisory.
@@ -271,7 +258,7 @@ def choose_checkers(plan: Plan, workload: Workload) -> list[Checker]:
         elif better := choose_workload(names):
             hint = f" Use -w {better}."
         raise PlanError(f"The {plan.workload} workload tests none of --check {','.join(names)}.{hint}")
-    return chosen
+    return tuple(chosen)
 
 
 def _select_checkers(checkers: Sequence[Checker], allowed: Collection[str]) -> list[Checker]:
@@ -292,7 +279,7 @@ def _can_check(name: str, workload: Workload, model: str) -> bool:
     return applies and suites.can_check(checker, model)
 
 
-def list_uncheckable(test: ResolvedTest) -> list[str]:
+def list_uncheckable(test: Test) -> list[str]:
     """Return the guarantees in `plan.check` that none of a test's checkers can test."""
     checked = find_checked(test)
     others = [name for name in test.plan.check if all(checker.info.name != name for checker in test.checkers)]

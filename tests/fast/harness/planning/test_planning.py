@@ -8,8 +8,8 @@ import pytest
 from splitbrain.base.errors import PlanError, SplitbrainError, UsageError
 from splitbrain.harness.campaigns.hunt.faults import choose_kinds
 from splitbrain.harness.cli import plan_arguments
-from splitbrain.harness.runs.repeat_command import add_directory, repeat_command
-from splitbrain.harness.runs.resolve import require_available, resolve
+from splitbrain.harness.planning.repeat_command import add_directory, repeat_command
+from splitbrain.harness.runs.preparation import prepare_test, require_available
 from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan, Thresholds
 
@@ -220,17 +220,17 @@ def test_advice_names_what_works_for_this_system_on_this_machine(on, monkeypatch
     monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent")
     monkeypatch.setattr("splitbrain.harness.environments.local.environment.why_no_namespaces", lambda: "")
     with pytest.raises(SplitbrainError, match=r"This works here: --on local\.$"):
-        require_available(resolve({"on": on}, system=RealOnlySystem()))
+        require_available(prepare_test({"on": on}, system=RealOnlySystem()))
     monkeypatch.setattr("splitbrain.harness.environments.local.environment.why_no_namespaces", lambda: "only root can")
     with pytest.raises(SplitbrainError, match=r"This works here: --on local --nemesis kill\.$"):
-        require_available(resolve({"on": on}, system=RealOnlySystem()))
+        require_available(prepare_test({"on": on}, system=RealOnlySystem()))
 
 
 def test_there_is_no_advice_where_nothing_works():
     unrunnable = System()
     unrunnable.operations = RealOnlySystem.operations
     with pytest.raises(PlanError, match=r"cannot run in the simulation\.$"):
-        resolve({"on": "sim"}, system=unrunnable)
+        prepare_test({"on": "sim"}, system=unrunnable)
 
 
 def test_thresholds_come_from_the_plan_and_flags_override_them(tmp_path):

@@ -13,11 +13,11 @@ from splitbrain.archive.store import create_run
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.analysis.anomaly_types import list_anomaly_types
 from splitbrain.harness.cli import plan_arguments
+from splitbrain.harness.planning.guarantees import find_guaranteed, guarantees_of, list_uncheckable, may_kill_all
+from splitbrain.harness.planning.repeat_command import repeat_command
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.publishing import counterexamples
-from splitbrain.harness.runs.guarantees import find_guaranteed, guarantees_of, list_uncheckable, may_kill_all
 from splitbrain.harness.runs.read_back import read_and_check
-from splitbrain.harness.runs.repeat_command import repeat_command
-from splitbrain.harness.runs.resolve import Test
 from splitbrain.verdicts.guarantees import format_options_to_test
 
 OWN = "--on running --addresses 127.0.0.1:1 --client ask --nemesis none"
@@ -138,7 +138,7 @@ def test_all_nodes_are_killed_only_where_data_must_survive(
 ) -> None:
     test = parse(OWN)
     plan = msgspec.structs.replace(test.plan, check=guarantees, options={"server": server})
-    assert may_kill_all(Test(plan, test.system, test.workload, test.environment, ())) is expected
+    assert may_kill_all(Test(plan, test.system, test.clients, test.workload, test.environment, ())) is expected
 
 
 @pytest.mark.parametrize(
