@@ -16,6 +16,7 @@ from pymongo.server_description import ServerDescription
 from pymongo.write_concern import WriteConcern
 
 from splitbrain.harness import products as sb
+from splitbrain.harness.products.key_value import reads_own_node
 
 DATABASE = "splitbrain"
 COLLECTION = "documents"
@@ -108,7 +109,7 @@ class MongodbStore:
         self._write_concern = WRITE_CONCERNS[options["write_concern"]]
         self._read_concern: str = options["read_concern"]
         self._is_causal = options["causal_sessions"] == "on"
-        self._reads_at_home = options["read"] == "replica" or (options["read"] == "auto" and options["node_chosen"])
+        self._reads_at_home = reads_own_node(options)
 
     def get(self, key: str) -> tuple[str | None, str]:
         if not self._reads_at_home:

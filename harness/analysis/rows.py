@@ -19,7 +19,14 @@ from msgspec.structs import replace
 from splitbrain.base.words import format_count
 from splitbrain.harness.health.recorded_run import REPLICA_READS, RecordedRun
 from splitbrain.verdicts.anomalies import describe_count_limit, explain_unclear, sort_worst_first
-from splitbrain.verdicts.guarantees import OBJECTS, find_covering, format_options_to_test, is_tested_by, level_of
+from splitbrain.verdicts.guarantees import (
+    OBJECTS,
+    OF_SESSIONS,
+    find_covering,
+    format_options_to_test,
+    is_tested_by,
+    level_of,
+)
 from splitbrain.verdicts.result import Finding, GuaranteeRow, RowOutcome
 from splitbrain.verdicts.verdict import Verdict
 
@@ -122,7 +129,8 @@ def _build_row(name: str, verdict: Verdict, findings: Sequence[Finding], run: Re
         if reason := explain_unclear(verdict, findings):
             return build("inconclusive", f"Unclear, because {reason}. The checker says: {verdict.summary}")
         limit = describe_count_limit(verdict)
-        return build("violation", f"{verdict.summary} {limit.capitalize()}." if limit else verdict.summary)
+        detail = f"{verdict.summary} {limit.capitalize()}." if limit else verdict.summary
+        return build("violation", detail + _describe_routing(name, run))
     if answer == "unknown":
         return build("inconclusive", verdict.reason or verdict.summary)
 
@@ -140,6 +148,14 @@ def _build_row(name: str, verdict: Verdict, findings: Sequence[Finding], run: Re
     if name == verdict.checker or name in verdict.guarantees or level_of(name):
         return build("valid", verdict.summary)
     return build("valid", f"Follows from {verdict.level or verdict.checker}.")
+
+
+def _describe_routing(name: str, run: RecordedRun | None) -> str:
+    """A user who gave only a URL may not expect that its clients read from replicas."""
+    if run is None or name not in OF_SESSIONS or not {"client", "read"} <= run.plan.options.keys():
+        return ""
+    has_moved = run.plan.workload == "session" and run.may_read_replicas and len(run.answering) > 1
+    return f" Sessions moved between nodes (--read {run.plan.options['read']})." if has_moved else ""
 
 
 def _describe_obligations(name: str, verdict: Verdict, run: RecordedRun) -> str:

@@ -59,17 +59,27 @@ class HttpClient:
 
     Args:
         change: The operation whose keys it reads, such as "append".
+        find_primary: Returns the node that gets all operations instead; None if there is none.
 
     Attributes:
         is_learning: Whether it accepts every envelope, as the preflight check needs.
         envelopes: Those of the last operation's responses, each with the option of its request.
     """
 
-    def __init__(self, service: HttpService, cluster: Cluster, home: str, timeout_s: float, change: str) -> None:
+    def __init__(
+        self,
+        service: HttpService,
+        cluster: Cluster,
+        home: str,
+        timeout_s: float,
+        change: str,
+        find_primary: Callable[[], str | None] = lambda: None,
+    ) -> None:
         self.is_learning = change != service.change  # only the run's own requests have been learned
         self.envelopes: list[tuple[str, Envelope]] = []
         self._service = service
         self._change = change
+        self._find_primary = find_primary
         self._api = service.api
         self._home = self._node = home
         self._timeout_s = max(timeout_s - MARGIN_S, timeout_s / 2)
@@ -77,7 +87,7 @@ class HttpClient:
         self._session = HttpSession(service.clients, cluster, self._timeout_s)
 
     async def invoke(self, op: Op) -> Op:
-        self._node = op.node or self._home
+        self._node = self._find_primary() or op.node or self._home
         self._deadline_s = _now_s() + self._timeout_s
         self.envelopes = []
         exchanges = self._session.exchanges = []

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 import secrets
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
+import msgspec
+
 from splitbrain.base import redaction, registry
-from splitbrain.base.errors import PlanError
+from splitbrain.base.errors import PlanError, SplitbrainError
 from splitbrain.harness.clients.fresh_keys import record_key_prefix
 from splitbrain.harness.clients.http_client import HttpClient
 from splitbrain.harness.clients.http_requests import OPTIONS, Api, list_declared, parse_api
@@ -17,25 +21,35 @@ from splitbrain.harness.clients.http_session import encode_login
 from splitbrain.harness.clients.http_trial import Trial
 from splitbrain.harness.clients.programs import WorkloadOperations
 from splitbrain.harness.clients.url_tls import TlsMode
-from splitbrain.harness.clients.urls import ClientUrl, UrlClients
+from splitbrain.harness.clients.urls import URL_READ_OPTION, ClientUrl, UrlClients
 from splitbrain.interfaces.protocols import Cluster
+from splitbrain.interfaces.system import Deployment
 from splitbrain.plan import Plan, Setting
 from splitbrain.verdicts.guarantees import find_covering
 
 WORKLOADS: Final = {"write": "register", "append": "append", "increment": "counter", "add": "set", "transfer": "bank"}
 """The default workload is that of the first of these operations that the plan declares."""
 DEFAULT_PORTS: Final = {"http": 80, "https": 443}
+READ: Final = msgspec.structs.replace(
+    URL_READ_OPTION,
+    help="which node serves reads: the client's own, and for sessions any; primary: as --leader-command says",
+    is_implicit=True,
+)
+LEADER_POLL_S: Final = 1.0
 
 
 class HttpByUrl(UrlClients):
     """The clients of http:// and https://. `check_plan` reads the requests."""
 
-    options = OPTIONS
+    options = (*OPTIONS, READ)
     follows_node = True
     isolates_runs = False
     may_take_large_values = True
     _service: HttpService
     _has_cas = False
+    _deployment: Deployment
+    _leader: str | None = None  # known only with `--read primary`
+    _leader_polling: asyncio.Task[None] | None = None
 
     def __init__(self, url: ClientUrl, options: Mapping[str, Setting]) -> None:
         super().__init__(url, options)
@@ -58,6 +72,13 @@ class HttpByUrl(UrlClients):
     def keeps_name_behind_proxy(self) -> bool:
         return True
 
+    def configure(self, plan: Plan, servers: Deployment) -> None:
+        super().configure(plan, servers)
+        self._deployment = servers
+        self.only_leader_answers = plan.options.get("read") == "primary"
+        if self.only_leader_answers and plan.options.get("leader_command") in ("", "none"):
+            raise PlanError("--read primary needs --leader-command, since HTTP does not say which node is the primary.")
+
     def check_plan(self, plan: Plan) -> None:
         """Raise `PlanError` if a request is malformed, or the workload needs one that is not in the plan."""
         workload = registry.load("workloads", plan.workload)
@@ -73,7 +94,8 @@ class HttpByUrl(UrlClients):
 
     def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> HttpClient:
         service = self._service
-        return HttpClient(service, cluster, home, options["deadline_s"], options.get("change", service.change))
+        change = options.get("change", service.change)
+        return HttpClient(service, cluster, home, options["deadline_s"], change, lambda: self._leader)
 
     async def begin_run(self, cluster: Cluster, options: Mapping[str, Any], deadline_s: float) -> None:
         """Wait until the service serves reads, and try each request."""
@@ -81,6 +103,24 @@ class HttpByUrl(UrlClients):
         self._service = replace(self._service)  # without what an earlier run has learned
         record_key_prefix(cluster, self._trial_prefix, has_own_client=True)
         await Trial(self._service, cluster, self._trial_prefix, deadline_s).try_requests(tries_cas=self._has_cas)
+        if self.only_leader_answers:
+            self._leader = await self._deployment.leader(cluster)
+            if self._leader not in cluster.client_facing_nodes:
+                raise PlanError("--read primary: the leader is not one of the nodes that clients call.")
+            self._leader_polling = asyncio.create_task(self._poll_leader(cluster))
+
+    async def _poll_leader(self, cluster: Cluster) -> None:
+        """Like any client that caches the primary's address, ours read from a deposed one for a moment."""
+        while True:
+            await asyncio.sleep(LEADER_POLL_S)
+            with suppress(SplitbrainError):
+                self._leader = await self._deployment.leader(cluster) or self._leader
+
+    async def close_clients(self) -> None:
+        if self._leader_polling is not None:
+            self._leader_polling.cancel()
+            await asyncio.wait([self._leader_polling])
+        await super().close_clients()
 
     async def wait_until_served(self, cluster: Cluster, deadline_s: float) -> None:
         """An application opens its port long before its database is back."""

@@ -69,6 +69,14 @@ SLOW_REMOVE_S: Final = 120.0
 TEST_DATA: Final = "test data"
 CALL_S: Final = 5.0
 """The timeout of one request while a run's data is created or removed."""
+URL_READ_OPTION: Final = Option(
+    name="read",
+    default="default",
+    help="which node serves reads; auto: the primary, but for sessions any; default: auto if --check names a session"
+    " guarantee, else the primary",
+    choices=("default", "auto", "primary", "replica"),
+)
+"""Its default has its own name, because `--read primary` also declares that replicas need not be tested."""
 
 
 @dataclass(frozen=True)
@@ -178,6 +186,7 @@ class UrlClients(ClientFactory):
         ports: Has the protocol's usual port.
         options: Their defaults are safe: with them, a correct server is linearizable.
         defaults: The fields that a plan gets unless it sets them.
+        session_read: The value of `--read` that replaces "default" if the plan names a session guarantee.
         tls_parameters: The TLS parameters that the URL may have, by name.
         known_parameters: Its other parameters; None if `check_login` leaves that to the driver.
         target_variables: The environment variables from which the driver takes the database or the schema.
@@ -192,6 +201,7 @@ class UrlClients(ClientFactory):
     ports: Any  # products declare it as a dict or as a Mapping
     options: tuple[Option, ...] = ()
     defaults: Mapping[str, Any] = EMPTY
+    session_read = "auto"
     isolates_runs = True
     tls_parameters: Mapping[str, TlsParameter] = {}
     known_parameters: Collection[str] | None = ()

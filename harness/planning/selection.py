@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, TypeVar
 
@@ -10,7 +11,7 @@ import msgspec
 from splitbrain.base import registry
 from splitbrain.base.errors import PlanError, suggest_name
 from splitbrain.harness.clients.programs import CHECK_CLIENT, CLIENT
-from splitbrain.harness.clients.urls import UrlClients, find_url_clients
+from splitbrain.harness.clients.urls import URL_READ_OPTION, UrlClients, find_url_clients
 from splitbrain.harness.products.custom_server import ONLY_LEADER_ANSWERS, CustomServer
 from splitbrain.interfaces import lifecycle
 from splitbrain.interfaces.environment_kind import (
@@ -97,6 +98,8 @@ def select(plan: Plan | Fields, *, system: System | None = None, workload: Workl
         listed = {option.name for option in system_options}
         system_options = (*system_options, *(option for option in url_clients.options if option.name not in listed))
         plan = _with_addresses_of_url(plan, url_clients, environment)
+        if _needs_replica_reads(plan, system_options):
+            plan = msgspec.structs.replace(plan, options={**plan.options, "read": url_clients.session_read})
     if not isinstance(system, Simulated):
         system_options = (*system_options, UPGRADE_TO)
     return Selection(
@@ -185,6 +188,13 @@ def _with_addresses_of_url(plan: Plan, clients: UrlClients, environment: Environ
         implied["server_port"] = int(port)
     missing = {name: value for name, value in implied.items() if not plan.options.get(name)}
     return msgspec.structs.replace(plan, options={**plan.options, **missing})
+
+
+def _needs_replica_reads(plan: Plan, options: Sequence[Option]) -> bool:
+    """Whether the plan names a session guarantee, and leaves open which node serves reads."""
+    settings = {option.name: option.default for option in options} | plan.options
+    is_open = settings.get("read") == URL_READ_OPTION.default and not settings.get(ONLY_LEADER_ANSWERS.name)
+    return is_open and any(choose_workload([name]) == "session" for name in plan.check)
 
 
 def _require_subclass(plugin: object, base: type[Base]) -> Base:

@@ -324,6 +324,12 @@ class KeyValueClient:
         threads.shutdown(wait=False)
 
 
+def reads_own_node(options: Mapping[str, Any]) -> bool:
+    """Whether `--read` sends the reads of a `Store` to the node that it connects to, instead of the primary."""
+    mode = options.get("read")
+    return mode == "replica" or (mode == "auto" and bool(options.get("node_chosen")))
+
+
 def run_micro_ops(micro_ops: list[Any], values: dict[str, Any]) -> tuple[list[Any], set[str]]:
     """Run the micro-operations of a transaction on copies of the values.
 

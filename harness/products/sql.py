@@ -19,7 +19,7 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from splitbrain.harness.products.key_value import KeyValue, Pauses, Refused
+from splitbrain.harness.products.key_value import KeyValue, Pauses, Refused, reads_own_node
 from splitbrain.history.functions import OPENING_BALANCE
 from splitbrain.history.scans import COMPARISONS, SCANS, WRITES
 from splitbrain.interfaces.clients import LARGE_VALUE
@@ -60,13 +60,6 @@ READ_OPTION: Final = Option(
     help="which node serves reads (auto: the primary, but for sessions any)",
     choices=("auto", "primary", "replica"),
 )
-URL_READ_OPTION: Final = Option(
-    name="read",
-    default="default",
-    help="which node serves reads (default and primary: the primary; auto: for sessions any)",
-    choices=("default", *READ_OPTION.choices),
-)
-"""Its default has its own name, because `--read primary` also declares that replicas need not be tested."""
 ISOLATION_OPTION: Final = Option(
     name="isolation",
     default="read-committed",
@@ -153,8 +146,7 @@ class SqlStore:
         self._connections: dict[bool, Any] = {}  # by whether they are writable
         self._pauses = Pauses(options, timeout_s)
         self.served_by = node.name
-        mode = options["read"]
-        self._reads_replica = mode == "replica" or (mode == "auto" and bool(options.get("node_chosen")))
+        self._reads_replica = reads_own_node(options)
 
     def get(self, key: str) -> tuple[str | None, int]:
         """Read from the node that `--read` selects."""

@@ -25,8 +25,7 @@ from splitbrain.harness.clients.url_tls import (
     TlsMode,
     TlsParameter,
 )
-from splitbrain.harness.clients.urls import CALL_S, ClientUrl, UrlClients
-from splitbrain.harness.products.sql import URL_READ_OPTION
+from splitbrain.harness.clients.urls import CALL_S, URL_READ_OPTION, ClientUrl, UrlClients
 from splitbrain.interfaces.system import STATUS_S
 from splitbrain.plan import Setting
 from splitbrain.system_under_test.mongodb import CAUSAL_SESSIONS, READ_CONCERN, WRITE_CONCERN, Mongodb

@@ -27,7 +27,8 @@ class NatsByUrl(UrlClients, Nats):
     """A JetStream key-value bucket."""
 
     known_parameters = ("token", "creds")
-    options = (replace(READ, default="leader"), REPLICAS)
+    options = (replace(READ, default="default", choices=("default", *READ.choices)), REPLICAS)
+    session_read = "direct"
 
     def find_tls_mode(self) -> TlsMode:
         """The driver uses TLS if the server requires it, and then verifies the certificate and the host name."""

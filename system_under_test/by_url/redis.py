@@ -24,7 +24,8 @@ from splitbrain.harness.clients.url_tls import (
     TlsMode,
     TlsParameter,
 )
-from splitbrain.harness.clients.urls import CALL_S, ClientUrl, UrlClients
+from splitbrain.harness.clients.urls import CALL_S, URL_READ_OPTION, ClientUrl, UrlClients
+from splitbrain.harness.products.key_value import reads_own_node
 from splitbrain.interfaces.product_protocol import Address
 from splitbrain.interfaces.system import STATUS_S
 from splitbrain.plan import Plan, Setting
@@ -44,10 +45,37 @@ WAIT_REPLICAS = sb.Option(
 class PrefixedRedisStore(RedisStore):
     """Uses only the run's keys, and finds the primary without a Sentinel."""
 
-    def __init__(self, clients: RedisByUrl, node: sb.Node, replicas: int, timeout_s: float) -> None:
-        super().__init__(node, replicas=replicas, timeout_s=timeout_s)
+    def __init__(self, clients: RedisByUrl, node: sb.Node, options: Mapping[str, Any], timeout_s: float) -> None:
+        super().__init__(node, replicas=options[WAIT_REPLICAS.name], timeout_s=timeout_s)
         self.clients = clients
         self.server = node  # the one to try first
+        self.reads_replica = reads_own_node(options)
+
+    def get(self, key: str) -> tuple[str | None, str]:
+        """Read from the node that `--read` selects. In cluster mode, that must have the key's shard."""
+        if not self.reads_replica:
+            return self.get_latest(key)
+        self.served_by = self.node.name
+        try:
+            text = self._connect_for_reads().get(self.name_key(key))
+        except redis.RedisError as error:
+            if find_error_code(error) in ("MOVED", "ASK"):
+                return self.get_latest(key)
+            raise self.classify(error) from error
+        return text, text or ""
+
+    def get_latest(self, key: str) -> tuple[str | None, str]:
+        """Read from the primary, before an update."""
+        return super().get(key)
+
+    def _connect_for_reads(self) -> Any:
+        """Updates cannot share this connection: after READONLY, a replica no longer redirects their reads."""
+        name = (self.node.name, "reads")
+        if name not in self.connections:
+            self.connections[name] = dial(self.node, "client", self.timeout_s)
+            if self.clients.announced:
+                self.connections[name].execute_command("READONLY")
+        return self.connections[name]
 
     def name_key(self, key: str) -> str:
         self.clients.used_keys.add(key)
@@ -81,11 +109,21 @@ def _is_primary(connection: Any) -> bool:
         raise
 
 
+def _require_synchronized(node: sb.Node) -> None:
+    """Raise OSError if a replica has not finished its initial synchronization. It would serve an empty database."""
+    with dial(node, "client", CALL_S) as server:
+        if _is_primary(server):
+            return
+        _role, host, port, state, *_ = server.role()
+    if state != "connected":
+        raise OSError(f"the replica {node.name} has not synchronized with {host}:{port}")
+
+
 class ShardedStore(PrefixedRedisStore):
     """Follows the redirections of cluster mode, and remembers which server owns a key."""
 
-    def __init__(self, clients: RedisByUrl, node: sb.Node, replicas: int, timeout_s: float) -> None:
-        super().__init__(clients, node, replicas=replicas, timeout_s=timeout_s)
+    def __init__(self, clients: RedisByUrl, node: sb.Node, options: Mapping[str, Any], timeout_s: float) -> None:
+        super().__init__(clients, node, options, timeout_s)
         self.owners: dict[str, sb.Node] = {}
 
     def send(self, key: str, command: Callable[[Any], Any]) -> tuple[Any, Any]:
@@ -149,7 +187,7 @@ class RedisByUrl(UrlClients, sb.KeyValue):
         "ssl_certfile": CLIENT_FILE,
         "ssl_keyfile": TlsParameter(ENCRYPTED, is_path=True, needs="ssl_certfile"),
     }
-    options = (WAIT_REPLICAS,)
+    options = (URL_READ_OPTION, WAIT_REPLICAS)
     operations = Redis.operations
     has_versions = False
     only_leader_answers = True
@@ -188,6 +226,9 @@ class RedisByUrl(UrlClients, sb.KeyValue):
         self.used_keys = set()
         with closing(self.connect(cluster.nodes[0], {WAIT_REPLICAS.name: 0}, CALL_S)) as store:
             store.put("ready", "true")
+        if options[WAIT_REPLICAS.name] or options["read"] in ("auto", "replica"):
+            for node in cluster.nodes:
+                _require_synchronized(node)
 
     def status(self, node: sb.Node) -> sb.Status:
         with dial(node, "client", STATUS_S) as server:
@@ -201,7 +242,7 @@ class RedisByUrl(UrlClients, sb.KeyValue):
 
     def connect(self, node: sb.Node, options: Mapping[str, Any], timeout_s: float) -> PrefixedRedisStore:
         store = ShardedStore if self.announced else PrefixedRedisStore
-        return store(self, node, replicas=options[WAIT_REPLICAS.name], timeout_s=timeout_s)
+        return store(self, node, options, timeout_s)
 
     def remove(self, cluster: sb.Members) -> None:
         """Several nodes may be primaries, even without cluster mode."""

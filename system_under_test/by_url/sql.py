@@ -10,8 +10,8 @@ from typing import Any
 from msgspec.structs import replace
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.clients.urls import CALL_S, UrlClients
-from splitbrain.harness.products.sql import ISOLATION_OPTION, URL_READ_OPTION
+from splitbrain.harness.clients.urls import CALL_S, URL_READ_OPTION, UrlClients
+from splitbrain.harness.products.sql import ISOLATION_OPTION
 from splitbrain.interfaces.system import STATUS_S
 
 TABLE_NAME = re.compile(r"\bsplitbrain\b")

@@ -260,3 +260,19 @@ def test_a_slow_removal_is_not_interrupted_when_the_time_for_retries_ends(monkey
 def test_a_client_certificate_turns_tls_on_for_mysql(tmp_path) -> None:
     (tmp_path / "client.pem").touch()
     assert find_url_clients({"client": f"mysql://db?ssl-cert={tmp_path}/client.pem"}).why_no_proxy
+
+
+@pytest.mark.parametrize("scheme", ["redis", "postgresql", "mysql", "mongodb"])
+@pytest.mark.parametrize(
+    ("check", "options", "expected"),
+    [
+        ("monotonic-reads", {}, "auto"),
+        ("sessions", {}, "auto"),
+        ("linearizability", {}, "default"),
+        ("monotonic-reads", {"read": "primary"}, "primary"),
+        ("monotonic-reads", {"only_leader_answers": True}, "default"),
+    ],
+)
+def test_sessions_read_from_replicas_if_a_session_guarantee_is_named(scheme, check, options, expected) -> None:
+    fields = {"check": [check], "options": {"client": f"{scheme}://a,b", **options}}
+    assert resolve(select(fields), Survey(nodes=2)).plan.options["read"] == expected

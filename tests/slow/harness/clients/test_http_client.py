@@ -267,3 +267,27 @@ def test_an_echoed_variable_is_hidden_before_the_response_is_truncated(
 def test_a_response_that_never_ends_frees_its_thread(store: Store) -> None:
     with open_pool("127.0.0.1", store.server_port, 30) as pool, pytest.raises(TimeoutError, match="did not end"):
         send_request(pool, "GET", "/endless", None, {}, timeout_s=0.1)
+
+
+def test_read_primary_follows_the_leader_command(store: Store, tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("splitbrain.harness.clients.http_url.LEADER_POLL_S", 0.01)
+    leader = tmp_path / "leader"
+    leader.write_text("n2")
+    port = store.server_port
+    options = {"client": f"http://127.0.0.1:{port},localhost:{port}", "leader_command": f"cat {leader}"}
+    test = prepare_test({"options": {**options, **REGISTER, "read": "primary"}, "nemesis": ()})
+    cluster = RunningCluster({"n1": ("127.0.0.1", port), "n2": ("localhost", port)}, test.system.ports, key_prefix="")
+
+    async def run() -> None:
+        await test.wait_ready(cluster, 60)
+        client = test.clients.client(cluster, "n1", {"deadline_s": 30}, 0)
+        read = Op(process=0, f="read", key="k", node="n1")
+        assert (await client.invoke(read)).node == "n2"
+        leader.write_text("n1")
+        async with asyncio.timeout(30):
+            while (await client.invoke(read)).node != "n1":
+                pass
+        await client.close()
+        await test.close_clients()
+
+    asyncio.run(run())
