@@ -13,7 +13,7 @@ from splitbrain.archive.evidence import NightlyProblem
 from splitbrain.archive.record import Record
 from splitbrain.archive.triage import STATES, Triage, TriagedFinding
 from splitbrain.base.plugin_files import add_to_command
-from splitbrain.base.words import format_count, join_words
+from splitbrain.base.words import format_abridged, format_count, join_words
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.reports.counterexample import Counterexample
 from splitbrain.reports.text import format_others, lower_first, sanitize
@@ -37,7 +37,7 @@ TARGETS: Final = {
 
 
 def describe_configuration(record: Record) -> str:
-    """Return text such as "leader-follower / register on sim, power loss on all nodes (3 nodes, read=follower)"."""
+    """Return text such as "consul, power loss on all nodes". A run without a name is described by its settings."""
     settings = dict(record.configuration.settings)
     faults = _list_names([name_fault(kind) for kind in record.faults], "fault type") or "no faults"
     if record.faults and "target" in settings:
@@ -45,6 +45,8 @@ def describe_configuration(record: Record) -> str:
         faults += f" on {TARGETS.get(target, target)}"
     if settings.pop("search", None):
         faults = f"hunt with {faults}"
+    if record.name:
+        return sanitize(f"{record.name}, {faults}")
     details = [format_count(nodes, "node")] if isinstance(nodes := settings.pop("nodes", None), int) else []
     details += [f"{name}={value}" for name, value in settings.items()]
     suffix = f" ({', '.join(details)})" if details else ""
@@ -83,6 +85,11 @@ class NightlyCombination:
     fault: str
     records: tuple[Record, ...]
     findings: tuple[TriagedFinding, ...]
+
+    @property
+    def label(self) -> str:
+        """What reports call the configuration."""
+        return next((record.name for record in self.records if record.name), self.configuration)
 
     @property
     def failed(self) -> int:
@@ -165,7 +172,7 @@ class NightlySummary:
         nightly: Its date.
         triage: The findings of the store, up to this nightly run.
         problems: Its missing or failed jobs, shards and runs. There is no default, so callers must check for them.
-        counterexamples: The counterexamples of new findings, by run.
+        counterexamples: Those of the findings that still occur, by `NightlyEntry.run`.
         hunt_runs: The run in which a hunt found an anomaly, by the hunt and the anomaly. All paths are relative to
             the store.
         fail_on: "new", or "any" to fail on every finding that is not known.
@@ -228,8 +235,11 @@ class NightlySummary:
             gaps.append(f"A hunt {hunts[0]}.")
         elif hunts:
             gaps.append(f"{len(hunts)} hunts or hunt shards had partial coverage; one {hunts[0]}.")
-        if dropped := len(self.triage.dropped):
-            gaps.append(f"{format_count(dropped, 'configuration')} of the previous nightly run did not run.")
+        if dropped := self.triage.dropped:
+            names = format_abridged([f"{label} ({fault})" for label, fault in dropped], NAMES_MAX)
+            gaps.append(
+                f"{format_count(len(dropped), 'configuration')} of the previous nightly run did not run: {names}."
+            )
         if undecided := self._count_undecided_runs():
             gaps.append(f"{format_count(undecided, 'run')} reached no verdict.")
         return [sanitize(gap) for gap in gaps]

@@ -198,7 +198,7 @@ def _list_fault_evidence(
 
 def format_title(plan: Plan) -> str:
     """Name a run, as in "etcd / register on docker"."""
-    return f"{short_name(plan.system)} / {plan.workload} on {plan.on}"
+    return f"{plan.name or short_name(plan.system)} / {plan.workload} on {plan.on}"
 
 
 def write_run_headline(

@@ -30,6 +30,7 @@ from splitbrain.harness.campaigns.nightly.file import (
     first_seed,
     list_configurations,
     read_nightly,
+    resolve_configurations,
 )
 from splitbrain.harness.campaigns.options import WHOLE, Shard, add_campaign_options
 from splitbrain.harness.campaigns.runner import Campaign, announce, run_campaign
@@ -83,14 +84,15 @@ def main(argv: Sequence[str]) -> int:
     configurations = parse_configurations(nightly, args.file.parent, rest, seed)
     hunt_configurations = []
     for hunt_options in nightly.hunts:
-        only_this_hunt = NightlyFile(({"plan": hunt_options.plan},), plan=nightly.plan)
+        named = {"name": hunt_options.name} if hunt_options.name else {}
+        only_this_hunt = NightlyFile(({"plan": hunt_options.plan, **named},), plan=nightly.plan)
         hunt_configurations += parse_configurations(only_this_hunt, args.file.parent, rest, seed)
     environments = {select(written.fields).plan.on for written in [*configurations, *hunt_configurations]}
     if len(environments) == 1 and args.executor is None:
         enter_namespace(*environments)
     # Invalid input is rejected now, not hours into the nightly run.
     shard = args.shard or WHOLE
-    resolved = [written.resolve(nightly.runs) for written in configurations]
+    resolved = resolve_configurations(configurations, nightly.runs)
     given = [(written.spec, prepare_test(written.fields)) for written in configurations]
     hunts = []
     for written, options in zip(hunt_configurations, nightly.hunts, strict=True):
@@ -136,7 +138,7 @@ def _print_nightly(
         sys.stdout.write(f"{runs} of {planned_run.plan.time_limit_s:g} s: {planned_run.name} ({expectation})\n")
     for hunt, limit in zip(hunts, limits, strict=True):
         length = format_count(limit.runs, "run") if limit.runs else f"{limit.time_limit_s or DEFAULT_LIMIT_S:g} s"
-        sys.stdout.write(f"a hunt of {length}: {describe_hunt_configuration(hunt.describe_plan()).key}\n")
+        sys.stdout.write(f"a hunt of {length}: {hunt.describe_plan().name}\n")
     sys.stdout.flush()
 
 

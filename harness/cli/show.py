@@ -180,7 +180,7 @@ def _print_in_format(run: Run | None, result: Result, counterexample: Counterexa
     elif form == "junit":
         from splitbrain.reports.ci.junit import render_junit
 
-        sys.stdout.write(render_junit(result, counterexample).decode())
+        sys.stdout.write(render_junit(result, counterexample, str(run.report_path) if run else "").decode())
     else:
         print_result(run, result, counterexample, as_json=form == "json", details=form == "details")
 

@@ -57,7 +57,9 @@ def update_record(run: Run, plan: Plan, result: Result, counterexample: Countere
         return
     earlier = earlier_records[-1]
     record = make_record(run, plan, result, counterexample, nightly=earlier.nightly)
-    record = msgspec.structs.replace(record, expect=earlier.expect, finds=earlier.finds)
+    record = msgspec.structs.replace(
+        record, configuration=earlier.configuration, expect=earlier.expect, finds=earlier.finds
+    )
     try:
         run.write(index.RECORD, record.to_line())
     except StoreError as error:
@@ -87,6 +89,7 @@ def make_record(run: Run, plan: Plan, result: Result, counterexample: Counterexa
         run=f"{run.path.parent.name}/{run.run_id}",
         at=f"{began_at}+00:00",
         configuration=configuration_of(plan),
+        name=plan.name or "",
         faults=tuple(sorted(plan.nemesis)),
         variant=variant_of(plan),
         outcome=result.outcome,
@@ -189,7 +192,7 @@ def variant_of(plan: Plan) -> dict[str, Setting]:
     defaults = msgspec.structs.asdict(Plan())
     variant: dict[str, Setting] = {"system": short_name(plan.system)}
     for name, value in msgspec.structs.asdict(plan).items():
-        is_omitted = name in ("system", "workload", "on", "seed", *DISTINGUISHING_FIELDS)
+        is_omitted = name in ("name", "system", "workload", "on", "seed", *DISTINGUISHING_FIELDS)
         if not is_omitted and isinstance(value, Setting) and value != defaults[name]:
             variant[name] = value
     if plan.scenarios:

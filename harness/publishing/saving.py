@@ -198,6 +198,7 @@ def write_reports(run: Run, result: Result) -> Counterexample:
 
     counterexample, page = render_run(run, result)
     run.write("counterexample.json", counterexample.to_json())
-    run.write("junit.xml", render_junit(result, counterexample))
+    report = (run.destination or run.path) / run.report_path.name
+    run.write("junit.xml", render_junit(result, counterexample, str(report)))
     run.write(run.report_path.name, page)  # last: it is the largest, and shows that the others were written
     return counterexample

@@ -51,8 +51,13 @@ _ANOMALIES_MAX: Final = 10
 _FAULTS_MAX: Final = 50
 
 
-def render_junit(result: Result, counterexample: Counterexample | None = None) -> bytes:
-    """Render the XML as UTF-8. The counterexample goes into the failure of the checker that it explains."""
+def render_junit(result: Result, counterexample: Counterexample | None = None, report: str = "") -> bytes:
+    """Render the XML as UTF-8.
+
+    Args:
+        counterexample: Goes into the failure of the checker that it explains.
+        report: The path of the HTML report, for every failure; "" if there is none.
+    """
     suite = ElementTree.Element("testsuite", name=sanitize(result.title, TITLE_LIMIT))
     _add_properties(suite, result)
     verdicts = _list_leaf_verdicts(result.verdicts)
@@ -76,6 +81,9 @@ def render_junit(result: Result, counterexample: Counterexample | None = None) -
         claims_guarantee = verdict.answer == "valid" and verdict.guarantees
         if sanitize(verdict.checker, LABEL_LIMIT) not in named and not claims_guarantee:
             _add_checker_case(suite, result, verdict, counterexample)
+    if report:
+        for failure in suite.iter("failure"):
+            failure.text = f"{failure.text}\n\nreport: {sanitize(report, TEXT_LIMIT)}"
     _add_totals(suite, result)
     return serialize_suite(suite, root_attributes=suite.attrib)
 

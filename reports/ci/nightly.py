@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 from typing import Final
 from urllib.parse import quote
 from xml.etree import ElementTree
@@ -11,6 +12,7 @@ from splitbrain.archive.triage import URGENT, TriagedFinding
 from splitbrain.reports.ci.junit_xml import add_outcome_counts, serialize_suite
 from splitbrain.reports.ci.markdown import escape_markdown
 from splitbrain.reports.nightly import DETAIL_MAX, SEEN, NightlyCombination, NightlyEntry, NightlySummary
+from splitbrain.reports.terminal.report import format_counterexample
 from splitbrain.reports.text import format_json, sanitize
 
 _ROWS_MAX: Final = 200
@@ -118,17 +120,22 @@ def render_nightly_junit(summary: NightlySummary) -> bytes:
         if entry.first.tonight:
             entries.setdefault(entry.first.example.combination, []).append(entry)
     for combination in combinations:
-        _add_case(suite, combination, entries.get((combination.configuration, combination.fault), ()))
+        _add_case(suite, summary, combination, entries.get((combination.configuration, combination.fault), ()))
     add_outcome_counts(suite)
     return serialize_suite(suite, root_attributes={})
 
 
-def _add_case(suite: ElementTree.Element, combination: NightlyCombination, entries: Sequence[NightlyEntry]) -> None:
+def _add_case(
+    suite: ElementTree.Element,
+    summary: NightlySummary,
+    combination: NightlyCombination,
+    entries: Sequence[NightlyEntry],
+) -> None:
     seconds = sum(record.duration_s for record in combination.records)
     case = ElementTree.SubElement(
         suite,
         "testcase",
-        classname=sanitize(combination.configuration),
+        classname=sanitize(combination.label),
         name=sanitize(combination.fault),
         time=f"{seconds:.1f}",
     )
@@ -137,10 +144,10 @@ def _add_case(suite: ElementTree.Element, combination: NightlyCombination, entri
         error = ElementTree.SubElement(case, "error", message=sanitize(crash.reason), type=crash.outcome)
         error.text = sanitize(crash.run)
     elif entries:
-        _add_entries(case, entries)
+        _add_entries(case, summary, entries)
 
 
-def _add_entries(case: ElementTree.Element, entries: Sequence[NightlyEntry]) -> None:
+def _add_entries(case: ElementTree.Element, summary: NightlySummary, entries: Sequence[NightlyEntry]) -> None:
     """Add the result of a test case from its entries, the most urgent of which comes first."""
     worst = entries[0].first
     message = f"{worst.word}: {entries[0].headline}"
@@ -150,6 +157,12 @@ def _add_entries(case: ElementTree.Element, entries: Sequence[NightlyEntry]) -> 
     lines = []
     for entry in entries:
         lines += [f"{entry.first.word}: {entry.headline}", entry.why]
+        if counterexample := summary.counterexamples.get(entry.run):
+            lines.append(format_counterexample(counterexample))
+        example = entry.first.example
+        if example.page:
+            page = f"{entry.run}/{example.page if entry.run == example.run else 'report.html'}"
+            lines.append(f"report: {sanitize(_link(summary, page) or str(Path(summary.store, page)), DETAIL_MAX)}")
         lines.append(f"reproduce: {entry.reproduce}" if entry.reproduce else sanitize(entry.run))
     tag = "failure" if worst.state in SEEN else "error"
     ElementTree.SubElement(case, tag, message=message, type=worst.state).text = "\n".join(filter(None, lines))

@@ -87,7 +87,7 @@ def describe_finding(finding: TriagedFinding) -> dict[str, Any]:
     else:
         frequency = sanitize(finding.why, TITLE_LIMIT)
     since = "since the last nightly run" if finding.state == "new" else f"since {format_nightly(finding.since)}"
-    where = " · ".join(filter(None, (finding.configuration.key, finding.fault, frequency, since)))
+    where = " · ".join(filter(None, (finding.example.label, finding.fault, frequency, since)))
     return {
         "id": finding.id,
         "state": finding.state,
@@ -141,6 +141,7 @@ class _RunGrid:
 
     def __init__(self, triage: Triage) -> None:
         self.triage = triage
+        self._labels = triage.find_labels()
         self._findings = {
             (finding.configuration.key, finding.fault, finding.anomaly): finding for finding in triage.findings
         }
@@ -190,7 +191,7 @@ class _RunGrid:
             outage_s = find_longest_outage_s(records)
             yield {
                 "nightly": nightly,
-                "where": sanitize(configuration),
+                "where": sanitize(self._labels[configuration]),
                 "fault": sanitize(fault, limit=100),
                 "state": self.find_state(records),
                 "text": sanitize(worst.headline, TITLE_LIMIT),
@@ -201,7 +202,7 @@ class _RunGrid:
     def list_grid_rows(self) -> list[dict[str, Any]]:
         """Return a row for each configuration, with a cell for each fault."""
         return [
-            {"name": sanitize(name), "cells": [self._describe_cell(name, fault) for fault in self.faults]}
+            {"name": sanitize(self._labels[name]), "cells": [self._describe_cell(name, fault) for fault in self.faults]}
             for name in self.configurations[:GRID_ROWS]
         ]
 

@@ -44,7 +44,7 @@ def render_nightly(summary: NightlySummary) -> bytes:
 
 
 def _describe_entry(summary: NightlySummary, entry: NightlyEntry) -> dict[str, Any]:
-    counterexample = summary.counterexamples.get(entry.first.example.run)
+    counterexample = summary.counterexamples.get(entry.run) if entry.first.state == "new" else None
     options = ["--store", summary.store, "--known", summary.known]
     mark_known = [["splitbrain", "runs", "known", finding.id, "REASON", *options] for finding in entry.findings]
     return {

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from splitbrain.reports.nightly import DETAIL_MAX, NightlySummary
+from splitbrain.reports.nightly import DETAIL_MAX, NightlySummary, describe_configuration
 from splitbrain.reports.terminal.hunt import format_row
 from splitbrain.reports.text import sanitize
 
@@ -26,7 +26,8 @@ def format_nightly_summary(summary: NightlySummary) -> str:
     for combination in summary.combinations():
         if combination.result == "error":
             crash = combination.crashed[0]
-            rows += [("error", sanitize(crash.reason)), ("logs", sanitize(str(Path(summary.store, crash.run))))]
+            rows += [("error", sanitize(crash.reason)), ("", describe_configuration(crash))]
+            rows.append(("logs", sanitize(str(Path(summary.store, crash.run)))))
     rows.append(("tested", summary.describe_tested()))
     for position, gap in enumerate(summary.list_gaps()):
         rows.append(("" if position else "not tested", gap))

@@ -160,7 +160,7 @@ def list_runs(triage: Triage) -> tuple[Tab, list[Record]]:
 
 
 def _make_run_item(record: Record, state: str) -> Item:
-    configuration, fault = record.combination
+    configuration, fault = record.label, record.fault
     nightly = format_nightly(record.date)
     text = f"{state:<8}  {nightly:<12}  {set_cell_size(record.headline, 34)}  {fault:<9}  {configuration}"
     seed = f"{record.runs} × {record.kind}" if record.seed is None else f"seed {record.seed}"

@@ -86,6 +86,10 @@ class RunConfiguration(msgspec.Struct, frozen=True, omit_defaults=True):
         """Equal for equal configurations."""
         return f"{self.name}, {self.details}" if self.settings else self.name
 
+    def with_setting(self, name: str, value: Setting) -> RunConfiguration:
+        """Return a configuration whose findings are kept apart from this one's."""
+        return msgspec.structs.replace(self, settings=dict(sorted({**self.settings, name: value}.items())))
+
 
 class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     """One run, or all runs of a hunt.
@@ -95,6 +99,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         at: When it began: ISO 8601, UTC.
         configuration: What was tested.
         outcome: See `Outcome`.
+        name: That of its plan; "" if it has none.
         faults: The fault types, sorted; empty for none.
         variant: The parameters that may differ between the plans of one configuration, such as the version and the
             load.
@@ -122,6 +127,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     at: str
     configuration: RunConfiguration
     outcome: Outcome
+    name: str = ""
     faults: tuple[str, ...] = ()
     variant: dict[str, Setting] = {}
     headline: str = ""
@@ -150,6 +156,11 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     def date(self) -> str:
         """The nightly run that it belongs to: "2026-12-18"."""
         return self.nightly or day_of(self.at)
+
+    @property
+    def label(self) -> str:
+        """What reports call its configuration."""
+        return self.name or self.configuration.key
 
     @property
     def fault(self) -> str:

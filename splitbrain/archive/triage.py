@@ -106,7 +106,7 @@ class Triage:
         records: The runs of these nightly runs.
         older: The runs of earlier nightly runs.
         missing: Dates between them without any run.
-        dropped: Combinations of configuration and fault that the previous nightly run tested, and the newest did not.
+        dropped: The label and the faults of what the previous nightly run tested, and the newest did not.
     """
 
     nightlies: tuple[str, ...] = ()
@@ -115,6 +115,11 @@ class Triage:
     missing: tuple[str, ...] = ()
     dropped: tuple[tuple[str, str], ...] = ()
     older: tuple[Record, ...] = ()
+
+    def find_labels(self) -> dict[str, str]:
+        """Return the latest name of each configuration, by its key. Those without a name go by their key."""
+        records = (*self.older, *self.records)
+        return {record.configuration.key: record.label for record in sorted(records, key=lambda each: bool(each.name))}
 
     def of(self, *states: str) -> list[TriagedFinding]:
         """Select the findings in one of these states."""
@@ -219,7 +224,7 @@ def triage(records: Iterable[Record], known_findings: Iterable[KnownFinding] = (
         if series.is_untested(newest):
             findings.append(_triage_untested(series, nightlies))
         if series.count_decided(newest - 1) and not series.runs.get(newest):
-            dropped.append(combination)
+            dropped.append((series.runs[newest - 1][-1].label, combination[1]))
     findings.sort(key=lambda finding: (STATES.index(finding.state), finding.configuration.key, finding.fault))
 
     window = nightlies[-WINDOW:]

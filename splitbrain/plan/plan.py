@@ -10,7 +10,7 @@ import hashlib
 import re
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import Annotated, Any, Final
 
 import msgspec
 
@@ -27,6 +27,7 @@ FAULT_FIELDS: Final = ("nemesis", "target", "partition", "interval_s", "duration
 """The fields with which a user chooses faults, instead of the default scenarios."""
 TABLES: Final = ("options", "thresholds", "world")
 """The fields that hold several settings."""
+NAME_MAX: Final = 120
 MOVE_FIELD: Final = "It is a field of the plan: move its line above [options]."
 COMPOSE_FILES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 """The names that Compose looks for, in its order. The first is our default."""
@@ -101,6 +102,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     """The complete configuration of a run. Times are in seconds.
 
     Attributes:
+        name: What reports call it. It does not affect the run or the digest.
         system, workload, on: Registered names; `on` is the environment.
         nodes: The number of nodes. They are called n1, n2, ...
         concurrency: The number of client workers.
@@ -135,6 +137,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         services: The service of each node, if they have roles. `resolve` gets them from the environment.
     """
 
+    name: Annotated[str, msgspec.Meta(max_length=NAME_MAX)] | msgspec.UnsetType = msgspec.UNSET
     system: str = "leader-follower"
     workload: str = "register"
     on: str = "sim"
@@ -256,7 +259,8 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
 
     def digest(self) -> str:
         """Return twelve hex digits that identify this plan."""
-        return hashlib.sha256(self.to_json()).hexdigest()[:12]
+        unnamed = msgspec.structs.replace(self, name=msgspec.UNSET)
+        return hashlib.sha256(unnamed.to_json()).hexdigest()[:12]
 
 
 def _is_password_option(option: str) -> bool:

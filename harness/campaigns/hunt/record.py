@@ -58,6 +58,7 @@ def build_hunt_record(directory: Run, plan: Plan, report: HuntReport, *, nightly
         kind="hunt",
         configuration=describe_hunt_configuration(plan),
         faults=tuple(sorted(plan.nemesis)),
+        name=plan.name or "",
         variant=variant_of(plan),
         findings=tuple(findings),
         reason=reason,
@@ -88,6 +89,4 @@ def build_hunt_record(directory: Run, plan: Plan, report: HuntReport, *, nightly
 
 def describe_hunt_configuration(plan: Plan) -> RunConfiguration:
     """Return a hunt's configuration. It differs from a run's, or a clean run would resolve the hunt's findings."""
-    configuration = configuration_of(plan)
-    settings = dict(sorted({**configuration.settings, "search": "hunt"}.items()))
-    return msgspec.structs.replace(configuration, settings=settings)
+    return configuration_of(plan).with_setting("search", "hunt")

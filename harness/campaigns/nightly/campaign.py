@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 
 from splitbrain.archive import index
-from splitbrain.archive.record import Expect, Record, name_faults, name_nightly
+from splitbrain.archive.record import Expect, Record, RunConfiguration, name_faults, name_nightly
 from splitbrain.base import clock
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.planned_runs import PlannedRun, WorkerContext, WorkerResult
@@ -45,11 +45,19 @@ class ConfigurationRun(PlannedRun[None]):
         expect: The expected outcome.
         finds: With "shows": anomaly types, of which it should show one.
         configuration: The index of its configuration in the nightly run, from 0.
+        is_variant: Whether an earlier configuration differs only in what `configuration_of` leaves out, such as the
+            load. The plan's name then keeps their findings apart.
     """
 
     expect: Expect = "may break"
     finds: tuple[str, ...] = ()
     configuration: int = 0
+    is_variant: bool = False
+
+    @property
+    def combination(self) -> tuple[str, str]:
+        """As in its record."""
+        return self._distinguish(configuration_of(self.plan)).key, name_faults(self.plan.nemesis)
 
     def make(self, context: WorkerContext) -> WorkerResult[None]:
         finished = context.execute(prepare_test(self.plan, base_image=self.base_image))
@@ -77,7 +85,11 @@ class ConfigurationRun(PlannedRun[None]):
         # A summary also covers the other runs of its day. What their commands expected must not change its verdict.
         if not record.nightly:
             return record
-        return msgspec.structs.replace(record, expect=self.expect, finds=self.finds)
+        configuration = self._distinguish(record.configuration)
+        return msgspec.structs.replace(record, configuration=configuration, expect=self.expect, finds=self.finds)
+
+    def _distinguish(self, configuration: RunConfiguration) -> RunConfiguration:
+        return configuration.with_setting("name", str(self.plan.name)) if self.is_variant else configuration
 
 
 @dataclass(frozen=True)
@@ -187,9 +199,9 @@ class Nightly(Campaign):
         planned = []
         for part in self.parts:
             plan = part.configuration.planned_run.plan
-            combination = find_combination(plan)
+            combination = part.configuration.planned_run.combination
             planned += [(combination, plan.seed + number) for number in part.numbers]
-        combinations = {find_combination(configuration.planned_run.plan) for configuration in self._configurations}
+        combinations = {configuration.planned_run.combination for configuration in self._configurations}
         combinations |= {combination for combination, _seed in hunted}
         # Shards may share a store. Another shard's runs of these combinations have other seeds, and are part of the
         # same nightly run.
@@ -198,11 +210,6 @@ class Nightly(Campaign):
         self.planned = tuple((", ".join(combination), seed) for combination, seed in planned)
         self.series = identify([_describe(configuration, seed=0) for configuration in self._configurations])
         self.provisional_codes = SUMMARY_CODES
-
-
-def find_combination(plan: Plan) -> tuple[str, str]:
-    """Name the configuration and the faults of a plan, as its record does."""
-    return configuration_of(plan).key, name_faults(plan.nemesis)
 
 
 def _select_runs(configurations: Sequence[NightlyConfiguration], shard: Shard) -> list[ConfigurationProgress]:
@@ -229,5 +236,5 @@ def _select_runs(configurations: Sequence[NightlyConfiguration], shard: Shard) -
 def _describe(configuration: NightlyConfiguration, **changes: int) -> tuple[object, ...]:
     """Return all that determines a configuration's runs, with these changes to its plan."""
     planned_run = configuration.planned_run
-    plan = msgspec.structs.replace(planned_run.plan.masked(), **changes)
+    plan = msgspec.structs.replace(planned_run.plan.masked(), name=msgspec.UNSET, **changes)
     return plan, planned_run.expect, planned_run.finds, configuration.runs, configuration.enough, configuration.targets

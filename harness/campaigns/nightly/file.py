@@ -10,6 +10,7 @@
     expect = "shows"                            # or "holds"; the default is "may break"
     finds = ["lost-write"]
     [[configurations]]
+    name = "cache"                              # by default the plan's file, and the settings that are changed here
     plan = "valkey.toml"                        # a plan file; any `plan` may be a file name
     [[hunts]]                                   # after the runs; the shards divide the hunt's runs
     time_limit_s = 600
@@ -21,30 +22,36 @@ A plan file describes a nightly run, too: one configuration, one run.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+import re
+import textwrap
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
 from datetime import date
 from pathlib import Path
 from typing import Annotated, Any, Final, get_args
 
 import msgspec
 
-from splitbrain.archive.record import Expect
+from splitbrain.archive.record import Expect, name_faults
 from splitbrain.base.errors import PlanError, UsageError, find_closest_name
 from splitbrain.base.memory import read_bounded
+from splitbrain.base.system_files import short_name
 from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.harness.analysis.anomaly_types import list_anomaly_types
 from splitbrain.harness.campaigns.hunt.campaign import HuntOptions
-from splitbrain.harness.campaigns.nightly.campaign import ConfigurationRun, NightlyConfiguration, find_combination
+from splitbrain.harness.campaigns.nightly.campaign import ConfigurationRun, NightlyConfiguration
 from splitbrain.harness.clients.choices import reopen
+from splitbrain.harness.planning.repeat_command import format_value
 from splitbrain.harness.planning.spec import Spec
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.preparation import prepare_test
-from splitbrain.plan import Plan, read_plan
-from splitbrain.plan.plan import merge_fields
+from splitbrain.plan import Plan, Setting, read_plan
+from splitbrain.plan.plan import NAME_MAX, TABLES, Fields, merge_fields
 
 SEEDS_PER_NIGHTLY: Final = 1000
 """The seeds of two nightly runs are this far apart."""
+SHORT_VALUE: Final = re.compile(r"[\w.,@:/-]{1,30}")
+"""Default names leave out other values, such as commands and URLs."""
 
 
 def first_seed(day: date) -> int:
@@ -61,6 +68,7 @@ def first_seed(day: date) -> int:
 class NightlyHunt(HuntOptions, frozen=True, forbid_unknown_fields=True, kw_only=True):
     """A hunt with the fields of its `plan`. It keeps going, because a known finding must not hide a new one."""
 
+    name: str = ""
     keep_going: bool = True
     plan: dict[str, Any] | str = msgspec.field(default_factory=dict)
 
@@ -110,9 +118,21 @@ class WrittenConfiguration:
                 raise PlanError(f"`finds` of this nightly run names {name!r}, which no checker reports.{advice}")
         plan = reopen(test.plan, self.fields["options"])
         planned_run = ConfigurationRun(
-            name=", ".join(find_combination(plan)), plan=plan, expect=self.expect, finds=self.finds
+            name=f"{plan.name}, {name_faults(plan.nemesis)}", plan=plan, expect=self.expect, finds=self.finds
         )
         return NightlyConfiguration(planned_run, runs, enough=1 if self.expect == "shows" else 0)
+
+
+def resolve_configurations(configurations: Sequence[WrittenConfiguration], runs: int) -> list[NightlyConfiguration]:
+    """Resolve each configuration, and keep apart those that would share their findings. Raises as `resolve` does."""
+    resolved = []
+    combinations = set()
+    for written in configurations:
+        configuration = written.resolve(runs)
+        run = configuration.planned_run
+        resolved.append(replace(configuration, planned_run=replace(run, is_variant=run.combination in combinations)))
+        combinations.add(run.combination)
+    return resolved
 
 
 def _list_anomalies(test: Test) -> Iterator[str]:
@@ -159,6 +179,7 @@ def list_configurations(
     """
     shared = read_plan_file(nightly.plan) if isinstance(nightly.plan, str) else nightly.plan
     configurations = []
+    taken = set()
     for number, written in enumerate(nightly.configurations, 1):
         own_fields = dict(written)
         expect = own_fields.pop("expect", "may break")
@@ -167,6 +188,8 @@ def list_configurations(
         invalid = _validate(expect, finds, plan)
         if invalid:
             raise PlanError(f"Configuration {number} of this nightly run is invalid: {invalid}")
+        changes = own_fields if isinstance(plan, str) else merge_fields(plan, own_fields)
+        file = next((name for name in (plan, nightly.plan) if isinstance(name, str)), "")
         own_fields = merge_fields(read_plan_file(plan) if isinstance(plan, str) else plan, own_fields)
         if not all(isinstance(part.get("options", {}), dict) for part in (shared, own_fields)):
             raise PlanError('The options of a configuration must be a table, such as { replication = "quorum" }.')
@@ -176,11 +199,32 @@ def list_configurations(
             variants = [{**fields, "nemesis": faults} for faults in nightly.faults]
         for variant in variants:
             try:
-                msgspec.convert(variant, Plan)
+                converted = msgspec.convert(variant, Plan)
             except msgspec.ValidationError as error:
                 raise PlanError(f"Configuration {number} of this nightly run is invalid: {error}.") from error
-            configurations.append(WrittenConfiguration(variant, expect, tuple(finds), Spec(variant)))
+            name = changes.get("name") or _choose_name(converted.masked(), file, changes)
+            if (name, name_faults(converted.nemesis)) in taken:
+                name += f" #{number}"
+            taken.add((name, name_faults(converted.nemesis)))
+            configurations.append(WrittenConfiguration({**variant, "name": name}, expect, tuple(finds), Spec(variant)))
     return configurations
+
+
+def _choose_name(plan: Plan, file: str, changes: Fields) -> str:
+    """Name a configuration after its plan and its own settings: "valkey read=primary". Reports add the faults."""
+    settings = {name: getattr(plan, name) for name in changes if name not in (*TABLES, "nemesis", "seed")}
+    settings |= {name: plan.options[name] for name in changes.get("options", {})}
+    base = plan.name or Path(file).stem
+    if not base:
+        settings.pop("system", None)
+        is_custom = plan.system == Plan().system and "client" in plan.options
+        base = str(settings.pop("image", "custom")) if is_custom else short_name(plan.system)
+    words = [base]
+    for name, value in settings.items():
+        if isinstance(value, Setting) or name == "check":
+            text = format_value(value)
+            words += [f"{name}={text}"] if SHORT_VALUE.fullmatch(text) else []
+    return textwrap.shorten(" ".join(words), NAME_MAX - len(" #1000"), placeholder=" …")
 
 
 def _validate(expect: object, finds: object, plan: object) -> str:

@@ -23,7 +23,7 @@ from splitbrain.harness.publishing import overview, records
 from splitbrain.interfaces.arguments import add_store
 from splitbrain.reports.ci import nightly as formats
 from splitbrain.reports.html.nightly_page import render_nightly
-from splitbrain.reports.nightly import NightlySummary
+from splitbrain.reports.nightly import SEEN, NightlySummary
 from splitbrain.reports.terminal.hunt import format_row
 from splitbrain.reports.terminal.nightly import format_nightly_summary
 from splitbrain.verdicts.hunt import HuntReport
@@ -72,8 +72,10 @@ def _summarize_nightly(
     triaged = triage(index.read(store), read_known_findings(options.known), nightly)
     if nightly not in triaged.nightlies:  # it has no checked run, and must not show an earlier nightly run's
         triaged = Triage()
+    hunt_runs = _find_hunt_runs(store, triaged)
     counterexamples = {}
-    for run in {finding.example.run for finding in triaged.of("new")}:
+    for finding in triaged.of(*SEEN):
+        run = hunt_runs.get((finding.example.run, finding.anomaly), finding.example.run)
         counterexample = records.read_counterexample(Run(store / run))
         if counterexample is not None:
             counterexamples[run] = counterexample
@@ -82,7 +84,7 @@ def _summarize_nightly(
         triage=triaged,
         problems=problems,
         counterexamples=counterexamples,
-        hunt_runs=_find_hunt_runs(store, triaged),
+        hunt_runs=hunt_runs,
         fail_on=options.fail_on,
         store=str(store),
         url=options.store_url,

@@ -62,7 +62,7 @@ def test_html_markdown_and_junit_begin_with_what_is_new() -> None:
     assert "The power &lt;fails&gt;." in page
     assert markdown.startswith("## FAILED: 2 configurations: 1 new failure, 1 expected\n")
     assert "| new | lost-write &#60;happened&#62; in 1/1 runs |" in markdown
-    assert "1 configuration of the previous nightly run did not run." in markdown
+    assert "1 configuration of the previous nightly run did not run: store" in markdown
     suite = ElementTree.fromstring(render_nightly_junit(NEW))[0]
     assert suite.get("tests") == "2"
     assert suite.get("failures") == "1"

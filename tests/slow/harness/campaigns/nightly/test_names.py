@@ -1,0 +1,39 @@
+"""Every format of a nightly run calls a configuration by its name."""
+
+from pathlib import Path
+from xml.etree import ElementTree
+
+from splitbrain.harness.cli import main
+
+PLAN = 'workload = "session"\nnodes = 3\nnemesis = []\ntime_limit_s = 1\nquiet_s = 0.5\nseed = 1'
+NIGHTLY = """
+plan = "cart.toml"
+[[configurations]]
+[[configurations]]
+rate = 100
+[[configurations]]
+name = "stale replicas"
+options = { replication = "async", read = "follower" }
+expect = "holds"
+[[configurations]]
+options = { replication = "async", read = "follower" }
+"""
+
+
+def test_configurations_are_reported_separately_and_by_name(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    Path("cart.toml").write_text(PLAN)
+    Path("nightly.toml").write_text(NIGHTLY)
+    assert main(["nightly", "nightly.toml", "--jobs", "1", "--store", "store"]) == 1
+    output = capsys.readouterr().out
+    assert "4 configurations: 1 new failure, 1 expected, 2 valid" in output
+
+    cases = {case.get("classname"): case for case in ElementTree.parse("store/nights/latest.xml").iter("testcase")}
+    assert set(cases) == {"cart", "cart rate=100", "stale replicas", "cart replication=async read=follower"}
+    failure = cases["stale replicas"].find("failure").text
+    assert "acknowledged by" in failure
+    report = Path(failure.partition("report: ")[2].splitlines()[0])
+    assert str(report) in report.with_name("junit.xml").read_text()
+    pages = [report, *map(Path, ["store/nights/latest.html", "store/nights/latest.md", "store/index.html"])]
+    for text in [output, *(page.read_text() for page in pages)]:
+        assert "stale replicas" in text
