@@ -21,6 +21,7 @@ import psycopg
 from psycopg import sql
 from psycopg.conninfo import make_conninfo
 
+from splitbrain.base.clock import sleep_s
 from splitbrain.harness import products as sb
 from splitbrain.interfaces.upgrades import parse_version
 
@@ -51,6 +52,7 @@ STANDBY_OR_EMPTY = ("-name", "standby.signal", "-o", "-size", "0")
 CANCEL_AFTER_S = 0.3
 POLL_S = 0.2
 
+TABLE_POLLS_MAX = 50
 STATUS = """SELECT
     pg_is_in_recovery(),
     current_setting('server_version'),
@@ -431,8 +433,14 @@ class Postgres(PostgresClients):
         )
 
     def prepare(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:
-        """Create the table, however long that takes."""
+        """Create the table, however long that takes, and give the standbys a moment to receive it."""
         super().prepare(cluster, {**options, "slow_statement": "wait"})
+        for node in cluster.nodes:
+            for _ in range(TABLE_POLLS_MAX):
+                [has_table] = run_query(node, "SELECT to_regclass('splitbrain') IS NOT NULL")
+                if has_table:
+                    break
+                sleep_s(POLL_S)
 
     def checkpoint(self, cluster: sb.Members, node: sb.Node) -> str:
         """Write all changed pages to disk, and recycle the log before them. A standby makes a restartpoint."""

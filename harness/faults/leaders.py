@@ -30,7 +30,7 @@ from dataclasses import replace
 from statistics import fmean
 from typing import Any, Final
 
-from splitbrain.base.errors import InfrastructureError
+from splitbrain.base.errors import InfrastructureError, SplitbrainError
 from splitbrain.harness.faults.shards import Shards
 from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.history.functions import may_write
@@ -47,6 +47,8 @@ POLL_S: Final = 0.05
 STEADY_POLL_S: Final = 0.15
 """The pause between two traffic samples while no new leader is expected. Each one starts a program on every node."""
 POLL_S_MAX: Final = 0.5
+WATCH_S: Final = 1.0
+"""The pause between two queries if only the report needs the leader."""
 OUTAGE_POLL_SHARE: Final = 0.1
 """While no write is acknowledged, polls take at most this fraction of the time. The first write ends the pause."""
 LEARN_S: Final = 2.0
@@ -151,6 +153,21 @@ class Leaders:
                 polling.cancel()
                 with suppress(asyncio.CancelledError):
                     await polling
+
+    async def watch(self, announce: Callable[[Op], None]) -> None:
+        """Announce the leaders that the system reports until this is cancelled, unless `follow` does so already."""
+        leader = None
+        while self._announce is None:
+            with suppress(SplitbrainError):  # nothing depends on the response
+                status = await self._query_status()
+                if not status.is_known:
+                    return
+                if status.leader not in (None, leader):
+                    leader = status.leader
+                    announce(
+                        Op(process=NEMESIS, type="info", f=LEADER_SEEN, value={"node": leader, "known_by": "status"})
+                    )
+            await asyncio.sleep(WATCH_S)
 
     def on_event(self, op: Op) -> None:
         """Learn from an event of the history which node acknowledges writes, and which ones cannot be the leader."""

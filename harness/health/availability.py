@@ -12,8 +12,8 @@ Measures, with the units in their names:
 Periods are defined as in `statistics`. The certificate lists them, and for every fault:
 
     failover_s, recovery_s    null if the fault was not healed or nothing succeeded afterwards; idle time does not count
-    unavailable_s             the longest period without a success that overlaps the fault
-    dip                       the relative drop in throughput, compared with an equally long period (at least DIP_S)
+    read_outage_s, write_…    the longest period without a successful read, or write, that overlaps the fault
+    read_dip, write_dip       the relative drop in throughput, compared with an equally long period (at least DIP_S)
                               before the fault; null if nothing succeeded in that period
 
 Nothing is violated unless a limit is given: `ok_share_min`, `recovery_s_max` or `unavailable_s_max`. A recovery is too
@@ -57,11 +57,13 @@ from splitbrain.harness.health.statistics import (
     OUTAGE_S,
     Times,
     find_busy_periods,
+    find_served,
     find_unserved_periods,
     measure_lengths_s,
     measure_unavailability,
 )
 from splitbrain.history import History
+from splitbrain.history.access import find_reads
 from splitbrain.history.faults import FaultWindow, fault_windows
 from splitbrain.history.operations import NEVER, OK, Operations
 from splitbrain.history.servers import find_unready, read_servers
@@ -309,22 +311,19 @@ def _measure_success_shares(operations: Operations, windows: Sequence[FaultWindo
 
 def measure_faults(history: History, windows: Sequence[FaultWindow]) -> list[dict[str, Any]]:
     """Measure each fault as the module docstring describes. Returns [] if the history has no times."""
-    unserved = find_unserved_periods(history)
-    if not len(unserved) or not windows:
+    busy_periods = find_busy_periods(history) if windows else []
+    if not busy_periods:
         return []
-    busy_periods = find_busy_periods(history)
 
     # int64, shape (successes,). For successes that ran 1–9, 2–4 and 5–6:
     #   starts_ns          [1, 2, 5]
     #   earliest_ends_ns   [4, 4, 6]    the first end among those that start here or later
-    #   sorted_ends_ns     [4, 6, 9]
     operations = history.operations
-    succeeded = (operations.status == OK) & (operations.invoke_ns >= 0) & (operations.response_ns >= 0)
+    succeeded = find_served(operations)
     by_start = np.argsort(operations.invoke_ns[succeeded], kind="stable")
     starts_ns = operations.invoke_ns[succeeded][by_start]
     ends_ns = operations.response_ns[succeeded][by_start]
     earliest_ends_ns = np.minimum.accumulate(ends_ns[::-1])[::-1]
-    sorted_ends_ns = np.sort(ends_ns)
 
     def measure_s_to_success(time_ns: int) -> float | None:
         first_after = int(np.searchsorted(starts_ns, time_ns))
@@ -335,11 +334,9 @@ def measure_faults(history: History, windows: Sequence[FaultWindow]) -> list[dic
     per_fault = []
     for window in windows:
         if window.stop_ns is None:
-            end_ns = history.last_ns
             stop_s = None
             recovery_s = None
         else:
-            end_ns = window.stop_ns
             stop_s = window.stop_ns / 1e9
             recovery_s = measure_s_to_success(window.stop_ns)
         measured = {
@@ -349,10 +346,17 @@ def measure_faults(history: History, windows: Sequence[FaultWindow]) -> list[dic
             "stop_s": stop_s,
             "failover_s": measure_s_to_success(window.start_ns),
             "recovery_s": recovery_s,
-            "unavailable_s": _measure_longest_outage_s(unserved, window),
-            "dip": _measure_dip(sorted_ends_ns, window.start_ns, end_ns),
         }
         per_fault.append(measured)
+
+    reads = find_reads(operations)
+    for access, rows in (("read", reads), ("write", ~reads)):
+        unserved = find_unserved_periods(history, rows)
+        successes_ns = np.sort(operations.response_ns[succeeded & rows])
+        for window, measured in zip(windows, per_fault, strict=True):
+            end_ns = history.last_ns if window.stop_ns is None else window.stop_ns
+            measured[f"{access}_outage_s"] = _measure_longest_outage_s(unserved, window)
+            measured[f"{access}_dip"] = _measure_dip(successes_ns, window.start_ns, end_ns)
     return per_fault
 
 
@@ -362,14 +366,14 @@ def _measure_busy_s(busy_periods: Sequence[tuple[int, int]], start_ns: int, stop
     return sum(overlap_ns for overlap_ns in overlaps_ns if overlap_ns > 0) / 1e9
 
 
-def _measure_longest_outage_s(unserved: Times, window: FaultWindow) -> float:
-    """Measure the full length of the longest period without a success that overlaps a fault."""
+def _measure_longest_outage_s(unserved: Times, window: FaultWindow) -> float | None:
+    """Measure the full length of the longest period without a success that overlaps a fault; None if none was tried."""
     starts_ns, ends_ns = unserved.T
     overlaps = ends_ns > window.start_ns
     if window.stop_ns is not None:
         overlaps &= starts_ns < window.stop_ns
     if not overlaps.any():
-        return 0.0
+        return None
     return float(measure_lengths_s(unserved[overlaps]).max())
 
 

@@ -42,6 +42,7 @@ from splitbrain.harness.health.recorded_run import (
 )
 from splitbrain.harness.health.recovery import RECOVERED, advise_on_limit
 from splitbrain.harness.health.statistics import OUTAGE_S
+from splitbrain.history.access import find_empty_polls
 from splitbrain.history.circumstances import LEADER
 from splitbrain.history.faults import BRIEF_NS, WITHOUT_PROOF, FaultWindow
 from splitbrain.history.op import LEADER_SEEN
@@ -309,7 +310,9 @@ def _has_served_during(fault: FaultWindow, run: RecordedRun) -> bool:
 
 def _describe_operations(run: RecordedRun) -> str:
     successes = np.count_nonzero(run.operations.status == OK)
-    return f"{successes:,} of {len(run.operations):,} operations succeeded."
+    empty = np.count_nonzero(find_empty_polls(run.operations))
+    remark = f", not counting {empty:,} calls of consumers that returned no record" if empty else ""
+    return f"{successes - empty:,} of {len(run.operations) - empty:,} operations succeeded{remark}."
 
 
 # ── the faults took effect ───────────────────────────────────────────────────────────────────────────────────────────

@@ -29,6 +29,7 @@ from numpy.typing import NDArray
 
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.history import History, Operations
+from splitbrain.history.access import find_empty_polls
 from splitbrain.history.operations import FAIL, INFO, OK
 from splitbrain.verdicts.verdict import Verdict
 
@@ -131,25 +132,33 @@ def _compute_quantiles(name: str, latencies_ns: Times) -> dict[str, float]:
     return {f"{name}_ms_p{percent}": int(ns) / 1e6 for percent, ns in zip(QUANTILES, values_ns, strict=True)}
 
 
-def find_unserved_periods(history: History) -> Times:
-    """Find the periods without a success while clients were busy.
+def find_unserved_periods(history: History, rows: NDArray[np.bool_] | None = None) -> Times:
+    """Find the periods without a success while clients were busy. An empty poll is no success.
+
+    Args:
+        rows: As for `find_busy_periods`.
 
     Returns:
         Shape (periods, 2); a row is [start, end]. If clients were busy from 0 to 9 and succeeded at 2 and 3, the rows
         are [0, 2], [2, 3] and [3, 9].
     """
     operations = history.operations
-    has_time = operations.invoke_ns >= 0
-    if not has_time.any():
-        return np.zeros((0, 2), np.int64)
-    successes_ns = np.sort(operations.response_ns[has_time & (operations.status == OK)])
-    periods = []
-    for start, end in find_busy_periods(history):
+    served = find_served(operations)
+    successes_ns = np.sort(operations.response_ns[served if rows is None else served & rows])
+    periods: list[Times] = [np.zeros((0, 2), np.int64)]
+    for start, end in find_busy_periods(history, rows):
         first = np.searchsorted(successes_ns, start)
         last = np.searchsorted(successes_ns, end, side="right")
         edges = np.concatenate([[start], successes_ns[first:last], [end]])
         periods.append(np.stack([edges[:-1], edges[1:]], axis=1))
     return np.concatenate(periods)
+
+
+def find_served(operations: Operations) -> NDArray[np.bool_]:
+    """Mark the successes that have times, except for empty polls."""
+    has_times = (operations.invoke_ns >= 0) & (operations.response_ns >= 0)
+    served: NDArray[np.bool_] = has_times & (operations.status == OK) & ~find_empty_polls(operations)
+    return served
 
 
 def measure_lengths_s(periods: Times) -> NDArray[np.float64]:
@@ -163,10 +172,14 @@ def measure_unavailability(lengths_s: NDArray[np.float64]) -> dict[str, float]:
     return {"unavailable_s_max": float(lengths_s.max()), "unavailable_s_total": math.fsum(outages_s)}
 
 
-def find_busy_periods(history: History) -> list[tuple[int, int]]:
-    """Find the periods (start, end) in which clients were sending operations, in nanoseconds since the run began."""
+def find_busy_periods(history: History, rows: NDArray[np.bool_] | None = None) -> list[tuple[int, int]]:
+    """Find the periods (start, end) in which clients were sending operations, in nanoseconds since the run began.
+
+    Args:
+        rows: The operations that count. By default all but empty polls, which may only mean that there is no record.
+    """
     operations = history.operations
-    has_time = operations.invoke_ns >= 0
+    has_time = (operations.invoke_ns >= 0) & (~find_empty_polls(operations) if rows is None else rows)
     if not has_time.any():
         return []
     ends = np.where(operations.response_ns < 0, history.last_ns, operations.response_ns)

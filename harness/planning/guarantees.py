@@ -8,7 +8,7 @@ The guarantees decide which checkers check a run, which faults it gets by defaul
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Sequence, Set
 from typing import TYPE_CHECKING, Final
 
 from splitbrain.base import registry
@@ -209,10 +209,13 @@ def choose_level(plan: Plan, system: System, workload: Workload) -> str:
     return "" if level == STRICT.name else level
 
 
-def choose_checkers(plan: Plan, workload: Workload) -> tuple[Checker, ...]:
+def choose_checkers(plan: Plan, workload: Workload, operations: Set[str] | None = None) -> tuple[Checker, ...]:
     """Return the checkers for the guarantees in `plan.check` that the workload can test; without any, its own.
 
     A guarantee that the workload cannot test directly is tested through the weaker guarantees that it implies.
+
+    Args:
+        operations: Those that the clients have, for the advice in an error; None if unknown.
 
     Raises:
         PlanError: The workload can test none of them.
@@ -249,13 +252,17 @@ def choose_checkers(plan: Plan, workload: Workload) -> tuple[Checker, ...]:
 
     if not any(checker.info.checked for checker in chosen):
         hint = ""
-        if EVENTUAL in names:
+        better = choose_workload(names) or "register"
+        if operations is not None and registry.load("workloads", better).find_needed(plan) - operations:
+            own = dict.fromkeys(name for checker in offered for name in checker.info.checked)
+            hint = f" These clients cannot run -w {better}. Leave out --check to test {', '.join(own)}."
+        elif EVENTUAL in names:
             hint = " Eventual consistency needs -w set or -w counter."
         elif model == "set" and choose_workload(names) == "queue":
             hint = " For background jobs, use -w jobs. For a queue that clients consume, use -w queue."
         elif "durability" in names:
             hint = " Add what reads must show, such as linearizability or eventual."
-        elif better := choose_workload(names):
+        elif choose_workload(names):
             hint = f" Use -w {better}."
         raise PlanError(f"The {plan.workload} workload tests none of --check {','.join(names)}.{hint}")
     return tuple(chosen)

@@ -79,13 +79,14 @@ def resolve(selection: Selection, survey: Survey) -> Test:
     system = selection.system.with_lifecycle(plan.options)
     if isinstance(system, CustomServer):
         system = system.with_plan(plan, needs_client=bool(selection.workload.operations))
+    clients = _choose_clients(plan, system, selection)
     test = Test(
         plan=plan,
         system=system,
-        clients=_choose_clients(plan, system, selection),
+        clients=clients,
         workload=selection.workload,
         environment=selection.environment,
-        checkers=guarantees.choose_checkers(plan, selection.workload),
+        checkers=guarantees.choose_checkers(plan, selection.workload, clients.find_operations()),
         # The scenarios of a whole plan are defaults or were sampled by a hunt, so no user asked for them.
         may_skip_clocks=bool(plan.scenarios) if selection.given is None else not names_faults(selection.given),
     )

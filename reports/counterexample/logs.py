@@ -20,7 +20,7 @@ A line begins with its time: seconds since the start of the cluster (in the simu
 JSON line, the time and the message are taken from their usual fields. The run recorded both clocks when the history
 began (`log.jsonl`, event "history"). `skew.py` corrects the times of a node whose clock a fault has changed.
 
-Limitations: lines without a time are skipped. At most BYTES_MAX and FILE_LINES_MAX of each file are read.
+Limitations: a line without a time announces no event. At most BYTES_MAX and FILE_LINES_MAX of each file are read.
 """
 
 from __future__ import annotations
@@ -28,9 +28,11 @@ from __future__ import annotations
 import heapq
 import math
 import re
+from collections import defaultdict, deque
 from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from itertools import chain, islice
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -48,6 +50,9 @@ BYTES_MAX: Final = 64 << 20
 FILE_LINES_MAX: Final = 1_000_000
 TEXT_MAX: Final = 300
 LINES_MAX: Final = 20_000
+UNTIMED_LINES_MAX: Final = 500
+"""How many lines are shown from the end of a file that has no times."""
+UNTIMED: Final = "untimed"
 EPOCH_S: Final = 1e8
 """A number of seconds above this counts from 1970, not from the start of the cluster."""
 SECOND_NS: Final = 1_000_000_000
@@ -58,6 +63,9 @@ _NUMBER: Final = re.compile(r"\d{1,19}")
 _DATE: Final = re.compile(
     r"(\d{4})[-/](\d\d)[-/](\d\d)[T ](\d\d):(\d\d):(\d\d)(?:[.,](\d{1,9}))?\s*(Z|UTC|[+-]\d\d:?\d\d)?"
 )
+_MONTHS: Final = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
+_DAY_FIRST: Final = re.compile(rf"\b(\d\d) ({'|'.join(_MONTHS)}) (\d{{4}})")
+"""A date as Redis writes it: 30 Dec 2026."""
 MESSAGE_FIELDS: Final = ("msg", "message", "@message", "MESSAGE")
 TIME_FIELDS: Final = ("ts", "time", "timestamp", "@timestamp", "t")
 COMMON_EVENTS: Final = {
@@ -124,7 +132,7 @@ class LogEvent:
 
 @dataclass(frozen=True)
 class TimedLogLine:
-    """A log line with a timestamp. `kind` is "event", "error", or "" for an ordinary line."""
+    """A log line. `kind` is "event", "error", "" for an ordinary line, or UNTIMED if its time of 0 means nothing."""
 
     time_ns: int
     log: LogLine
@@ -193,6 +201,8 @@ def read_events(
     compiled = {kind: re.compile(pattern) for kind, pattern in patterns.items()}
     events: list[LogEvent] = []
     for line, time in _scan_logs(directory, origin, clocks):
+        if time is None:
+            continue
         matches = [(kind, match) for kind, pattern in compiled.items() if (match := pattern.search(line.message))]
         is_error = (line.file, line.number) in errors
         if not matches and not is_error:
@@ -235,38 +245,48 @@ def read_lines(
 ) -> list[TimedLogLine]:
     """Return the LINES_MAX log lines nearest to `about_ns`, by time, and mark the lines of `events`.
 
-    `directory`, `origin` and `clocks` are as for `read_events`.
+    A line without a time gets that of the line before it, as in a stack trace. Those that have none before them are
+    UNTIMED. `directory`, `origin` and `clocks` are as for `read_events`.
     """
-    if origin is None:
-        return []
     kinds = {}
     for event in events:
         if event.log is not None:
             kinds[event.log.file, event.log.line] = "error" if event.kind == "error" else "event"
     lines = []
-    for line, time in _scan_logs(directory, origin, clocks):
-        kind = kinds.get((line.file, line.number), "")
-        lines.append(TimedLogLine(time_ns=time.time_ns, log=line.to_log_line(line.message, time), kind=kind))
-    nearest = heapq.nsmallest(LINES_MAX, lines, key=lambda line: abs(line.time_ns - about_ns))
-    return sorted(nearest, key=lambda line: line.time_ns)
+    untimed: dict[str, deque[_RawLine]] = defaultdict(lambda: deque(maxlen=UNTIMED_LINES_MAX))
+    last_times = {}  # by file
+    for line, own_time in _scan_logs(directory, origin, clocks):
+        if own_time is not None:
+            last_times[line.file] = own_time
+        if time := last_times.get(line.file):
+            kind = kinds.get((line.file, line.number), "")
+            lines.append(TimedLogLine(time_ns=time.time_ns, log=line.to_log_line(line.message, time), kind=kind))
+        else:
+            untimed[line.file].append(line)
+    shown = heapq.nsmallest(LINES_MAX, lines, key=lambda line: abs(line.time_ns - about_ns))
+    for line in islice(chain.from_iterable(untimed.values()), LINES_MAX):
+        log = LogLine(
+            node=line.node, file=line.file, line=line.number, text=sanitize(line.text, TEXT_MAX), is_time_ambiguous=True
+        )
+        shown.append(TimedLogLine(time_ns=0, log=log, kind=UNTIMED))
+    return sorted(shown, key=lambda line: line.time_ns)
 
 
-def _scan_logs(directory: Path, origin: Origin, clocks: NodeClocks) -> Iterator[tuple[_RawLine, CorrectedTime]]:
-    """Yield every log line that has a time. The run directory may be someone else's, so no link is followed."""
+def _scan_logs(
+    directory: Path, origin: Origin | None, clocks: NodeClocks
+) -> Iterator[tuple[_RawLine, CorrectedTime | None]]:
+    """Yield every log line with its time, if any. The run directory may be someone else's, so no link is followed."""
     if not directory.is_dir() or directory.is_symlink():
         return
     for path in sorted(directory.glob("*/*")):
         check_deadline()
-        if path.is_symlink() or path.parent.is_symlink() or not path.is_file():
+        if path.is_symlink() or path.parent.is_symlink() or not path.is_file() or path.suffix == ".pcap":
             continue
-        lines = []
-        stamps_ns = []
-        for line in _read_file(path):
-            stamp_ns = _parse_time_ns(line.text, origin)
-            if stamp_ns is not None:
-                lines.append(line)
-                stamps_ns.append(stamp_ns)
-        yield from zip(lines, clocks.correct(path.parent.name, stamps_ns), strict=True)
+        lines = [line for line in _read_file(path) if line.text]
+        stamps_ns = [None if origin is None else _parse_time_ns(line.text, origin) for line in lines]
+        times = iter(clocks.correct(path.parent.name, [stamp_ns for stamp_ns in stamps_ns if stamp_ns is not None]))
+        for line, stamp_ns in zip(lines, stamps_ns, strict=True):
+            yield line, None if stamp_ns is None else next(times)
 
 
 def _read_file(path: Path) -> Iterator[_RawLine]:
@@ -348,7 +368,8 @@ def _parse_stamp_ns(line: str, origin: Origin) -> int | None:
 
 def _parse_date_ns(text: str) -> int | None:
     """Find a date near the start of a text, and return it in nanoseconds since 1970. The default time zone is UTC."""
-    date = _DATE.search(text[:200])
+    text = _DAY_FIRST.sub(lambda date: f"{date[3]}-{_MONTHS.index(date[2]) + 1:02}-{date[1]}", text[:200])
+    date = _DATE.search(text)
     if date is None:
         return None
     *numbers, fraction, zone = date.groups()

@@ -25,6 +25,7 @@ from numpy.typing import NDArray
 
 from splitbrain.base.words import format_number
 from splitbrain.history import History, Operations
+from splitbrain.history.access import find_empty_polls, find_reads
 from splitbrain.history.operations import OK, Interner
 from splitbrain.reports.html.packing import Blobs
 from splitbrain.reports.rows import has_times
@@ -43,6 +44,8 @@ BINS: Final = 64
 RUNNING: Final = 3
 """The status code, after OK, FAIL and INFO, of an operation that never completed."""
 OUTCOME_COUNT: Final = 3
+READ, WRITE, EMPTY_POLL = range(3)
+"""The codes of the column "access"."""
 _VALUE_LIMITS: Final = (400, 120, 40, 16)
 """The lengths at which values may be truncated. The first one that keeps them below TEXTS_BYTES_MAX is used."""
 _DEFLATE_RATIO: Final = 4
@@ -71,7 +74,9 @@ def pack_operations(blobs: Blobs, history: History, marked: Iterable[int]) -> di
     encoded_duration = np.where(duration < 0, 0, duration // unit + 1)  # 0: unknown
     _pack_columns(blobs, operations, rows, start // unit, encoded_duration)
     value_limit = _pack_texts(blobs, operations, rows)
-    histogram_facts = _pack_histograms(blobs, operations, start, duration, first, last)
+    access = np.select([find_empty_polls(operations), find_reads(operations)], [EMPTY_POLL, READ], WRITE)
+    blobs.add("access", access[rows])
+    histogram_facts = _pack_histograms(blobs, operations, access, start, duration, first, last)
     return {
         "rows": len(rows),
         "total": len(operations),
@@ -204,16 +209,17 @@ def encode_errors(operations: Operations, rows: Numbers) -> tuple[Numbers, list[
 
 
 def _pack_histograms(
-    blobs: Blobs, operations: Operations, start: Numbers, duration: Numbers, first: int, last: int
+    blobs: Blobs, operations: Operations, access: Numbers, start: Numbers, duration: Numbers, first: int, last: int
 ) -> dict[str, Any]:
     """Pack two histograms of all completed operations, flattened, and return their dimensions.
 
-    `rate` has the shape (OUTCOME_COUNT, SLICES), and counts operations by when they ended. `latency` has the shape
-    (OUTCOME_COUNT, SLICES, BINS), and counts them by when they began and by log10 of their duration. The script does
-    the same for the operations that a filter keeps (`assets/data.js`).
+    `rate` has the shape (2, OUTCOME_COUNT, SLICES), and counts reads and writes by their end, without empty polls.
+    `latency` has the shape (OUTCOME_COUNT, SLICES, BINS), and counts operations by their start and by log10 of their
+    duration. The script does the same for the operations that a filter keeps (`assets/data.js`).
     """
     is_known = duration >= 0
     status = operations.status[is_known].astype(np.int64)
+    access = access[is_known]
     start = start[is_known]
     duration = duration[is_known]
 
@@ -230,8 +236,8 @@ def _pack_histograms(
     bins = ((logarithms - low) / (high - low) * BINS).astype(np.int64)
     bins = np.clip(bins, 0, BINS - 1)
 
-    rate_cells = status * SLICES + find_slices(start + duration)
+    rate_cells = (access * OUTCOME_COUNT + status) * SLICES + find_slices(start + duration)
     latency_cells = (status * SLICES + find_slices(start)) * BINS + bins
-    blobs.add("rate", np.bincount(rate_cells, minlength=OUTCOME_COUNT * SLICES))
+    blobs.add("rate", np.bincount(rate_cells[access != EMPTY_POLL], minlength=2 * OUTCOME_COUNT * SLICES))
     blobs.add("latency", np.bincount(latency_cells, minlength=OUTCOME_COUNT * SLICES * BINS))
     return {"slices": SLICES, "bins": BINS, "low": low, "high": high}

@@ -30,7 +30,7 @@ from numpy.typing import ArrayLike
 
 HOLE: Final = "\x01"
 """The placeholder for a number in a pattern. Texts are escaped, so they never contain it."""
-FIRST: Final = frozenset({"rate", "latency", "start", "took", "status", "process", "index", "names"})
+FIRST: Final = frozenset({"rate", "latency", "start", "took", "status", "access", "process", "index", "names"})
 """The columns and texts that the timeline needs for its first paint."""
 _NUMBER: Final = re.compile(r"(?<![0-9])(?:0|[1-9][0-9]{0,13})(?![0-9])")
 _LARGEST: Final = (1 << 47) - 1

@@ -18,7 +18,7 @@ from splitbrain.base.words import format_count, format_number
 from splitbrain.history import History
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.reports.counterexample import Counterexample
-from splitbrain.reports.counterexample.logs import TimedLogLine
+from splitbrain.reports.counterexample.logs import UNTIMED, TimedLogLine
 from splitbrain.reports.counterexample.nodes import describe_versions
 from splitbrain.reports.counterexample.structure import AnomalyGroup, Step
 from splitbrain.reports.coverage import list_advice, list_met_requirements, list_undetectable_bugs
@@ -156,6 +156,7 @@ def render_html(content: Content) -> str:
         **_describe_run(content),
         examples=sum("finding" in anomaly for anomaly in timeline.facts.get("anomalies", ())) or 1,
         filters=FILTERS,
+        untimed_logs=[line.log for line in content.logs if line.kind == UNTIMED],
         history_error=sanitize(content.history_error, PARAGRAPH_LIMIT),
         data=embed_json(timeline.facts),
         packed=timeline.columns,

@@ -15,7 +15,7 @@ from splitbrain.history import History
 from splitbrain.history.faults import fault_windows
 from splitbrain.history.op import Op
 from splitbrain.reports.counterexample import Counterexample
-from splitbrain.reports.counterexample.logs import TimedLogLine
+from splitbrain.reports.counterexample.logs import UNTIMED, TimedLogLine
 from splitbrain.reports.counterexample.structure import LogLine
 from splitbrain.reports.html.linearizations import find_linearizations, pack_linearizations
 from splitbrain.reports.html.messages import NetworkMessage, pack_messages
@@ -91,7 +91,8 @@ def build_timeline_data(
 
     lines_by_fault = _list_fault_events(history, faults) if has_times(history.operations) else {}
     fault_lines = [line for lines in lines_by_fault.values() for line in lines]
-    _pack_logs(blobs, sorted([*logs, *fault_lines], key=lambda line: line.time_ns))
+    timed_lines = [line for line in logs if line.kind != UNTIMED]
+    _pack_logs(blobs, sorted([*timed_lines, *fault_lines], key=lambda line: line.time_ns))
     pack_messages(blobs, messages)
 
     facts["columns"] = blobs.layout

@@ -19,7 +19,7 @@ from splitbrain.reports.text import LABEL_LIMIT, WORD_LIMIT, sanitize
 from splitbrain.verdicts.result import FaultEvidence, FaultHits, Result
 
 KINDS_MAX: Final = 40
-FIGURES: Final = ("first success", "recovery", "longest outage", "dip")
+FIGURES: Final = ("first success", "recovery", "read outage", "write outage", "read dip", "write dip")
 """The column headings for `format_figures`."""
 
 
@@ -84,13 +84,9 @@ def describe_roles_and_phase(fault: FaultEvidence) -> str:
 
 def format_figures(fault: FaultEvidence) -> tuple[str, ...]:
     """Format how the system fared under a fault, in the order of FIGURES; "–" where there is no figure."""
-    dip = "–" if fault.dip is None else f"{100 * fault.dip:.0f} %"
-    return (
-        _format_seconds(fault.first_success_s),
-        _format_seconds(fault.recovery_s),
-        _format_seconds(fault.unavailable_s),
-        dip,
-    )
+    times_s = (fault.first_success_s, fault.recovery_s, fault.read_outage_s, fault.write_outage_s)
+    dips = ["–" if dip is None else f"{100 * dip:.0f} %" for dip in (fault.read_dip, fault.write_dip)]
+    return (*map(_format_seconds, times_s), *dips)
 
 
 def _format_seconds(seconds: float | None) -> str:

@@ -17,7 +17,7 @@ from splitbrain.reports.counterexample.picture import NAME_PADDING, Axis, draw_w
 from splitbrain.reports.text import format_time, sanitize
 from splitbrain.reports.viewer.loaded import LoadedRun
 
-NAME_WIDTH: Final = 5
+NAME_WIDTH: Final = len("clock-skew")
 TICK_CELLS: Final = 14
 SHORTEST_NS: Final = 100_000
 CELLS: Final = (

@@ -35,8 +35,9 @@ class FaultEvidence(msgspec.Struct, frozen=True):
         first_success_s: The time from its injection to the first success of an operation that began after it.
         recovery_s: The time from its healing until reads and writes were back at their baseline; in a history file,
             until the first success. Null if that was not seen.
-        unavailable_s: The longest time without a success that overlaps it.
-        dip: The fraction by which successes per second dropped during the fault, compared with before.
+        read_outage_s, write_outage_s: The longest time without a successful read, or write, that overlaps it. An empty
+            poll is no success. Null if none was tried.
+        read_dip, write_dip: The fraction by which these successes per second dropped, compared with before the fault.
         sides: The groups of nodes that a complete partition separates; empty for any other fault or shape.
         program: The only program of its nodes that it affected; empty if it affected whole nodes.
         crash_point: The file system call that it waited for, as in "just after `dump` is renamed"; else empty.
@@ -59,8 +60,10 @@ class FaultEvidence(msgspec.Struct, frozen=True):
     phase: str = ""
     first_success_s: float | None = None
     recovery_s: float | None = None
-    unavailable_s: float | None = None
-    dip: float | None = None
+    read_outage_s: float | None = None
+    write_outage_s: float | None = None
+    read_dip: float | None = None
+    write_dip: float | None = None
     sides: tuple[tuple[str, ...], ...] = ()
     program: str = ""
     crash_point: str = ""

@@ -1,11 +1,14 @@
-"""Records each new leader, if the faults depend on that."""
+"""Records each new leader: at once if the faults depend on it, and otherwise for the timeline."""
 
 from __future__ import annotations
 
-from contextlib import AbstractAsyncContextManager, nullcontext
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 
 from splitbrain.harness.faults.targets import needs_leader
 from splitbrain.harness.runs.monitors.monitor import Monitor
+from splitbrain.history.op import Op
 
 
 class LeaderMonitor(Monitor):
@@ -14,7 +17,23 @@ class LeaderMonitor(Monitor):
     Where there may be several leaders, a counterexample needs the shard of each.
     """
 
-    def during_main(self) -> AbstractAsyncContextManager[object]:
+    @asynccontextmanager
+    async def during_main(self) -> AsyncIterator[None]:
+        async with self._follow():
+            if self.run.test.environment.is_simulated:  # its logs have the elections, and queries would change the run
+                yield
+                return
+            watching = asyncio.create_task(self.run.leaders.watch(self._record), name="watch the leader")
+            try:
+                yield
+            finally:
+                watching.cancel()
+                await asyncio.wait([watching])
+
+    def _record(self, event: Op) -> None:
+        self.run.announce(self.run.recorder.record(event))
+
+    def _follow(self) -> AbstractAsyncContextManager[object]:
         run = self.run
         faults = run.script.faults
         is_needed = run.script.follows_system
@@ -24,4 +43,4 @@ class LeaderMonitor(Monitor):
         if not (is_needed or may_need_inference or may_need_shards):
             return nullcontext()
         run.recorder.listeners.append(run.leaders.on_event)
-        return run.leaders.follow(lambda event: run.announce(run.recorder.record(event)), is_optional=not is_needed)
+        return run.leaders.follow(self._record, is_optional=not is_needed)

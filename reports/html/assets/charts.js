@@ -33,6 +33,8 @@ function halveHistograms({ bins }, { from, slice, columns, rate, latency }) {
   const halvedLatency = new Uint32Array(latency.length / 2);
   for (let column = 0; column < halvedRate.length; column++) {
     halvedRate[column] = rate[2 * column] + rate[2 * column + 1];
+  }
+  for (let column = 0; column < halvedLatency.length / bins; column++) {
     const source = 2 * column * bins;
     for (let bin = 0; bin < bins; bin++) {
       halvedLatency[column * bins + bin] = latency[source + bin] + latency[source + bins + bin];
@@ -53,14 +55,14 @@ function drawCharts(state, ctx) {
   const histograms = findHistograms(state);
   state.hasPoints = histograms.few;
   drawName(ctx, "latency", tops.latency + 8, palette.faint);
-  drawName(ctx, "per s", tops.rate + RATE - 8, palette.faint);
   drawLatencyScale(state, ctx);
   withClip(ctx, gutter, tops.latency, plotWidth, LATENCY, () => {
     if (histograms.few) drawPoints(state, ctx);
     else drawHeatMap(state, ctx, histograms);
   });
   withClip(ctx, gutter, tops.latency, plotWidth, LATENCY, () => drawQuantiles(state, ctx, histograms));
-  drawRate(state, ctx, histograms);
+  drawRate(state, ctx, histograms, READ);
+  drawRate(state, ctx, histograms, WRITE);
 }
 
 /** The height of a latency, on a logarithmic scale that stays the same for the whole run. */
@@ -215,12 +217,12 @@ function drawQuantiles(state, ctx, histograms) {
 }
 
 /** The bars of the rate chart. Each has its start and end, and `rates`: the operations per second, by outcome. */
-function listRateBars(view, histograms) {
+function listRateBars(view, histograms, access) {
   const { from, slice, columns, rate } = histograms;
   const [left, right] = findVisibleColumns(view, histograms);
   function count(outcome, firstColumn, afterColumn) {
     let sum = 0;
-    for (let column = firstColumn; column < afterColumn; column++) sum += rate[outcome * columns + column];
+    for (let column = firstColumn; column < afterColumn; column++) sum += rate[(access * 3 + outcome) * columns + column];
     return sum;
   }
   // Join slices until a bar has four operations on average, but keep about twelve bars.
@@ -241,13 +243,15 @@ function listRateBars(view, histograms) {
   return bars;
 }
 
-/** Draws completed operations per second as bars, stacked by outcome. */
-function drawRate(state, ctx, histograms) {
+/** Draws completed reads or writes per second as bars, stacked by outcome. */
+function drawRate(state, ctx, histograms, access) {
   const { view, palette, tops, gutter, plotWidth } = state;
-  const bars = listRateBars(view, histograms);
+  const top = tops.rate + access * RATE;
+  drawName(ctx, access === READ ? "reads/s" : "writes/s", top + RATE - 8, palette.faint);
+  const bars = listRateBars(view, histograms, access);
   const totals = bars.map(({ rates }) => rates[OK] + rates[FAIL] + rates[INFO]);
   const scale = findBarScale(totals);
-  const baseline = tops.rate + RATE - 2;
+  const baseline = top + RATE - 2;
   const room = RATE - 8;
 
   const step = niceStep(scale, room, 16);
@@ -258,10 +262,10 @@ function drawRate(state, ctx, histograms) {
     ctx.fillStyle = palette.line;
     ctx.fillRect(gutter, y, plotWidth, 1);
     ctx.fillStyle = palette.faint;
-    if (mark && y < tops.rate + RATE - 16) ctx.fillText(countText(mark), gutter - 6, y);
+    if (mark && y < top + RATE - 16) ctx.fillText(countText(mark), gutter - 6, y);
   }
 
-  withClip(ctx, gutter, tops.rate, plotWidth, RATE, () => {
+  withClip(ctx, gutter, top, plotWidth, RATE, () => {
     for (const { start, end, rates } of bars) {
       const x = state.x(start);
       const width = Math.max(1, state.x(end) - x - 0.6);
@@ -285,9 +289,9 @@ function drawRate(state, ctx, histograms) {
   ctx.fillStyle = palette.soft;
   if (x > gutter + plotWidth / 2) {
     ctx.textAlign = "right";
-    ctx.fillText(`${label} ↗`, x - 4, tops.rate + 8);
+    ctx.fillText(`${label} ↗`, x - 4, top + 8);
   } else {
     ctx.textAlign = "left";
-    ctx.fillText(`${label} ↖`, x + 8, tops.rate + 8);
+    ctx.fillText(`${label} ↖`, x + 8, top + 8);
   }
 }

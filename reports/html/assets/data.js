@@ -20,6 +20,10 @@ const MEANING = [
   "It may have happened, at any time from its start on, or not at all.",
   "It was never answered. It may have happened, at any time from its start on, or not at all.",
 ];
+// The values of model.access.
+const READ = 0;
+const WRITE = 1;
+const EMPTY_POLL = 2;
 const LONG_ROWS_MAX = 5000;
 
 /** Creates an element with attributes and children. A string becomes text. */
@@ -276,18 +280,20 @@ const unitOf = (model) => (model.timed ? 1e6 : 1);
 
 /**
  * Counts the operations of `mask` in `columns` slices of time, as `reports/html/operations.py` does for the whole run.
- * `rate` is indexed by [outcome, slice of the end], and `latency` by [outcome, slice of the start, bin of the latency].
+ * `rate` is indexed by [access, outcome, slice of the end], and `latency` by [outcome, slice of the start, bin].
  */
 function buildHistograms(model, mask, from, slice, columns) {
-  const { start, level, end, status, bins } = model;
-  const rate = new Uint32Array(3 * columns);
+  const { start, level, end, status, access, bins } = model;
+  const rate = new Uint32Array(2 * 3 * columns);
   const latency = new Uint32Array(3 * columns * bins);
   visitRows(model, from, from + slice * columns, (row) => {
     if (level[row] < 0 || !mask[row]) return;
     const outcome = status[row];
     const startColumn = Math.floor((start[row] - from) / slice);
     const endColumn = Math.floor((end[row] - from) / slice);
-    if (endColumn >= 0 && endColumn < columns) rate[outcome * columns + endColumn]++;
+    if (endColumn >= 0 && endColumn < columns && access[row] !== EMPTY_POLL) {
+      rate[(access[row] * 3 + outcome) * columns + endColumn]++;
+    }
     if (startColumn >= 0 && startColumn < columns) {
       const bin = Math.min(bins - 1, Math.floor(level[row] * bins));
       latency[(outcome * columns + startColumn) * bins + bin]++;

@@ -10,7 +10,7 @@ const NODE = 24;
 const NODE_WITH_ARROWS = 46;
 const VERSION = 15;
 const LATENCY = 96;
-const RATE = 56;
+const RATE = 44; // one chart each for reads and writes
 const SPACE = 10;
 const TRACKS_HEIGHT_MAX = 280;
 const TRACK_MIN = 7;
@@ -113,7 +113,7 @@ function layOut(state) {
     nodes: model.nodes.length ? model.nodes.length * state.nodeHeight + SPACE : 0,
     tracks: state.tracksAreaHeight + SPACE,
     latency: model.timed ? LATENCY + SPACE : 0,
-    rate: model.timed ? RATE : 0,
+    rate: model.timed ? 2 * RATE : 0,
   };
   state.tops = {};
   let y = 0;
@@ -249,7 +249,8 @@ function drawActivity({ palette, plotWidth, whole }, ctx) {
   const sums = new Float64Array(3 * bars); // indexed by [outcome, bar]
   for (let outcome = OK; outcome <= INFO; outcome++) {
     for (let column = 0; column < columns; column++) {
-      sums[outcome * bars + Math.floor(column / columnsPerBar)] += rate[outcome * columns + column];
+      const cell = outcome * columns + column;
+      sums[outcome * bars + Math.floor(column / columnsPerBar)] += rate[cell] + rate[WRITE * 3 * columns + cell];
     }
   }
   const scale = findBarScale(sums.subarray(0, bars));

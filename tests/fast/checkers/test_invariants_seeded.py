@@ -265,8 +265,8 @@ def test_each_bound_has_its_guarantee_and_a_message_with_both_figures():
 
 def test_a_fault_has_its_outage_and_its_dip():
     [fault] = measure_faults(OUTAGE, fault_windows(OUTAGE.events))
-    assert fault["unavailable_s"] == 3.0
-    assert fault["dip"] == 1.0
+    assert fault["read_outage_s"] == 3.0
+    assert fault["read_dip"] == 1.0
 
     reads = []
     for at_s in (0.0, 0.5, 1.0, 1.5, 3.0):  # four reads in the 2 s before the fault, and one in its 2 s
@@ -274,7 +274,21 @@ def test_a_fault_has_its_outage_and_its_dip():
     slowed = timed_history(
         *reads, (2.0, NEMESIS, "invoke", "start-kill", None), (4.0, NEMESIS, "ok", "stop-kill", None)
     )
-    assert measure_each_fault(slowed, "dip") == [0.75]
+    assert measure_each_fault(slowed, "read_dip") == [0.75]
+
+
+@pytest.mark.parametrize(("records", "read_outage_s"), [([], 3.5), ([[0, 1]], 0.5)])
+def test_polls_do_not_hide_an_outage_of_writes(records, read_outage_s):
+    events = [(2.0, NEMESIS, "invoke", "start-kill", None), (4.9, NEMESIS, "ok", "stop-kill", None)]
+    for step in range(12):
+        at_s = step / 2
+        is_down = 2 <= at_s < 5
+        polled = [["poll", {"k": records if is_down else [[0, 1]]}]]
+        events += [(at_s, 0, "invoke", "poll", [["poll"]]), (at_s, 0, "ok", "poll", polled)]
+        events += [(at_s, 1, "invoke", "send", 1), (at_s, 1, "fail" if is_down else "ok", "send", 1)]
+    history = timed_history(*events)
+    [fault] = measure_faults(history, fault_windows(history.events))
+    assert (fault["read_outage_s"], fault["write_outage_s"], fault["write_dip"]) == (read_outage_s, 3.5, 1.0)
 
 
 def test_idle_time_does_not_count_as_slow_recovery():

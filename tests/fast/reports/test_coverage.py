@@ -37,8 +37,8 @@ FAULT = build_evidence(
     phase="steady",
     first_success_s=0.5,
     recovery_s=1.25,
-    unavailable_s=2.0,
-    dip=0.4,
+    write_outage_s=2.0,
+    write_dip=0.4,
 )
 RESULT = Result(
     outcome="valid",
@@ -70,8 +70,8 @@ def test_gaps_are_named_by_role_and_a_role_that_was_never_targeted_is_listed_alo
 
 
 def test_unknown_figures_are_dashes() -> None:
-    assert format_figures(FAULT) == ("0.50 s", "1.25 s", "2.00 s", "40 %")
-    assert format_figures(build_evidence(fault="kill-2", kind="kill")) == ("–", "–", "–", "–")
+    assert format_figures(FAULT) == ("0.50 s", "1.25 s", "–", "2.00 s", "–", "40 %")
+    assert format_figures(build_evidence(fault="kill-2", kind="kill")) == ("–",) * 6
 
 
 def test_every_report_shows_coverage_gaps_and_figures() -> None:
@@ -81,7 +81,7 @@ def test_every_report_shows_coverage_gaps_and_figures() -> None:
     junit = render_junit(RESULT).decode()
     page = render_html(Content(RESULT, build_counterexample(RESULT, CounterexampleSources())))
     assert f"kill never: {GAPS}" in markdown
-    assert "| leader; steady | 0.50 s | 1.25 s | 2.00 s | 40 % |" in markdown
+    assert "| leader; steady | 0.50 s | 1.25 s | – | 2.00 s | – | 40 % |" in markdown
     assert "No fault began during an election." in page
     assert "No fault targeted the leader" not in page
     assert "<td>1.25 s</td>" in page

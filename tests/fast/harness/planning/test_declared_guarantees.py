@@ -17,6 +17,7 @@ from splitbrain.harness.planning.guarantees import find_guaranteed, guarantees_o
 from splitbrain.harness.planning.repeat_command import repeat_command
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.publishing import counterexamples
+from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.runs.read_back import read_and_check
 from splitbrain.verdicts.guarantees import format_options_to_test
 
@@ -252,3 +253,8 @@ def test_only_durability_guarantees_anything_under_a_power_failure(guarantee: st
 def test_a_declared_guarantee_holds_under_a_fault_that_no_table_mentions() -> None:
     test = parse(f"{OWN} --check linearizability")
     assert guarantees_of(test.plan, test.system).explain_guarantee({"clock-skew"}, "linearizability").guaranteed
+
+
+def test_an_error_suggests_no_workload_that_the_clients_cannot_run():
+    with pytest.raises(PlanError, match=r"cannot run -w session\. Leave out --check"):
+        prepare_test({"system": "kafka", "nemesis": [], "check": ["read-your-writes"]})

@@ -279,11 +279,12 @@ def test_counts_over_time_are_those_of_all_operations(rows_max: int, monkeypatch
     assert facts["rows"] == min(4000, rows_max) or 300 < facts["rows"] <= rows_max
     assert sum(rate) == sum(latency) == len(rows)
 
-    # `rate` counts completions by outcome and slice of time.
-    expected_rate = [0] * (3 * SLICES)
+    # `rate` counts reads, then writes, by outcome and slice of time.
+    expected_rate = [0] * (2 * 3 * SLICES)
     for row in rows:
         share = (row["start"] + row["took"] - facts["first"]) / (facts["last"] - facts["first"])
-        expected_rate[row["status"] * SLICES + min(SLICES - 1, int(share * SLICES))] += 1
+        series = row["status"] + (0 if row["f"] == "read" else 3)
+        expected_rate[series * SLICES + min(SLICES - 1, int(share * SLICES))] += 1
     assert rate == expected_rate
 
     # `latency` counts them in bins on a logarithmic scale, and must give nearly the true mean of the logarithms.
