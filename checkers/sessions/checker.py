@@ -404,7 +404,10 @@ class _SessionCheck:
         for guarantee in (RYW, MR):
             rules = Rules.of((guarantee,), self.rules.definition)
             if guarantee in self.rules:
-                findings, _ = decide(self.trace, rules, self.is_out_of_time, find_order)
+                try:
+                    findings, _ = decide(self.trace, rules, self.is_out_of_time, find_order)
+                except DeadlineExceeded:  # the cycle is a violation without them
+                    break
                 if findings.reads:
                     stale[rules] = dataclasses.replace(findings, cycles=[])
         return stale
