@@ -58,7 +58,7 @@ def parse_fields(
     command = "splitbrain run" if caller is None else caller.prog
     early = _parse_early_options(command, subject.options)
     names = _find_typed(early, ("workload", "on", "check"))
-    commands = _find_typed(early, ("client", "server"))
+    commands = _find_typed(early, ("client", "server", "image"))
     early_fields = merge_fields(fields, {**names, "options": commands})
     register_secrets(early_fields)  # before any error can quote them
     selection = select(early_fields)
@@ -109,7 +109,7 @@ def _parse_early_options(command: str, words: Sequence[str]) -> argparse.Namespa
     """Parse the options that select the system, the workload and the environment. Ignore all others."""
     parser = arguments.Parser(prog=command, add_help=False)
     parser.add_argument("--workload", "-w")
-    for flag in ("--on", "--client", "--server"):
+    for flag in ("--on", "--client", "--server", "--image"):
         parser.add_argument(flag)
     parser.add_argument("--check", type=arguments.nonempty_names)
     early: argparse.Namespace

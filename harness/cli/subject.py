@@ -66,7 +66,9 @@ def find_subject(argv: Sequence[str]) -> Subject:
         argument = remaining.pop(0)
         if argument == "--":
             continue
-        if argument.startswith("-"):
+        if argument == "--server-args" and remaining:  # argparse would take its value for one of our flags
+            subject.options.append(f"{argument}={remaining.pop(0)}")
+        elif argument.startswith("-"):
             subject.options.append(argument)
             if remaining and _takes_value(argument) and not remaining[0].startswith("--"):
                 subject.options.append(remaining.pop(0))
@@ -121,7 +123,14 @@ def _is_compose_file(path: Path) -> bool:
 
 def _reject_argument(argument: str) -> NoReturn:
     """Reject an argument that is neither a system nor a plan, with a hint."""
+    from splitbrain.harness.cli.init.image import format_build, is_dockerfile  # `init` is slow to import
+
     path = Path(argument)
+    if is_dockerfile(path):
+        raise UsageError(
+            f"Build the image with `{format_build(path, 'my-server')}`, and test it with"
+            f" `splitbrain run --image my-server --client URL`. `splitbrain init {argument}` writes a plan for that."
+        )
     if path.suffix in HISTORY_SUFFIXES:
         raise UsageError(f"{argument} looks like a history: `splitbrain check {argument}` checks one.")
     if os.path.isfile(path / "plan.json"):  # noqa: PTH113 - Path raises for a name that is too long

@@ -17,9 +17,10 @@ import msgspec
 from splitbrain.base.errors import PlanError
 from splitbrain.plan import Plan, Setting
 from splitbrain.plan.flags import format_flag
+from splitbrain.plan.plan import START_OPTIONS
 from splitbrain.randomness.streams import Streams
 
-COMMANDS: Final = ("server", "upgrade_server", "client", "init_command", "ready_command", "leader_command")
+COMMANDS: Final = (*START_OPTIONS, "upgrade_server", "client", "init_command", "ready_command", "leader_command")
 """The options that may hold choices."""
 ARROW: Final = "->"
 CHOICE_START: Final = re.compile(r"(?<!\$)\{choose:")

@@ -195,7 +195,7 @@ class SupervisedNode(ABC):
     async def power_off(self) -> None:
         """Kill every program. They restart with a new boot id."""
         await self.kill()
-        self.boot_id = _make_boot_id()
+        self.boot_id = make_boot_id()
 
     async def stop(self, program: str = "") -> bool:
         """Ask the programs to exit, and kill them after the stop timeout. Returns whether one had to be killed."""
@@ -522,7 +522,7 @@ class SupervisedNode(ABC):
         return f"{self.name}: {_describe_exit(program, program_exit)}"
 
 
-def _make_boot_id() -> str:
+def make_boot_id() -> str:
     """Return a random UUID of version 4, as the kernel does."""
     digits = secrets.token_hex(16)
     return f"{digits[:8]}-{digits[8:12]}-4{digits[13:16]}-8{digits[17:20]}-{digits[20:]}"

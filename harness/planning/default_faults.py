@@ -55,7 +55,7 @@ def drop_unrequested_kills(test: Test, kinds: Collection[str], fields: Collectio
 
     Outside scenarios they can target all nodes at once. They stay if the user's `fields` name faults or a target.
     """
-    is_custom_server = test.plan.system == "custom" and bool(test.plan.options.get("server"))
+    is_custom_server = test.plan.system == "custom" and any(map(test.plan.options.get, ("server", "image")))
     is_requested = any(name in fields for name in ("nemesis", "target", "faults", "scenarios"))
     if not is_custom_server or is_requested or may_kill_all(test):
         return tuple(kinds)

@@ -19,6 +19,7 @@ from splitbrain.harness.analysis import suites
 from splitbrain.harness.planning.test import Test
 from splitbrain.interfaces.options import unprefix_options
 from splitbrain.plan import Plan
+from splitbrain.plan.plan import START_OPTIONS
 from splitbrain.verdicts.fault_facts import find_facts
 from splitbrain.verdicts.guarantees import (
     AT_LEAST_ONCE,
@@ -122,7 +123,7 @@ def _requests_snapshot_isolation(test: Test) -> bool:
 
 def uses_data_directory(plan: Plan) -> bool:
     """Whether a custom system command has {data}."""
-    return "{data}" in str(plan.options.get("server", ""))
+    return any("{data}" in str(plan.options.get(name, "")) for name in START_OPTIONS)
 
 
 def may_kill_all(test: Test) -> bool:

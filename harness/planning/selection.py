@@ -83,7 +83,8 @@ def select(plan: Plan | Fields, *, system: System | None = None, workload: Workl
     if isinstance(plan, Plan):
         system = _require_subclass(system or registry.load("systems", plan.system), System)
     else:
-        name = system.name if system is not None else _choose_system(plan)
+        plan = _add_implied_fields(plan if system is None else {"system": system.name, **plan})
+        name = system.name if system is not None else build_plan(plan).system
         system = _require_subclass(system or registry.load("systems", name), System)
         plan = _build_plan_with_defaults(plan, name, system, workload)
     from splitbrain.workloads.protocol import Workload
@@ -145,13 +146,14 @@ def find_environments_with(option_name: str) -> list[str]:
     return sorted(names)
 
 
-def _choose_system(fields: Fields) -> str:
-    """Return the system's name. If the fields name none but give commands or running servers, it is `custom`."""
+def _add_implied_fields(fields: Fields) -> Fields:
+    """Add the system and the environment that the user's other fields imply, unless those are set."""
     plan = build_plan(fields)
-    has_commands = CLIENT.name in plan.options or "server" in plan.options
-    if "system" not in fields and (has_commands or environment_traits(plan.on).attaches):
-        return CustomServer.name
-    return plan.system
+    has_image = bool(plan.options.get("image"))
+    implied = {"on": "docker"} if has_image else {}
+    if has_image or CLIENT.name in plan.options or "server" in plan.options or environment_traits(plan.on).attaches:
+        implied["system"] = CustomServer.name
+    return {**implied, **fields}
 
 
 def _build_plan_with_defaults(fields: Fields, system_name: str, system: System, workload: Workload | None) -> Plan:

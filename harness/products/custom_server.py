@@ -1,8 +1,8 @@
 """A server in any language: `splitbrain run --server "node server.js --port {port}" --client "node client.js"`.
 
-`placeholders.py` lists what is filled in, such as `{host}` and `{port}`. `--server` runs on the node. The
-init, the ready and the leader command run on this machine, which reaches every node. `choices.py` explains
-`{choose:20,5000}`.
+`placeholders.py` lists what is filled in, such as `{host}` and `{port}`. `--server` runs on the node; without it, a
+node runs the command of `--image`. The init, the ready and the leader command run in the node's container if it has
+one, and otherwise on this machine. `choices.py` explains `{choose:20,5000}`.
 """
 
 from __future__ import annotations
@@ -24,23 +24,27 @@ from splitbrain.base import commands
 from splitbrain.base.errors import InfrastructureError, PlanError, SetupError
 from splitbrain.harness.clients.choices import insert_values
 from splitbrain.harness.clients.programs import format_address
+from splitbrain.harness.clients.urls import find_url_clients
+from splitbrain.harness.products import custom_image
 from splitbrain.harness.products.placeholders import (
     fill_placeholders,
     has_first_node_variant,
     list_port_names,
     names_address,
+    names_own_port,
     reject_typos,
     reject_unknown_ports,
 )
 from splitbrain.history.circumstances import ClusterStatus
-from splitbrain.interfaces.conditions import when_set
+from splitbrain.interfaces.conditions import Condition, when_set
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.lifecycle import NORMAL_EXITS
-from splitbrain.interfaces.product_protocol import Address, Members, Node, Start, is_listening
+from splitbrain.interfaces.product_protocol import Address, HasContainer, Image, Members, Node, Start, is_listening
 from splitbrain.interfaces.protocols import Cluster, Option
 from splitbrain.interfaces.system import POLL_S, System
 from splitbrain.plan import Plan
 from splitbrain.plan.flags import format_flag
+from splitbrain.plan.plan import START_OPTIONS
 
 Addresses = Mapping[str, tuple[str, int]]
 HOST_AND_NUMBER: Final = re.compile(r"\{host\}(?::| +(?:-[pP] *|--port[ =])?)(\d{2,5})\b")
@@ -63,9 +67,12 @@ FIRST_NODE_WAIT_S: Final = 10.0
 """How long the other nodes wait for a first node that starts differently, if that does not listen."""
 INIT_LINES: Final = 5
 """How many lines of a failed init command are quoted."""
-COMMAND_OPTIONS: Final = ("server", "upgrade_server", "init_command", "ready_command", "leader_command")
+COMMAND_OPTIONS: Final = (*START_OPTIONS, "upgrade_server", "init_command", "ready_command", "leader_command")
 CANNOT_RUN_STATUSES: Final = (126, 127)
 """Exit statuses of a shell that cannot find or execute a program."""
+NOT_FOUND: Final = re.compile(r"^\S*sh: .*: (?:command )?not found$", re.MULTILINE)
+"""A shell's message about a missing program. In a pipeline, the exit status does not show that."""
+STARTS_SERVERS: Final = Condition("--server or --image", lambda run: not environment_traits(run.plan.on).attaches)
 ONLY_LEADER_ANSWERS: Final = Option("only_leader_answers", False, "whether only the leader serves clients")
 
 
@@ -131,35 +138,57 @@ class CustomServer(System):
     """
 
     name = "custom"
-    summary = "a custom system: any server program (--server), or an existing cluster"
+    summary = "a custom system: your --image, your --server program, or an existing cluster"
     defaults = MappingProxyType({"on": "local"})
     ports: Mapping[str, int] = MappingProxyType({"client": DEFAULT_PORT})
     data = "/var/lib/splitbrain"
     _fault_commands: Sequence[str] = ()
     options = (
         Option("server", "", "command that starts a node: fills in {node} {host} {port} {peers} {data}"),
+        Option(
+            "server_args",
+            "",
+            "arguments for the image: flags extend its CMD, anything else replaces it",
+            is_implicit=True,
+        ),
+        Option(
+            "server_env",
+            "",
+            "variables of each server, with placeholders: 'ID={number} PEERS={addresses}'",
+            is_implicit=True,
+            applies=STARTS_SERVERS,
+        ),
         Option("upgrade_server", "", "command of the next version, for a rolling upgrade during the run"),
         Option(
             "server_files",
             "",
             "files and directories that the server needs, copied to each node (docker, ssh)",
             separator=",",
-            applies=when_set("server"),
+            applies=STARTS_SERVERS,
         ),
         Option(
             "server_port",
             0,
-            "port of each server (0: 7000, or on compose the lowest exposed port)",
+            "port of each server (0: the port that its container exposes, or else 7000)",
             maximum=PORT_MAX,
         ),
         Option("init_command", "", "forms the cluster: runs once, when every port is open; placeholders as for n1"),
         Option("ready_command", "", "succeeds once a node is ready; empty: when its port is open"),
         Option("leader_command", "", "prints the leader's name or address, or yes or no for its node; none: no leader"),
+        Option(
+            "commands_on",
+            "container",
+            "with --image: where the init, ready and leader commands run",
+            choices=("container", "host"),
+            is_implicit=True,
+            applies=when_set("image"),
+        ),
         ONLY_LEADER_ANSWERS,
         NORMAL_EXITS,
     )
     settings: Mapping[str, Any] = {option.name: option.default for option in options}
     _current_directory = ""  # set if the servers run on this machine
+    _image = Image("", "")
 
     def with_plan(self, plan: Plan, *, needs_client: bool = True) -> Self:
         """Return a copy that runs the plan's commands.
@@ -169,54 +198,90 @@ class CustomServer(System):
         """
         settings = {**self.settings, **plan.options}
         if needs_client and not settings.get("client"):
+            if image := settings.get("image"):
+                raise PlanError(
+                    f"Specify how clients reach your server, as in `--image {image} --client"
+                    f" 'redis://{{host}}:{{port}}'`. `splitbrain init --image {image}` writes a plan."
+                )
             raise PlanError(
                 "Specify how clients reach your server: --client URL or CMD (docs/how-to/test-your-system.md). For a"
                 " web service, `splitbrain init` writes a plan (docs/how-to/test-a-service.md)."
             )
         environment = environment_traits(plan.on)
-        if not settings["server"] and not environment.attaches:
+        needs_image = any(option.name == "image" for option in environment.options)
+        if not settings["server"] and not environment.attaches and not needs_image:
             raise PlanError(
-                "Specify how to start a node: --server CMD; or name a product, as in `splitbrain run etcd`."
+                "Specify how to start a node: --server CMD, or --image IMAGE on docker;"
+                " or name a product, as in `splitbrain run etcd`."
             )
         if settings["server"] and environment.attaches:
             raise PlanError(f"--on {plan.on} uses servers that are already running: remove --server.")
-        needs_image = any(option.name == "image" for option in environment.options)
+        if settings["server_args"] and (settings["server"] or not needs_image):
+            raise PlanError("--server-args is for the command of an --image. With --server, write the arguments there.")
         if needs_image and not settings.get("image"):
             raise PlanError("Specify the image that your server runs in: --image IMAGE, such as python:3.12.")
         ports = _assign_ports(int(settings["server_port"]) or DEFAULT_PORT, settings)
         for name in COMMAND_OPTIONS:
             reject_typos(format_flag(name), settings[name])
             reject_unknown_ports(format_flag(name), insert_values(settings[name]), ports)
+        samples = Members(tuple(Address(name, name, ports, self.data) for name in plan.node_names()))
+        for node in samples.nodes:
+            _fill_in_start(settings, node, samples)  # raises now if one is malformed
 
         system = copy.copy(self)
         system.settings = settings
         system.ports = ports
         system._fault_commands = plan.list_fault_commands()
-        local_commands = [settings[f"{name}_command"] for name in ("leader", "init", "ready")] + system._fault_commands
+        settings["commands_on"] = settings["commands_on"] if needs_image else "host"
+        local_commands = [*system._list_host_commands("leader", "init", "ready"), *system._fault_commands]
         system.extra_ports = [int(port) for port in HOST_AND_NUMBER.findall(" ".join(local_commands))]
         system.has_shards = bool(settings["leader_command"])  # the responses determine whether it does
         system.only_leader_answers = bool(settings["only_leader_answers"])
         # Outside a container, a server that is not given our directory may use its own.
-        system.may_hold_old_data = not needs_image and "{data}" not in insert_values(settings["server"])
+        system.may_hold_old_data = not needs_image and "{data}" not in _join_start(settings)
         if not needs_image and not environment.is_remote:
             system._current_directory = str(Path.cwd())
         system.files()  # raises now if one is missing
         return system
 
+    def with_image(self, image: Image) -> Self:
+        """Implements `AdaptsToImage`. Unless the server gets `{data}`, the image's only volume is the node's disk."""
+        system = copy.copy(self)
+        system._image = image
+        start = _join_start(self.settings)
+        if not self.settings["server_port"]:
+            clients = find_url_clients(self.settings)
+            protocol_port = clients.ports["client"] if clients else 0
+            port = custom_image.choose_port(image, protocol_port, is_passed=names_own_port(start))
+            system.ports = _assign_ports(port or DEFAULT_PORT, self.settings)
+        if len(image.volumes) == 1 and "{data}" not in start:
+            system.data = image.volumes[0]
+        return system
+
     # ── starting servers ─────────────────────────────────────────────────────────────────────────────────────────────
 
     async def start(self, node: Node, cluster: Members, options: Mapping[str, Any]) -> Start:
-        """On this machine, the server runs in the current directory. Elsewhere it runs beside its files, if any."""
+        """On this machine, `--server` runs in the current directory. Elsewhere it runs beside its files, if any."""
+        options = {**self.settings, **options}
+        if self._image.name and node.ports["client"] != self.port and not names_own_port(_join_start(options)):
+            raise SetupError(f"This machine cannot forward port {self.port}: pass {{port}} to the server.")
         first = cluster.nodes[0]
-        if has_first_node_variant(options["server"]) and node.name != first.name and not cluster.formed:
+        if has_first_node_variant(_join_start(options)) and node.name != first.name and not cluster.formed:
             await _wait_until_listening(first)  # a server may give up if the node that it is to join is not there
-        command = ["sh", "-c", _fill_in_for(options["server"], node, cluster)]
-        if self._current_directory:
-            return Start(command, working_directory=self._current_directory)
-        files = self.files()
-        if not files:
-            return Start(command)
-        return Start(command, files=files, working_directory=node.files)
+        arguments, variables = _fill_in_start(options, node, cluster)
+        if options["server"]:
+            command = ["sh", "-c", _fill_in_for(options["server"], node, cluster)]
+        else:
+            command = custom_image.build_command(self._image, arguments)
+        files = {} if self._current_directory else self.files()
+        return Start(
+            command,
+            files=files,
+            environment=variables,
+            user=self._image.user,
+            working_directory=node.files if files and options["server"] else self._current_directory,
+            stop_signal=custom_image.find_stop_signal(self._image),
+        )
 
     def files(self) -> Mapping[str, Path]:
         """Return the files of `--server-files` by their path on a node.
@@ -243,14 +308,20 @@ class CustomServer(System):
 
     def list_needed_ports(self, *, is_called: bool) -> set[str]:
         """Return the client port, and the ports that the user's commands on this machine name."""
-        settings = self.settings
-        for_any_node = " ".join([settings["leader_command"], *self._fault_commands])
+        for_any_node = " ".join([*self._list_host_commands("leader"), *self._fault_commands])
         if not is_called:
             return {"client"} if names_address(insert_values(for_any_node)) else set()
-        if has_first_node_variant(settings["server"]):
+        if has_first_node_variant(_join_start(self.settings)):
             return set(self.ports)  # `start` waits until any port of the first node is open
-        on_this_machine = f"{for_any_node} {settings['init_command']} {settings['ready_command']}"
+        on_this_machine = " ".join([for_any_node, *self._list_host_commands("init", "ready")])
         return {"client", *list_port_names(insert_values(on_this_machine))}
+
+    def _list_host_commands(self, *names: str) -> list[str]:
+        return [self.settings[f"{name}_command"] for name in names if self.settings["commands_on"] == "host"]
+
+    def _find_container(self, node: Node) -> HasContainer | None:
+        """Return where the commands for a node run; None for this machine."""
+        return node if self.settings["commands_on"] == "container" and isinstance(node, HasContainer) else None
 
     def describe_delay(self, timeout_s: float) -> str:
         return f"The servers were not ready after {timeout_s:g} s"
@@ -261,9 +332,9 @@ class CustomServer(System):
     async def form(self, cluster: Members, options: Mapping[str, Any]) -> None:
         """Run the init command once, with the placeholders of the first node."""
         command = _fill_in_for(self.settings["init_command"], cluster.nodes[0], cluster)
-        succeeded, output = await _run(
-            "--init-command", command, self._extend_timeout(INIT_COMMAND_TIMEOUT_S), lines=INIT_LINES
-        )
+        timeout_s = self._extend_timeout(INIT_COMMAND_TIMEOUT_S)
+        container = self._find_container(cluster.nodes[0])
+        succeeded, output = await _run("--init-command", command, timeout_s, container, lines=INIT_LINES)
         if not succeeded:
             raise SetupError(f"--init-command failed: {output}")
 
@@ -278,7 +349,7 @@ class CustomServer(System):
         return ClusterStatus.from_reported_leaders(answers, len(cluster.nodes))
 
     async def _query_leaders(self, cluster: Cluster) -> tuple[dict[str, str], str]:
-        """Run the leader command for each node, or once if it has no placeholders.
+        """Run the leader command for each node, or once if it runs on this machine and has no placeholders.
 
         Returns:
             The responses, as in `ClusterStatus.answers`, and one output.
@@ -286,10 +357,13 @@ class CustomServer(System):
         members = self.members_of(cluster)
         if self.settings["leader_command"] == NO_LEADER:
             return {node.name: node.name for node in members.nodes}, ""
-        commands = {node.name: _fill_in_for(self.settings["leader_command"], node, members) for node in members.nodes}
+        commands = {
+            node.name: (_fill_in_for(self.settings["leader_command"], node, members), self._find_container(node))
+            for node in members.nodes
+        }
         tasks = {
-            command: asyncio.create_task(_run("--leader-command", command, LEADER_COMMAND_TIMEOUT_S))
-            for command in dict.fromkeys(commands.values())
+            (text, container): asyncio.create_task(_run("--leader-command", text, LEADER_COMMAND_TIMEOUT_S, container))
+            for text, container in dict.fromkeys(commands.values())
         }
         names = _list_names(members, cluster.aliases)
         answers: dict[str, str] = {}
@@ -341,16 +415,31 @@ class CustomServer(System):
         if self.settings["ready_command"]:
             command = _fill_in_for(self.settings["ready_command"], node, members)
             timeout_s = READY_COMMAND_TIMEOUT_S if members.formed else self._extend_timeout(READY_COMMAND_TIMEOUT_S)
-            is_ready, output = await _run("--ready-command", command, timeout_s)
+            is_ready, output = await _run("--ready-command", command, timeout_s, self._find_container(node))
             return "" if is_ready else f"--ready-command failed: {output}"
         if await is_listening(node.host, node.ports["client"]):
             return ""
+        if self.settings["only_leader_answers"]:  # a follower need not open its port
+            others = [is_listening(other.host, other.ports["client"]) for other in members.nodes if other is not node]
+            if any(await asyncio.gather(*others)):
+                return ""
         return f"nothing listens at {format_address(node.host, node.ports['client'])}"
+
+
+def _join_start(settings: Mapping[str, Any]) -> str:
+    """Join all the text that starts a node, to search it for placeholders."""
+    return insert_values(" ".join(settings[name] for name in START_OPTIONS))
+
+
+def _fill_in_start(settings: Mapping[str, Any], node: Node, members: Members) -> tuple[list[str], dict[str, str]]:
+    """Return a node's `--server-args` and `--server-env`. Raises PlanError if one is malformed."""
+    arguments = custom_image.split_words("--server-args", _fill_in_for(settings["server_args"], node, members))
+    return arguments, custom_image.parse_variables(_fill_in_for(settings["server_env"], node, members))
 
 
 def _assign_ports(client_port: int, settings: Mapping[str, Any]) -> dict[str, int]:
     """Number the named ports of the server commands consecutively, starting at the client port."""
-    names = list_port_names(insert_values(f"{settings['server']} {settings['upgrade_server']}"))
+    names = list_port_names(f"{_join_start(settings)} {insert_values(settings['upgrade_server'])}")
     step = 1 if client_port + len(names) <= PORT_MAX else -1
     return {name: client_port + step * offset for offset, name in enumerate(["client", *names])}
 
@@ -387,17 +476,29 @@ class _ShellResult(NamedTuple):
     output: str
 
 
-async def _run(option: str, command: str, timeout_s: float, lines: int = 1) -> _ShellResult:
-    """Run a shell command. The result's output is its last `lines`, or else how it failed."""
-    result = await _run_in_group(["sh", "-c", command], timeout_s)
+async def _run(
+    option: str, command: str, timeout_s: float, container: HasContainer | None = None, lines: int = 1
+) -> _ShellResult:
+    """Run a shell command. The result's output is its last `lines`, or else how it failed.
+
+    Raises:
+        SetupError: One of its programs is missing.
+    """
+    run = container.run_in_container if container else _run_in_group
+    result = await run(["sh", "-c", command], timeout_s)
     status = result.returncode
     output = result.stdout
+    missing = NOT_FOUND.search(result.stderr.decode(errors="replace"))
+    if missing and container:
+        raise SetupError(
+            f"{option} cannot be run in the container: {missing[0]}. To run it here, add --commands-on host."
+        )
     if status != 0:
         output = output.rstrip() + b"\n" + result.stderr
     last_lines = output.decode(errors="replace").strip().splitlines()[-lines:]
     excerpt = " / ".join(last_lines)
-    if status in CANNOT_RUN_STATUSES:
-        raise SetupError(f"{option} cannot be run on this machine: {excerpt}.")
+    if missing or (status in CANNOT_RUN_STATUSES and not container):  # an engine also returns 126 during a kill
+        raise SetupError(f"{option} cannot be run on this machine: {missing[0] if missing else excerpt}.")
     if status < 0:  # it was killed
         problem = f"no answer within {timeout_s:g} s"
         if excerpt:

@@ -133,6 +133,14 @@ def names_address(command: str) -> bool:
     return any(match[1] in ("host", "port", *LISTS) for match in OPENING.finditer(command))
 
 
+def names_own_port(command: str) -> bool:
+    """Whether a command has `{port}` for its own node, and not only in a list of nodes."""
+    return any(
+        names_own_port(argument or "") if name in CONDITIONS else name == "port" and argument in (None, CLIENT_PORT)
+        for name, argument, _, _ in _find_placeholders(command)
+    )
+
+
 def has_first_node_variant(command: str) -> bool:
     """Whether the first node runs another command than the others."""
     return any(match[1] in CONDITIONS for match in OPENING.finditer(command))

@@ -47,6 +47,8 @@ def resolve(
     """
     test = prepare_test(plan, system=system, workload=workload, base_image=base_image)
     if plan != test.plan:  # otherwise splitbrain has resolved it, and nobody has changed it since
+        if isinstance(plan, Plan) and plan.options.get("image") and plan.system == Plan().system and system is None:
+            raise PlanError('To test your image, give the Plan system="custom" and on="docker", or pass a dict.')
         written = msgspec.to_builtins(plan) if isinstance(plan, Plan) else plan
         for sentence in reject_unused([(Spec(written, {"base_image": base_image} if base_image else {}), test)]):
             warnings.warn(sentence, stacklevel=2)

@@ -9,9 +9,12 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol, Self, runtime_checkable
 
 from splitbrain.base.errors import InfrastructureError
+
+if TYPE_CHECKING:
+    from subprocess import CompletedProcess
 
 CONNECT_S: Final = 2.0
 LOOPBACK: Final = "127.0.0.1"
@@ -93,11 +96,37 @@ class Image:
         name: The name with its tag, such as "redis:7.0".
         digest: The hash of its content.
         fall_back: Why it was built from a recipe although the product has an official image; "" if it was not.
+        entrypoint, command, user, stop_signal: Its ENTRYPOINT, CMD, USER and STOPSIGNAL; empty if it has none.
+        ports, volumes: The TCP ports of its EXPOSE, and the absolute paths of its VOLUME, sorted.
     """
 
     name: str
     digest: str
     fall_back: str = ""
+    entrypoint: Sequence[str] = ()
+    command: Sequence[str] = ()
+    user: str = ""
+    stop_signal: str = ""
+    ports: Sequence[int] = ()
+    volumes: Sequence[str] = ()
+
+
+@runtime_checkable
+class AdaptsToImage(Protocol):
+    """A system that takes its settings from the user's image. It may write anywhere, so its containers persist."""
+
+    def with_image(self, image: Image) -> Self:
+        """Return a copy that runs this image. Raises SetupError if the image lacks a setting that it needs."""
+        ...
+
+
+@runtime_checkable
+class HasContainer(Protocol):
+    """A `Node` whose server runs in a container."""
+
+    async def run_in_container(self, command: Sequence[str], timeout_s: float) -> CompletedProcess[bytes]:
+        """Run a command beside the server. The status is 1 if that is paused or down, and negative after a timeout."""
+        ...
 
 
 class Node(Protocol):

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from splitbrain.base.errors import UsageError
-from splitbrain.harness.cli.init import plans
+from splitbrain.harness.cli.init import image, plans
 from splitbrain.harness.cli.init.system_file import write_system
 from splitbrain.interfaces.arguments import Parser
 from splitbrain.plan.plan import find_compose_file
@@ -19,6 +19,8 @@ this finds the databases and the web service. No file is overwritten."""
 EXAMPLES: Final = """examples:
   splitbrain init                      a plan for this directory
   splitbrain init deploy/compose.yaml  a plan for this Compose file
+  splitbrain init db/Dockerfile        a plan for the image that it builds
+  splitbrain init --image my-valkey    a plan for this image
   splitbrain init --client client.mjs  a plan, and a client program
   splitbrain init my-store             a system definition in Python
 """
@@ -27,8 +29,9 @@ EXAMPLES: Final = """examples:
 def build_parser() -> Parser:
     parser = Parser(prog="splitbrain init", description=DESCRIPTION, epilog=EXAMPLES)
     parser.add_argument(
-        "subject", nargs="?", metavar="FILE|NAME", help="a Compose file, or the name of a new system and its directory"
+        "subject", nargs="?", metavar="FILE|NAME", help="a Compose file, a Dockerfile, or the name of a new system"
     )
+    parser.add_argument("--image", help="the image to test; with a Dockerfile, its name (default: my-server)")
     parser.add_argument(
         "--client", type=Path, metavar="FILE", help="also write a client program: client.py, client.mjs or client.go"
     )
@@ -44,7 +47,10 @@ def main(argv: Sequence[str]) -> int:
     """
     args = build_parser().parse_args(argv)
     starter = _choose_starter(args.client, args.workload)
-    if args.subject and not args.subject.endswith((".yml", ".yaml")):
+    is_dockerfile = image.is_dockerfile(Path(args.subject or ""))
+    if args.image and args.subject and not is_dockerfile:
+        raise UsageError(f"Specify either --image or {args.subject}.")
+    if args.subject and not is_dockerfile and not args.subject.endswith((".yml", ".yaml")):
         if starter:
             raise UsageError(f"A system in Python needs no client program: leave out {args.subject}.")
         sys.stdout.write(write_system(args.subject))
@@ -59,8 +65,7 @@ def main(argv: Sequence[str]) -> int:
             sys.stdout.write(f"\nBuild it with: {command}\n")
         return 0
 
-    compose_file = Path(args.subject) if args.subject else find_compose_file()
-    draft = plans.draft_for_compose(compose_file, starter) if compose_file else plans.draft_without_compose(starter)
+    draft = _choose_draft(args.subject, args.image, starter)
     files = {plans.PLAN_FILE: draft.plan}
     if draft.starter:
         files[str(draft.starter.file)] = format_starter(draft.starter.workload, draft.starter.file.suffix)
@@ -69,6 +74,18 @@ def main(argv: Sequence[str]) -> int:
     commands = "".join(f"  {command}\n" for command in [*builds, *draft.commands])
     sys.stdout.write(f"Wrote {' and '.join(files)}. {draft.advice}\n\n{commands}")
     return 0
+
+
+def _choose_draft(subject: str | None, image_name: str | None, starter: plans.Starter | None) -> plans.Draft:
+    """Return a plan for what the user has named, or else for this directory's Compose file or Dockerfile."""
+    if image_name and not subject:
+        return image.draft_for_image(image_name, starter)
+    file = Path(subject or find_compose_file() or "Dockerfile")
+    if not subject and not file.exists():
+        return plans.draft_without_compose(starter)
+    if image.is_dockerfile(file):
+        return image.draft_for_dockerfile(file, image_name or "my-server", starter)
+    return plans.draft_for_compose(file, starter)
 
 
 def _choose_starter(file: Path | None, workload: str | None) -> plans.Starter | None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from typing import Final
 from urllib.parse import quote
@@ -107,10 +107,15 @@ DATABASES: Final = (
 
 
 def find_database(service: ComposeService) -> Database | None:
-    """Recognize a service by its image, or else by a port. A Sentinel has the image of Redis, but none of its data."""
+    """Recognize a service. A Sentinel has the image of Redis, but none of its data."""
     if "sentinel" in f"{service.name} {service.command}":
         return None
+    return recognize_database(service.image, service.ports)
+
+
+def recognize_database(image: str, ports: Collection[int]) -> Database | None:
+    """Recognize an image by its name without owner and tag, or else by a port."""
     for database in DATABASES:
-        if any(f"-{service.image}".endswith(f"-{image}") for image in database.images):  # also "our-postgres"
+        if any(f"-{image}".endswith(f"-{name}") for name in database.images):  # also "our-postgres"
             return database
-    return next((database for database in DATABASES if database.port in service.ports), None)
+    return next((database for database in DATABASES if database.port in ports), None)

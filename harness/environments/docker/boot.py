@@ -15,9 +15,9 @@ from splitbrain.harness.environments.server import BOOT_ID, DOMAIN_NAME
 
 BUSYBOX: Final = f"{TOOLS_DIRECTORY}/busybox"
 WAIT_FOR_BOOT: Final = f"""
-until read -r current <{BOOT_ID} && [ "$current" = "$1" ]; do {BUSYBOX} usleep 10000; done
-name=$2
-shift 2
+until read -r current <{BOOT_ID} && [ "$current" = "$({BUSYBOX} cat {DOMAIN_NAME})" ]; do {BUSYBOX} usleep 10000; done
+name=$1
+shift
 case $name in */*) exec "$name" "$@" ;; esac
 IFS=:
 for directory in $PATH; do [ -x "$directory/$name" ] && exec -a "$name" "$directory/$name" "$@"; done
@@ -26,9 +26,9 @@ exec "$name" "$@"
 """It searches the PATH itself, because busybox would prefer its own commands to those of the image."""
 
 
-def wait_for_boot(boot_id: str, command: Sequence[str]) -> list[str]:
-    """Return a command line that becomes `command` once its container has this boot id."""
-    return [BUSYBOX, "sh", "-c", WAIT_FOR_BOOT, "boot", boot_id, *command]
+def wait_for_boot(command: Sequence[str]) -> list[str]:
+    """Return a command line that becomes `command` after `set_boot_id`, at every start of its container."""
+    return [BUSYBOX, "sh", "-c", WAIT_FOR_BOOT, "boot", *command]
 
 
 def set_boot_id(container: ContainerOnHost, boot_id: str) -> None:

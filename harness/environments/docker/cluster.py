@@ -37,7 +37,7 @@ class DockerCluster(SupervisedCluster[DockerNode]):
 
     def install_upgrade(self, node: str) -> None:
         super().install_upgrade(node)
-        self.by_name[node].use_image(self.upgrade_image.name)
+        self.by_name[node].use_image(self.upgrade_image)
 
     async def run_in_upgrade_image(self, command: Sequence[str]) -> str:
         first_node = self.by_name[self.nodes[0]]

@@ -11,6 +11,7 @@ Removal goes by label, so it also finds resources that were created just before 
 
 from __future__ import annotations
 
+import hashlib
 import tarfile
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
@@ -82,6 +83,7 @@ class ProductContainerSpec:
         start: Provides its environment, user, working directory and shared memory.
         limits: The engine's arguments for memory and CPU limits.
         program: The name of the program that it runs; "" for a one-off command.
+        volumes: More paths that get a volume of the node, which the engine fills from the image.
     """
 
     node: NodeContainer
@@ -91,6 +93,7 @@ class ProductContainerSpec:
     start: Start
     limits: Mapping[str, Any]
     program: str
+    volumes: Sequence[str] = ()
 
 
 def create_network(client: DockerClient, run_id: str) -> str:
@@ -192,6 +195,10 @@ def create_product_container(
     environment["PATH"] = f"{path}:{node_image.TOOLS_DIRECTORY}/bin"
     binds = [_format_mount(source, target) for target, source in spec.mounts.items()]
     binds.append(f"{name_tools_volume(run_id, node.node)}:{node_image.TOOLS_DIRECTORY}:ro,nocopy")
+    for path in spec.volumes:
+        volume = f"splitbrain-{run_id}-{node.node}-{hashlib.sha256(path.encode()).hexdigest()[:8]}"
+        api.create_volume(volume, labels=run_labels(run_id))  # unless it exists
+        binds.append(f"{volume}:{path}")
     name = None  # the engine names a one-off container
     if spec.program:
         name = f"splitbrain-{run_id}-{node.node}-{spec.program}"
@@ -297,6 +304,16 @@ def why_ended(client: DockerClient, container: str) -> str | None:
     if last_lines:
         description += ": " + " / ".join(last_lines)
     return description
+
+
+def read_from_image(client: DockerClient, run_id: str, image: str, directory: str) -> bytes:
+    """Return a tar of an image's directory, with names relative to it."""
+    container = client.api.create_container(image, entrypoint=["none"], labels=run_labels(run_id))["Id"]
+    try:
+        with read_archive(client, container, f"{directory}/.") as archive:
+            return archive.read()
+    finally:
+        client.api.remove_container(container, force=True, v=True)
 
 
 def read_file(client: DockerClient, container: str, path: str) -> bytes:

@@ -40,7 +40,7 @@ from splitbrain.harness.environments.linux.network import IptablesNet
 from splitbrain.harness.environments.linux.traced_disks import ONE_TRACER
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.options import unprefix_options
-from splitbrain.interfaces.product_protocol import OFFICIAL, RECIPE, Image
+from splitbrain.interfaces.product_protocol import OFFICIAL, RECIPE, AdaptsToImage, Image
 from splitbrain.interfaces.protocols import CLIENTS, CRASH_POINTS, TRACER, Cluster, list_capabilities
 from splitbrain.interfaces.system import System
 from splitbrain.plan import Setting
@@ -116,18 +116,20 @@ class DockerEnvironment(Environment):
             InfrastructureError: The engine or an image is unavailable, or a container did not start.
         """
         docker_options = unprefix_options(options, self.name)
-        faulty_port = system.find_faulty_port(str(docker_options.get("port", "")))
         threads = Threads()
         with ExitStack() as stack:
             stack.callback(threads.close)
             async with _with_cleanup(threads.wait_for_calls):
                 client = await threads.run(stack.enter_context, connect())
                 images = ProductImages(client, self.base_image, threads.is_shutting_down, self.report_progress)
+                image = await threads.run(images.obtain, system, str(docker_options.get("image", "")))
                 node_image = await threads.run(
                     build_node_image, client, self.base_image, threads.is_shutting_down, self.report_progress
                 )
-                image = await threads.run(images.obtain, system, str(docker_options.get("image", "")))
                 upgrade_image = await threads.run(_find_upgrade_image, images, system, docker_options, image)
+                if isinstance(system, AdaptsToImage):
+                    system = system.with_image(image)
+                faulty_port = system.find_faulty_port(str(docker_options.get("port", "")))
                 provision = Provision(client, threads, run_id, needs=self.needs)
                 async with _with_cleanup(provision.down):
                     cluster = await provision.up(

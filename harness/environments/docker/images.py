@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import hashlib
 import io
+import logging
 import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
@@ -68,6 +69,7 @@ def build_node_image(
     context = pack_files({name: node_image.DIRECTORY / name for name in node_image.FILES})
     tag = compute_tag(client, NODE_IMAGE, base, context)
     if not is_present(client, tag):
+        logging.getLogger("image").warning("Building the helper image. This happens once, and takes a few minutes.")
         build(client, context, tag, base, BuildProgress(f"building {NODE_IMAGE}", is_abandoned, report_progress))
     return tag
 

@@ -3,16 +3,22 @@
 The programs' containers share the helper's network and processes and mount its volume, so the node's address, its
 packet filter and its data survive whatever happens to them. Kill, pause and limits use the engine, so they reach every
 process of a program, whatever its user or session. The product's image needs no shell.
+
+The user's own image (`AdaptsToImage`) may write anywhere, so its container is restarted instead, until an upgrade.
 """
 
 from __future__ import annotations
 
 import asyncio
+import logging
+import signal
 import tarfile
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from datetime import datetime
 from functools import partial
 from pathlib import Path
+from subprocess import CompletedProcess
 from typing import Any, Final
 
 import docker.errors
@@ -27,6 +33,7 @@ from splitbrain.harness.environments.docker.containers import (
     ProductContainerSpec,
     create_product_container,
     read_file,
+    read_from_image,
 )
 from splitbrain.harness.environments.docker.engine import ALREADY_IN_STATE, ENGINE_ERRORS, format_error
 from splitbrain.harness.environments.docker.loopback import Endpoint
@@ -35,9 +42,9 @@ from splitbrain.harness.environments.linux.control import Control
 from splitbrain.harness.environments.linux.host import ContainerOnHost
 from splitbrain.harness.environments.linux.node_image import DATA_DIRECTORY, FILE_CALLS, PYTHON, TRACED, TRACER_STATE
 from splitbrain.harness.environments.linux.volume import DATA, Volume
-from splitbrain.harness.environments.supervised import Action, Files, ProgramExit, SupervisedNode
+from splitbrain.harness.environments.supervised import Action, Files, ProgramExit, SupervisedNode, make_boot_id
 from splitbrain.history.exit_reasons import SEARCHED_LINES
-from splitbrain.interfaces.product_protocol import Start
+from splitbrain.interfaces.product_protocol import AdaptsToImage, Image, Start
 from splitbrain.interfaces.protocols import ProcessState
 from splitbrain.interfaces.system import System
 from splitbrain.plan.script import NUMBERS
@@ -76,7 +83,7 @@ class RunContext:
     run_id: str
     control: Control
     product: System
-    image: str
+    image: Image
     options: Mapping[str, Any]
     data: str
     is_traced: bool = False
@@ -91,12 +98,16 @@ class ProgramContainer:
         id: The latest container; None while there is none.
         notes: Lines of the harness that follow the output of the latest container.
         limits: The engine's arguments for resource limits.
+        created_from: The image and the settings of the latest container.
+        saved_until: The engine's Unix time up to which `log` has that container's output; None if it has none.
     """
 
     log: BoundedLog
     id: str | None = None
     notes: bytes = b""
     limits: dict[str, int] = field(default_factory=dict)
+    created_from: tuple[Image, Start] | None = None
+    saved_until: float | None = None
 
 
 class DockerNode(SupervisedNode):
@@ -130,6 +141,9 @@ class DockerNode(SupervisedNode):
             self.directory = f"{DATA_DIRECTORY}/{DATA}"
             self._volume = str(volume.directory / DATA)
             self.host_directories = (volume.parent_directory,)
+        self._is_custom = isinstance(product, AdaptsToImage)
+        if self._is_custom and volume is not None:
+            self.boot_id = make_boot_id()  # only a container that was created with one can get another
         self._context = context
         self._helper = helper
         self._client = context.client
@@ -141,9 +155,26 @@ class DockerNode(SupervisedNode):
 
     # ── for faults and logs ──────────────────────────────────────────────────────────────────────────────────────────
 
-    def use_image(self, image: str) -> None:
+    def use_image(self, image: Image) -> None:
         """Create this node's future containers from another image."""
         self._context = replace(self._context, image=image)
+        if isinstance(self.system, AdaptsToImage):
+            self.system = self.system.with_image(image)
+
+    async def run_in_container(self, command: Sequence[str], timeout_s: float) -> CompletedProcess[bytes]:
+        """Implements `HasContainer`."""
+        # The engine cannot end an exec, so it limits itself.
+        limited = [boot.BUSYBOX, "timeout", "-s", "KILL", str(int(timeout_s) + 1), *command]
+
+        async def execute() -> CompletedProcess[bytes]:
+            try:
+                return await self._execute(self.system.programs[0], self._first_start, limited, timeout_s)
+            except RemoteError:
+                return CompletedProcess(command, -signal.SIGKILL, b"", b"")
+            except InfrastructureError as error:
+                return CompletedProcess(command, 1, b"", str(error.__cause__).encode())
+
+        return await asyncio.shield(execute())  # a cancellation must not release `_exec_lock` early
 
     async def limit(self, program: str, **limits: int) -> None:
         """Set resource limits for a program's current container and all later ones."""
@@ -202,8 +233,8 @@ class DockerNode(SupervisedNode):
 
     def log_tail(self) -> str:
         """The last line that the first program has logged. Blocks."""
-        container = self.containers[self.system.programs[0]].id
-        return "" if container is None else self._read_log(container, lines=1)
+        container = self.containers[self.system.programs[0]]
+        return "" if container.id is None else self._read_log(container, lines=1)
 
     def write_logs(self, directory: Path) -> None:
         """Write all that each program has logged on this node to `directory/<program>.log`. Blocks."""
@@ -227,18 +258,38 @@ class DockerNode(SupervisedNode):
 
     async def _prepare(self, files: Files, starts: Sequence[Start]) -> None:
         self._files = files
+        if self._is_custom and not self.has_data:
+            await self._initialize_data(starts[0])
         if starts[0].user:
             self.owner = await self._on_thread(self._find_user, starts[0].user)
             await self._control.check(self.name, ["chown", self.owner, self.directory], repeatable=True)
+        if self._is_custom and self.host_directories and not self.first_launch_ns:
+            await self._control.check(self.name, ["sync", "-f", self.directory])  # or a power loss undoes this
+
+    async def _initialize_data(self, start: Start) -> None:
+        """Give an empty data directory the files and the owner of the image's volume, as `docker run` does."""
+        context = self._context
+        if self.first_launch_ns:
+            if self.host_directories:
+                logging.getLogger("faults").warning("Disk faults reach only %s, which is empty.", self.data)
+        elif self.data in context.image.volumes:
+            tar = await self._on_thread(read_from_image, self._client, context.run_id, context.image.name, self.data)
+            await self._control.check(self.name, ["tar", "-x", "--numeric-owner", "-C", self.directory], stdin=tar)
+        elif not start.user:  # the entrypoint may switch to any user
+            await self._control.check(self.name, ["chmod", "777", self.directory], repeatable=True)
 
     async def _run_to_completion(self, program: str, start: Start, command: Sequence[str], timeout_s: float) -> str:
         """Use the program's container if that runs, which is faster than a new one."""
         if await self._read_state(program) == "running":
-            return await self._execute(program, start, command, timeout_s)
+            result = await self._execute(program, start, command, timeout_s)
+            output = (result.stdout + result.stderr).decode(errors="replace")
+            if result.returncode != 0:
+                raise RemoteError(self.name, " ".join(command), result.returncode, output)
+            return output
         return await self._on_thread(self._run_once, program, start, command, timeout_s)
 
     async def _launch(self, program: str, start: Start) -> None:
-        await self._on_thread(self._replace_container, program, start)
+        await self._on_thread(self._start_program, program, start)
         if not self._context.is_traced:
             return
         if pids := await self.list_processes(program):
@@ -270,7 +321,7 @@ class DockerNode(SupervisedNode):
         if not details or details["State"]["Running"]:
             return None
         try:
-            log = await self._on_thread(self._read_log, details["Id"], SEARCHED_LINES)
+            log = await self._on_thread(self._read_log, self.containers[program], SEARCHED_LINES)
         except ENGINE_ERRORS as error:
             log = f"its log cannot be read: {format_error(error)}"
         state = details["State"]
@@ -281,6 +332,27 @@ class DockerNode(SupervisedNode):
 
     # ── on a thread ──────────────────────────────────────────────────────────────────────────────────────────────────
 
+    def _start_program(self, program: str, start: Start) -> None:
+        container = self.containers[program]
+        try:
+            if self._is_custom and container.created_from == (self._context.image, start):
+                self._prepare_restart(container)
+            else:
+                self._replace_container(program, start)
+            self._start_container(str(container.id))
+        except ENGINE_ERRORS as error:
+            title = self.programs[program].title
+            raise SetupError(f"{self.name}: {title} cannot be started: {format_error(error)}.") from error
+
+    def _prepare_restart(self, container: ProgramContainer) -> None:
+        api: Any = self._client.api
+        api.wait(container.id, timeout=TRIAL_S)  # the engine ignores a start until it has noticed the exit
+        self._save_log(container)
+        if last_line := api.logs(container.id, tail=1, timestamps=True).split():
+            container.saved_until = datetime.fromisoformat(last_line[0].decode()).timestamp() + 0.001
+        if container.limits:
+            api.update_container(container.id, **container.limits)
+
     def _replace_container(self, program: str, start: Start) -> None:
         container = self.containers[program]
         if container.id is not None:
@@ -289,11 +361,8 @@ class DockerNode(SupervisedNode):
             container.id = None
             self._client.api.remove_container(old, force=True, v=True)
         container.id = self._create_container(program, start, start.command, is_long_running=True)
-        try:
-            self._start_container(container.id)
-        except ENGINE_ERRORS as error:
-            title = self.programs[program].title
-            raise SetupError(f"{self.name}: {title} cannot be started: {format_error(error)}.") from error
+        container.created_from = (self._context.image, start)
+        container.saved_until = None
 
     def _create_container(
         self, program: str, start: Start, command: Sequence[str], *, is_long_running: bool = False, image: str = ""
@@ -305,17 +374,18 @@ class DockerNode(SupervisedNode):
             image: Replaces the node's image.
         """
         if self.boot_id:
-            command = boot.wait_for_boot(self.boot_id, command)
+            command = boot.wait_for_boot(command)
         if is_long_running and self._context.is_traced:
             command = [TRACED, *command]
         spec = ProductContainerSpec(
             node=self._helper,
-            image=image or self._context.image,
+            image=image or self._context.image.name,
             mounts={self.data: self._volume},
             command=command,
             start=start,
             limits=self.containers[program].limits,
             program=program if is_long_running else "",
+            volumes=[path for path in self._context.image.volumes if self._is_custom and path != self.data],
         )
         try:
             return create_product_container(self._client, self._context.run_id, spec, self._files, FILES)
@@ -346,13 +416,14 @@ class DockerNode(SupervisedNode):
             raise RemoteError(self.name, " ".join(command), status, output)
         return output
 
-    def _read_log(self, container: str, lines: int) -> str:
-        return str(self._client.api.logs(container, tail=lines).decode(errors="replace"))
+    def _read_log(self, container: ProgramContainer, lines: int) -> str:
+        output = self._client.api.logs(str(container.id), tail=lines, since=container.saved_until)
+        return str(output.decode(errors="replace"))
 
     def _save_log(self, container: ProgramContainer) -> None:
         """Append the output of the current container, and then the harness's notes, to the program's log."""
         if container.id is not None:
-            for piece in self._client.api.logs(container.id, stream=True, follow=False):
+            for piece in self._client.api.logs(container.id, stream=True, follow=False, since=container.saved_until):
                 container.log.append(piece)
         container.log.append(container.notes)
         container.notes = b""
@@ -361,7 +432,7 @@ class DockerNode(SupervisedNode):
         """Resolve a user to "uid:gid" with the image's /etc/passwd."""
         name, _, group = user.partition(":")
         if name.isdecimal():
-            return f"{name}:{group or name}"
+            return f"{name}:{group if group.isdecimal() else name}"
         # This container is never started: it only gives access to the image's files.
         container = self._create_container(self.system.programs[0], Start(["none"]), ["none"])
         try:
@@ -375,7 +446,7 @@ class DockerNode(SupervisedNode):
             if fields[0] == name:
                 uid, gid = fields[2:4]
                 return f"{uid}:{gid}"
-        raise SetupError(f"{self.name}: the image {self._context.image} has no user {name!r}.")
+        raise SetupError(f"{self.name}: the image {self._context.image.name} has no user {name!r}.")
 
     # ── helpers ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -414,14 +485,17 @@ class DockerNode(SupervisedNode):
                 if "freeze" not in str(error) or not tries_left:
                     raise
 
-    async def _execute(self, program: str, start: Start, command: Sequence[str], timeout_s: float) -> str:
-        """Run one command in a program's container."""
+    async def _execute(
+        self, program: str, start: Start, command: Sequence[str], timeout_s: float
+    ) -> CompletedProcess[bytes]:
+        """Run one command in a program's container. Raises RemoteError after the timeout."""
         api = self._client.api
         create = partial(api.exec_create, self.containers[program].id, list(command), user=start.user)
 
-        def execute(exec_id: str) -> tuple[int, str]:
-            output = api.exec_start(exec_id).decode(errors="replace")
-            return int(api.exec_inspect(exec_id)["ExitCode"] or 0), output
+        def execute(exec_id: str) -> CompletedProcess[bytes]:
+            stdout, stderr = api.exec_start(exec_id, demux=True)
+            status = int(api.exec_inspect(exec_id)["ExitCode"] or 0)
+            return CompletedProcess(command, status, stdout or b"", stderr or b"")
 
         async def has_started(exec_id: str) -> bool:
             details = await self._on_thread(api.exec_inspect, exec_id)
@@ -436,14 +510,11 @@ class DockerNode(SupervisedNode):
                     running = asyncio.get_running_loop().run_in_executor(self._context.threads.pool, execute, exec_id)
                     while not running.done() and not await has_started(exec_id):  # noqa: ASYNC110 (polls the engine)
                         await asyncio.sleep(EXEC_POLL_S)
-                status, output = await running
+                return await running
         except TimeoutError as error:
             raise RemoteError(self.name, " ".join(command), None) from error
         except ENGINE_ERRORS as error:
             raise self._make_cannot_run_error(command, error) from error
-        if status != 0:
-            raise RemoteError(self.name, " ".join(command), status, output)
-        return output
 
     def _make_cannot_run_error(self, command: Sequence[str], error: Exception) -> InfrastructureError:
         return InfrastructureError(f"{self.name}: `{' '.join(command)}` could not be run: {format_error(error)}.")

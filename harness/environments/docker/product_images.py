@@ -19,7 +19,7 @@ import re
 import tarfile
 import tempfile
 from dataclasses import dataclass, replace
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Final
 
 from docker import DockerClient
@@ -88,7 +88,7 @@ class ProductImages:
 
     def _obtain_release(self, product: System, chosen: str) -> Image:
         if chosen not in ("", OFFICIAL, RECIPE):
-            return self._obtain_named(chosen)
+            return self.obtain_named(chosen)
 
         recipe = product.recipe()
         official = product.image.format(version=product.version)
@@ -114,7 +114,8 @@ class ProductImages:
             error.add_note(f"We tried to build it because {reason}.")
             raise
 
-    def _obtain_named(self, name: str) -> Image:
+    def obtain_named(self, name: str) -> Image:
+        """The image of this name, pulled if necessary. Raises InfrastructureError if that fails."""
         if problem := self._pull_unless_present(name):
             sentence = f"The image {name} is not on this machine and cannot be pulled: {problem}."
             if suggestion := find_closest_name(name, (OFFICIAL, RECIPE)):
@@ -158,7 +159,18 @@ class ProductImages:
         details = self.client.images.get(name).attrs
         digests = details.get("RepoDigests")  # an image that was built here has none
         digest = digests[0] if digests else str(details["Id"])
-        return Image(name=name, digest=digest)
+        config = details.get("Config") or {}
+        ports = [port.removesuffix("/tcp") for port in config.get("ExposedPorts") or ()]
+        return Image(
+            name=name,
+            digest=digest,
+            entrypoint=tuple(filter(None, config.get("Entrypoint") or ())),
+            command=tuple(config.get("Cmd") or ()),
+            user=config.get("User") or "",
+            stop_signal=config.get("StopSignal") or "",
+            ports=tuple(sorted(int(port) for port in ports if port.isdecimal())),
+            volumes=tuple(sorted({str(PurePosixPath("/", path)) for path in config.get("Volumes") or ()})),
+        )
 
 
 def why_no_image(product: System, chosen: str) -> str:

@@ -114,7 +114,7 @@ class Provision:
             run_id=self._run_id,
             control=control,
             product=product,
-            image=image.name,
+            image=image,
             options=options,
             data=data_directory,
             is_traced=self._is_traced,

@@ -181,3 +181,18 @@ def test_a_nightly_run_uses_the_commands_of_its_plan():
 def test_repeated_services_add_up():
     _, fields = parse_fields(["--on", "compose", "--client", "ask", "--service", "a,b", "--service", "c"])
     assert fields["options"]["service"] == "a,b,c"
+
+
+def test_a_program_that_is_missing_in_a_pipeline_fails_at_once():
+    system = parse_own("--leader-command", "no-such-cli role | head -1").system
+    with pytest.raises(SetupError, match=r"no-such-cli: .*not found"):
+        asyncio.run(system.leader(CLUSTER))
+
+
+def test_followers_need_not_listen_if_only_the_leader_serves():
+    system = parse_own("--only-leader-answers", "true").system
+    with socket.create_server(("127.0.0.1", 0)) as leader:
+        cluster = ClusterAt({"n1": ("127.0.0.1", 1), "n2": leader.getsockname()})
+        assert asyncio.run(system.explain_not_ready(cluster)) == ""
+        assert "n1: nothing listens" in asyncio.run(parse_own().system.explain_not_ready(cluster))
+    assert "n2: nothing listens" in asyncio.run(system.explain_not_ready(cluster))

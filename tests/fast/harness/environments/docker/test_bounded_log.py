@@ -13,6 +13,7 @@ from splitbrain.harness.environments.docker import node
 from splitbrain.harness.environments.docker.bounded_log import DROPPED, BoundedLog
 from splitbrain.harness.environments.docker.loopback import Endpoint
 from splitbrain.harness.products import Start, System
+from splitbrain.interfaces.product_protocol import Image
 
 
 def node_whose_servers_wrote(*logs: list[bytes]) -> node.DockerNode:
@@ -24,8 +25,9 @@ def node_whose_servers_wrote(*logs: list[bytes]) -> node.DockerNode:
     threads = SimpleNamespace(run=None)
     product = System()
     test: Any = SimpleNamespace(
-        client=SimpleNamespace(api=api), threads=threads, control=None, run_id="", product=product, options={}, image=""
+        client=SimpleNamespace(api=api), threads=threads, control=None, run_id="", product=product, options={}
     )
+    test.image = Image("store", "")
     test.data = "/data"
     test.is_traced = False
     container: Any = SimpleNamespace(node="n1", address="10.0.0.1")

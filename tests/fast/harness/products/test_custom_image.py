@@ -1,0 +1,104 @@
+"""What `--image` implies, and how the image's settings become a node's."""
+
+from __future__ import annotations
+
+import asyncio
+import shlex
+from pathlib import Path
+
+import pytest
+
+from splitbrain.base.errors import SetupError, UsageError
+from splitbrain.harness import cli
+from splitbrain.harness.cli.plan_arguments import parse
+from splitbrain.harness.products.custom_image import build_command
+from splitbrain.harness.testing.plans import resolve
+from splitbrain.interfaces.product_protocol import Image, members_at
+from splitbrain.plan import Plan
+
+REQUESTS = ["--http-read", "GET /{key}", "--http-write", "PUT /{key} {value}"]
+
+
+def parse_image(words=""):
+    return parse(["--image", "mine", "--client", "http://{host}:{port}", *REQUESTS, *shlex.split(words)])[1]
+
+
+def test_an_image_implies_docker_and_runs_the_built_in_store_only_if_that_is_named():
+    plan = parse_image().plan
+    assert (plan.system, plan.on) == ("custom", "docker")
+    plan = parse(["leader-follower", "--image", "mine"])[1].plan
+    assert (plan.system, plan.on) == ("leader-follower", "docker")
+    with pytest.raises(UsageError, match="--image mine --client"):
+        resolve({"on": "docker", "options": {"image": "mine"}})
+    with pytest.raises(UsageError, match='system="custom"'):
+        resolve(Plan(on="docker", options={"image": "mine"}))
+
+
+@pytest.mark.parametrize(
+    ("words", "advice"),
+    [
+        ("--server s --server-args --fast", "write the arguments there"),
+        ("--server-args '--port {prot}'", "Did you mean"),
+        ("--server-args '{unless-first:\"}'", "no closing quotation"),
+        ("--server-env 'PEERS={each}'", "NAME=VALUE"),
+        ("--server-env 'A=$UNSET'", "UNSET is not set"),
+        ("db/Dockerfile", "docker build -t my-server db"),
+    ],
+)
+def test_a_mistake_is_rejected_before_anything_starts(words, advice):
+    with pytest.raises(UsageError, match=advice):
+        parse_image(words)
+
+
+@pytest.mark.parametrize(
+    ("entrypoint", "command", "arguments", "expected"),
+    [
+        ("entry", "serve -a", "", "entry serve -a"),
+        ("entry", "serve -a", "-b", "entry serve -a -b"),
+        ("entry", "serve -a", "agent -b", "entry agent -b"),
+        ("entry", "sh -c serve", "-b", """entry sh -c 'serve "$@"' sh -b"""),
+        ("sh -c serve", "ignored", "-b", """sh -c 'serve "$@"' sh -b"""),
+        ("sh -c 'serve $1' --", "", "-b", "sh -c 'serve $1' -- -b"),
+    ],
+)
+def test_arguments_reach_the_server(entrypoint, command, arguments, expected):
+    image = Image("mine", "", entrypoint=shlex.split(entrypoint), command=shlex.split(command))
+    assert build_command(image, shlex.split(arguments)) == shlex.split(expected)
+
+
+@pytest.mark.parametrize(
+    ("exposed", "words", "port"),
+    [
+        ([], "", 80),
+        ([9], "", 9),
+        ([9, 80], "", 80),
+        ([9], "--server-port 5", 5),
+        ([8, 9], "--server-env PORT={port}", 7000),
+    ],
+)
+def test_the_port_comes_from_the_plan_the_image_or_the_protocol(exposed, words, port):
+    assert parse_image(words).system.with_image(Image("mine", "", ports=exposed)).port == port
+
+
+def test_one_of_several_ports_is_not_guessed():
+    with pytest.raises(SetupError, match=r"8, 9: .* --server-port"):
+        parse_image("--server-env SEED={first:{port}}").system.with_image(Image("mine", "", ports=[8, 9]))
+
+
+def test_a_node_starts_with_the_settings_of_the_image_and_its_own_variables(monkeypatch):
+    monkeypatch.setenv("WORDS", "a 'b")
+    test = parse_image("--server-env 'ID={number} TEXT=$WORDS' --server-args '--join {first}'")
+    system = test.system.with_image(Image("mine", "", command=["serve"], user="db", stop_signal="2"))
+    members = members_at({"n1": ("a", 80), "n2": ("b", 80)}, system.ports)
+    start = asyncio.run(system.start(members["n2"], members, test.settings))
+    assert (start.command, start.user, start.stop_signal) == (["serve", "--join", "a:80"], "db", "SIGINT")
+    assert start.environment == {"ID": "2", "TEXT": "a 'b"}
+
+
+def test_init_writes_a_plan_for_the_last_stage_of_a_dockerfile(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    Path("Dockerfile").write_text("FROM redis AS tools\nEXPOSE 6379\nFROM scratch\nexpose 22 \\\n 8080/tcp\n")
+    assert cli.main(["init"]) == 0
+    assert "docker build -t my-server .\n" in capsys.readouterr().out
+    options = parse(["plan.toml"])[1].plan.options
+    assert (options["image"], options["server_port"], options["client"]) == ("my-server", 8080, "http://{host}:{port}")

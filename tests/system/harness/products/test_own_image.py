@@ -1,0 +1,90 @@
+"""`--image` without a named system."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shlex
+import subprocess
+from contextlib import contextmanager
+
+import pytest
+
+from splitbrain.base.errors import SetupError
+from splitbrain.harness import cli
+from splitbrain.harness.environments.docker.engine import connect
+from splitbrain.harness.environments.docker.images import build_node_image, find_base
+from splitbrain.harness.runs.provisioning import provision
+from splitbrain.harness.testing.plans import resolve
+from tests.support import ROOT
+
+pytestmark = pytest.mark.docker
+
+EXAMPLE = ROOT / "examples" / "image"
+SCRATCH = """
+ARG BASE
+FROM $BASE AS files
+RUN mkdir -p /out/home /out/a /out/b && echo seed >/out/a/log && cp /opt/splitbrain/tools/busybox /out/
+FROM scratch
+COPY --from=files --chown=4711:4711 /out/ /
+USER 4711
+WORKDIR /home
+ENV WORD=start
+EXPOSE 81
+ENTRYPOINT ["/busybox", "ash", "-c"]
+CMD ["echo $WORD-$ID-$(id -u) | tee -a log /a/log /b/log; exec httpd -f -p 81"]
+"""
+
+
+@contextmanager
+def build(directory, base):
+    name = f"own-image-{os.getpid()}-{directory.name.strip('_')}"
+    command = ["docker", "build", "--network=host", f"--build-arg=BASE={base}", "-t", name, directory]
+    subprocess.run(command, check=True, timeout=600)
+    try:
+        yield name
+    finally:
+        subprocess.run(["docker", "rmi", "--no-prune", name], check=True, timeout=60)
+
+
+@pytest.mark.parametrize(("reads", "exit_code"), [([], 1), (["--read", "primary"], 0)], ids=["replicas", "primary"])
+def test_the_example_of_the_readme_is_valid_only_with_reads_from_the_primary(reads, exit_code, tmp_path, capsys):
+    with connect() as client:
+        base = find_base(client, None, lambda: False)
+    words = shlex.split("--nodes 2 --interval 0.5 --fault-duration 1.5 --time-limit 8 --seed 1")
+    with build(EXAMPLE, base) as image:
+        words += [*reads, "--image", image, "--store", str(tmp_path)]
+        assert cli.main(["run", str(EXAMPLE / "plan.toml"), *words]) == exit_code
+    assert f"{'✗' if exit_code else '✓'} read-your-writes" in capsys.readouterr().out
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    ("volumes", "disk"), [("/a", "image"), ("/a /b", "image"), pytest.param("/a", "loop", marks=pytest.mark.loop)]
+)
+def test_a_scratch_image_keeps_its_settings_and_its_files_across_a_restart(volumes, disk, tmp_path):
+    async def scenario(image):
+        options = {"image": image, "disk": disk, "client": "true", "server_env": "ID={node}"}
+        options |= {"init_command": "echo yes >role", "leader_command": "cat role"}
+        test = resolve({"nodes": 1, "nemesis": ["kill"], "options": options})
+        async with provision(test, test.build_environment(), f"test-own-image-{os.getpid()}") as cluster:
+            node = cluster.members["n1"]
+            await test.system.wait_ready(cluster, test.settings, 30)
+            await (node.power_off() if disk == "loop" else node.kill())
+            assert await test.system.leader(cluster) is None
+            await node.start()
+            await test.system.wait_ready(cluster, test.settings, 30)
+            starts = "start-n1-4711\n" * 2
+            assert await node.run("cat", "/home/log", "/a/log", "/b/log") == f"{starts}seed\n{starts}{starts}"
+            await cluster.clocks.set_offset_ns("n1", 60 * 10**9)
+            assert await cluster.clocks.offset_ns("n1") == pytest.approx(60e9, abs=1e9)
+
+            mistyped = resolve({"options": {**options, "leader_command": "db-cli role | head -1"}})
+            with pytest.raises(SetupError, match="db-cli: not found"):
+                await mistyped.system.explain_not_ready(cluster)
+            await cluster.collect_logs(tmp_path)
+            assert (tmp_path / "n1" / "server.log").read_text() == starts
+
+    (tmp_path / "Dockerfile").write_text(f"{SCRATCH}VOLUME {volumes}\n")
+    with connect() as client, build(tmp_path, build_node_image(client, None, lambda: False)) as image:
+        asyncio.run(scenario(image))
