@@ -75,7 +75,7 @@ class HttpByUrl(UrlClients):
     def configure(self, plan: Plan, servers: Deployment) -> None:
         super().configure(plan, servers)
         self._deployment = servers
-        self.only_leader_answers = plan.options.get("read") == "primary"
+        self.only_leader_answers = plan.options.get("read") in ("primary", "leader")
         if self.only_leader_answers and plan.options.get("leader_command") in ("", "none"):
             raise PlanError("--read primary needs --leader-command, since HTTP does not say which node is the primary.")
 

@@ -74,7 +74,7 @@ URL_READ_OPTION: Final = Option(
     default="default",
     help="which node serves reads; auto: the primary, but for sessions any; default: auto if --check names a session"
     " guarantee, else the primary",
-    choices=("default", "auto", "primary", "replica"),
+    choices=("default", "auto", "primary", "leader", "replica", "follower"),
 )
 """Its default has its own name, because `--read primary` also declares that replicas need not be tested."""
 

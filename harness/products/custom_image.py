@@ -13,14 +13,14 @@ from splitbrain.interfaces.product_protocol import Image
 
 
 def split_words(flag: str, text: str) -> list[str]:
-    """Split an option's value as a shell does. `$NAME`, as a word or after its `=`, is a variable of this process.
+    """Split an option's value as a shell does. `${NAME}`, as a word or after its `=`, is a variable of ours.
 
     Raises:
         PlanError: A quote is not closed, or a variable is not set.
     """
     try:
         return [
-            re.sub(r"(?:^|(?<==))\$([A-Za-z_]\w*)$", lambda match: os.environ[match[1]], word)
+            re.sub(r"(?:^|(?<==))\$\{?([A-Za-z_]\w*)\}?$", lambda match: os.environ[match[1]], word)
             for word in shlex.split(text)
         ]
     except ValueError as error:

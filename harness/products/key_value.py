@@ -327,7 +327,7 @@ class KeyValueClient:
 def reads_own_node(options: Mapping[str, Any]) -> bool:
     """Whether `--read` sends the reads of a `Store` to the node that it connects to, instead of the primary."""
     mode = options.get("read")
-    return mode == "replica" or (mode == "auto" and bool(options.get("node_chosen")))
+    return mode in ("replica", "follower") or (mode == "auto" and bool(options.get("node_chosen")))
 
 
 def run_micro_ops(micro_ops: list[Any], values: dict[str, Any]) -> tuple[list[Any], set[str]]:

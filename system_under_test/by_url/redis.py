@@ -222,11 +222,15 @@ class RedisByUrl(UrlClients, sb.KeyValue):
 
     def prepare(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:
         """Find out whether the servers are in cluster mode, and check that they accept a write."""
-        self.announced = _fetch_announced_addresses(cluster)
+        try:
+            self.announced = _fetch_announced_addresses(cluster)
+        except redis.ConnectionError:
+            if not options.get("only_leader_answers"):  # then followers need not listen
+                raise
         self.used_keys = set()
         with closing(self.connect(cluster.nodes[0], {WAIT_REPLICAS.name: 0}, CALL_S)) as store:
             store.put("ready", "true")
-        if options[WAIT_REPLICAS.name] or options["read"] in ("auto", "replica"):
+        if options[WAIT_REPLICAS.name] or reads_own_node({**options, "node_chosen": True}):
             for node in cluster.nodes:
                 _require_synchronized(node)
 

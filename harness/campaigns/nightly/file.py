@@ -46,7 +46,7 @@ from splitbrain.harness.planning.spec import Spec
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.plan import Plan, Setting, read_plan
-from splitbrain.plan.plan import NAME_MAX, TABLES, Fields, merge_fields
+from splitbrain.plan.plan import NAME_MAX, Fields, merge_fields
 
 SEEDS_PER_NIGHTLY: Final = 1000
 """The seeds of two nightly runs are this far apart."""
@@ -180,6 +180,7 @@ def list_configurations(
     shared = read_plan_file(nightly.plan) if isinstance(nightly.plan, str) else nightly.plan
     configurations = []
     taken = set()
+    all_changes = [_list_own_settings(written) for written in nightly.configurations]
     for number, written in enumerate(nightly.configurations, 1):
         own_fields = dict(written)
         expect = own_fields.pop("expect", "may break")
@@ -188,7 +189,7 @@ def list_configurations(
         invalid = _validate(expect, finds, plan)
         if invalid:
             raise PlanError(f"Configuration {number} of this nightly run is invalid: {invalid}")
-        changes = own_fields if isinstance(plan, str) else merge_fields(plan, own_fields)
+        changes = _list_own_settings(written)
         file = next((name for name in (plan, nightly.plan) if isinstance(name, str)), "")
         own_fields = merge_fields(read_plan_file(plan) if isinstance(plan, str) else plan, own_fields)
         if not all(isinstance(part.get("options", {}), dict) for part in (shared, own_fields)):
@@ -202,7 +203,7 @@ def list_configurations(
                 converted = msgspec.convert(variant, Plan)
             except msgspec.ValidationError as error:
                 raise PlanError(f"Configuration {number} of this nightly run is invalid: {error}.") from error
-            name = changes.get("name") or _choose_name(converted.masked(), file, changes)
+            name = changes.get("name") or _choose_name(converted.masked(), file, _list_unusual(changes, all_changes))
             if (name, name_faults(converted.nemesis)) in taken:
                 name += f" #{number}"
             taken.add((name, name_faults(converted.nemesis)))
@@ -210,18 +211,31 @@ def list_configurations(
     return configurations
 
 
-def _choose_name(plan: Plan, file: str, changes: Fields) -> str:
-    """Name a configuration after its plan and its own settings: "valkey read=primary". Reports add the faults."""
-    settings = {name: getattr(plan, name) for name in changes if name not in (*TABLES, "nemesis", "seed")}
-    settings |= {name: plan.options[name] for name in changes.get("options", {})}
+def _list_own_settings(written: Fields) -> dict[str, Any]:
+    """Flatten the fields and options that a configuration sets itself, and not through a plan file."""
+    settings = {}
+    for table in (written.get("plan"), written.get("options")):
+        if isinstance(table, dict):
+            settings |= _list_own_settings(table)
+    return {name: value for name, value in written.items() if name not in ("plan", "options")} | settings
+
+
+def _list_unusual(own: Fields, everyones: Sequence[Fields]) -> list[str]:
+    """Return the names of a configuration's settings, except for those that most configurations share."""
+    half = max(1, len(everyones) // 2)
+    return [name for name, value in own.items() if sum(other.get(name) == value for other in everyones) <= half]
+
+
+def _choose_name(plan: Plan, file: str, names: Sequence[str]) -> str:
+    """Name a configuration after its plan and these settings: "valkey read=primary". Reports add the faults."""
+    settings = {name: plan.options.get(name, getattr(plan, name, None)) for name in names if name != "seed"}
     base = plan.name or Path(file).stem
     if not base:
-        settings.pop("system", None)
         is_custom = plan.system == Plan().system and "client" in plan.options
-        base = str(settings.pop("image", "custom")) if is_custom else short_name(plan.system)
+        base = str(plan.options.get("image", "custom")) if is_custom else short_name(plan.system)
     words = [base]
     for name, value in settings.items():
-        if isinstance(value, Setting) or name == "check":
+        if value != base and (isinstance(value, Setting) or name == "check"):
             text = format_value(value)
             words += [f"{name}={text}"] if SHORT_VALUE.fullmatch(text) else []
     return textwrap.shorten(" ".join(words), NAME_MAX - len(" #1000"), placeholder=" …")

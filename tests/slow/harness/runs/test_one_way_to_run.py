@@ -153,7 +153,7 @@ def observe_stored(run: Run) -> tuple[str, str]:
 
 def test_every_field_of_a_plan_is_varied() -> None:
     needs_real_nodes = ["custom_faults", "services"]  # see test_custom_faults.py and test_compose_environment.py
-    assert sorted([*VARIATIONS, *needs_real_nodes]) == sorted(Plan.__struct_fields__)
+    assert sorted(["name", *VARIATIONS, *needs_real_nodes]) == sorted(Plan.__struct_fields__)
 
 
 @pytest.mark.extended
@@ -177,7 +177,7 @@ def test_a_field_changes_the_run_in_the_same_way_whoever_starts_it(
     assert stored.plan() == resolve(varied).plan
     assert observe_stored(stored) == expected
 
-    [of_nightly] = [run for run in nightly if run.plan() == stored.plan()]
+    [of_nightly] = [run for run in nightly if run.plan().digest() == stored.plan().digest()]
     assert observe_stored(of_nightly) == expected
 
     capsys.readouterr()
