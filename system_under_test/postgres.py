@@ -437,7 +437,7 @@ class Postgres(PostgresClients):
         super().prepare(cluster, {**options, "slow_statement": "wait"})
         for node in cluster.nodes:
             for _ in range(TABLE_POLLS_MAX):
-                has_table, *_ = run_query(node, "SELECT to_regclass('splitbrain') IS NOT NULL")
+                [has_table] = run_query(node, "SELECT to_regclass('splitbrain') IS NOT NULL")
                 if has_table:
                     break
                 sleep_s(POLL_S)

@@ -49,7 +49,8 @@ def test_an_empty_lock_file_is_deleted_before_a_start(
 
 
 def test_a_cluster_that_already_runs_gets_its_table_once_at_its_own_port(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(postgres, "run_query", lambda *_: (False, "17.0", "leads", "1"))
+    status = (False, "17.0", "leads", "1")
+    monkeypatch.setattr(postgres, "run_query", lambda _, query: status if query == postgres.STATUS else (True,))
     connect = MagicMock()
     monkeypatch.setattr("psycopg.connect", connect)
     monkeypatch.setenv("PGUSER", "shop")
