@@ -46,10 +46,10 @@ FORMAT_STORAGE = ("kafka.tools.StorageTool", "format", "--cluster-id", CLUSTER_I
 LOGGING = """appender.out.type=Console
 appender.out.name=out
 appender.out.layout.type=PatternLayout
-appender.out.layout.pattern=%d %p %m%n%ex{3}
+appender.out.layout.pattern=%d %p %m%ex{3}%n
 rootLogger=INFO, out
 """
-"""Logs to stdout, with three lines of each stack trace."""
+"""Logs to stdout, with three lines of each stack trace. Log4j ends a shortened trace without a newline."""
 SETTINGS = {
     "process.roles": "broker,controller",
     # The listeners are named after `PORTS`.
