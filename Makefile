@@ -109,7 +109,7 @@ format: develop ## format the code, and fix what ruff can fix
 	$(BIN)/ruff check --fix .
 
 # These need arguments, or are the servers that a benchmark starts.
-NOT_IN_BENCH := benchmarks/findings/% benchmarks/runs/fault_rate.py benchmarks/runs/mongodb_rollback.py
+NOT_IN_BENCH := benchmarks/findings/% benchmarks/runs/fault_%.py benchmarks/runs/mongodb_rollback.py
 bench: develop ## measure: the programs in benchmarks/, one after another (ONLY=checkers: those in that directory)
 	@set -e; for file in $(filter-out $(NOT_IN_BENCH),$(sort $(wildcard benchmarks/$(ONLY)/[a-z]*.py))); do \
 		echo "== $$file"; $(BIN)/python "$$file"; \

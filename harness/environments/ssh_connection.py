@@ -174,7 +174,7 @@ class SshConnection:
     def _run(self, command: str, stdin: bytes, deadline_ns: int) -> CompletedCommand:
         channel = self._open_channel(command, deadline_ns)
         try:
-            channel.settimeout(_seconds_until(deadline_ns))
+            channel.settimeout(seconds_until(deadline_ns))
             if stdin:
                 channel.exec_command(command)
                 channel.sendall(stdin)
@@ -183,7 +183,7 @@ class SshConnection:
                 channel.exec_command(f"{command} </dev/null")
             output = _read_stream(channel.recv)
             errors = _read_stream(channel.recv_stderr)
-            if not channel.status_event.wait(_seconds_until(deadline_ns)):
+            if not channel.status_event.wait(seconds_until(deadline_ns)):
                 raise RemoteError(self.node, shorten(command), None, errors or output)
             status = channel.recv_exit_status()
         except TimeoutError as error:
@@ -204,13 +204,13 @@ class SshConnection:
         """Open a channel, reconnecting if necessary. Retrying is safe, because nothing was sent yet."""
         reason = "the connection is closed"
         for pause_s in BACKOFF_S:
-            if self._closed or _seconds_until(deadline_ns) < pause_s:
+            if self._closed or seconds_until(deadline_ns) < pause_s:
                 break
             sleep_s(pause_s)
             transport = None
             try:
                 transport = self._ensure_connected(deadline_ns)
-                return transport.open_session(timeout=max(TIMEOUT_MIN_S, _seconds_until(deadline_ns)))
+                return transport.open_session(timeout=max(TIMEOUT_MIN_S, seconds_until(deadline_ns)))
             except paramiko.ChannelException as error:
                 reason = f"sshd refused another channel ({error})"
             except (paramiko.SSHException, OSError, EOFError) as error:
@@ -224,7 +224,7 @@ class SshConnection:
         with self._connecting:
             transport = self._transport  # `drop` may clear the attribute at any moment, without the lock
             if transport is None or not transport.is_active():
-                remaining_s = max(TIMEOUT_MIN_S, _seconds_until(deadline_ns))
+                remaining_s = max(TIMEOUT_MIN_S, seconds_until(deadline_ns))
                 transport = self._connect(min(CONNECT_S, remaining_s))
                 self._transport = transport
             if self._closed:
@@ -262,7 +262,8 @@ class SshConnection:
             raise InfrastructureError(f"{self.node}: {host}:{port} presented {reason}, so nothing was sent.")
 
 
-def _seconds_until(deadline_ns: int) -> float:
+def seconds_until(deadline_ns: int) -> float:
+    """The time left until a deadline on the monotonic clock; 0 if it has passed."""
     return max(0.0, (deadline_ns - monotonic_ns()) / 1e9)
 
 

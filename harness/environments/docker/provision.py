@@ -15,6 +15,7 @@ from splitbrain.base.undo_log import UndoLog
 from splitbrain.harness.environments import ssh_connection as ssh
 from splitbrain.harness.environments.clock_methods import uses_faketime
 from splitbrain.harness.environments.docker.access import NodeAccess
+from splitbrain.harness.environments.docker.agent_connection import AgentConnection
 from splitbrain.harness.environments.docker.availability import find_architecture
 from splitbrain.harness.environments.docker.clocks import DockerClocks, DockerFaketimeClocks
 from splitbrain.harness.environments.docker.cluster import DockerCluster
@@ -232,7 +233,7 @@ class Provision:
         endpoint = self._endpoints[node.node]
         address = (endpoint.host, endpoint.ssh_port)
         login = ssh.RunKey(address=address, user="root", key=self._key, host_key=node.host_key)
-        return ssh.SshConnection(node.node, login, threads=self._threads.pool)
+        return AgentConnection(node.node, login, threads=self._threads.pool)
 
     def _connect_by_exec(self, node: NodeContainer) -> Remote:
         run = partial(run_with_exec, self._client, node.node, node.container)

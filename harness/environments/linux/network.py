@@ -268,6 +268,7 @@ class IptablesNet(CountsPackets):
     async def _apply_faults(self, faults: LinkFaults) -> None:
         self._require_known_nodes(faults)
         self._faults = faults
+        await self._find_addresses()  # once, instead of concurrently for each node
         await self._control.on_nodes(self._control.nodes, self._write_rules)
 
     async def _write_rules(self, node: str) -> None:

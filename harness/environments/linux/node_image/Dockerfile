@@ -27,7 +27,7 @@ RUN if ! { [ -x /usr/sbin/sshd ] && command -v iptables-restore && command -v ip
     && rm -f /etc/ssh/ssh_host_* \
     && mkdir -p /run/sshd /run/splitbrain/heard /var/lib/splitbrain /var/log/splitbrain
 COPY entrypoint.sh probe_listener.py connect.py link_queue.py process_clocks.py sync_faults.py disk_tool.py capture.py \
-        faketime_clocks.py file_calls.py sshd.conf /opt/splitbrain/node/
+        agent.py faketime_clocks.py file_calls.py sshd.conf /opt/splitbrain/node/
 COPY --from=compiler /vdso/ /opt/splitbrain/node/
 COPY --from=compiler /tools/ /opt/splitbrain/tools/
 RUN chmod 755 /opt/splitbrain/node/*.sh

@@ -2,6 +2,7 @@
 
     Dockerfile          the layers on the base image
     entrypoint.sh       what the container runs: creates the host key and the chains for faults, and runs sshd
+    agent.py            executes the harness's commands
     probe_listener.py   records which probes reached the node
     connect.py          tries connections to the product's ports
     link_queue.py       holds, delays, drops, duplicates and corrupts packets from peers
@@ -25,6 +26,7 @@ from typing import Final
 DIRECTORY: Final = Path(__file__).parent
 FILES: Final = (
     "Dockerfile",
+    "agent.py",
     "capture.py",
     "connect.py",
     "disk_tool.py",
@@ -51,6 +53,7 @@ CHAIN: Final = "SPLITBRAIN"
 PROBE_PORT: Final = 7999
 DATA_DIRECTORY: Final = "/var/lib/splitbrain"
 PYTHON: Final = ("python3", "-I", "-S")
+AGENT: Final = (*PYTHON, "/opt/splitbrain/node/agent.py")
 QUEUE: Final = 7
 """Number of the packet filter's queue that link_queue.py serves."""
 CONFIGURE_LINKS: Final = (*PYTHON, "/opt/splitbrain/node/link_queue.py", str(QUEUE), "/run/splitbrain/links.sock")

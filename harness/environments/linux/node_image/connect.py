@@ -45,10 +45,16 @@ def connect(targets: Sequence[tuple[str, int]], wait_s: float) -> list[str]:
             elif error == 0 and results[number] == "silent":
                 results[number] = "open"
             attempt.close()
+    for _, attempt in waiting.values():
+        attempt.close()
     return results
 
 
+def main(seconds: str, *targets: str) -> str:
+    """Run the command, and return its output."""
+    pairs = [(host, int(port)) for host, port in zip(targets[::2], targets[1::2], strict=True)]
+    return " ".join(connect(pairs, float(seconds))) + "\n"
+
+
 if __name__ == "__main__":
-    seconds, *argv = sys.argv[1:]
-    pairs = [(host, int(port)) for host, port in zip(argv[::2], argv[1::2], strict=True)]
-    sys.stdout.write(" ".join(connect(pairs, float(seconds))) + "\n")
+    sys.stdout.write(main(*sys.argv[1:]))

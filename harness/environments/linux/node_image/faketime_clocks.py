@@ -145,21 +145,21 @@ def has_library(pid: int) -> bool:
     return False
 
 
-def main(verb: str, arguments: Sequence[str]) -> None:
-    """Run one command."""
+def main(verb: str, *arguments: str) -> str:
+    """Run one command, and return its output."""
     if verb == "offset":
         file, offset_ns = arguments
         write_offset(Path(file), int(offset_ns))
-    elif verb == "show":
+        return ""
+    if verb == "show":
         file, *pids = arguments
         measured_ns = measure_offset_ns(Path(file), [int(pid) for pid in pids])
-        sys.stdout.write(f"{measured_ns}\n")
-    else:
-        sys.stdout.write(why_unreachable([int(pid) for pid in arguments]))
+        return f"{measured_ns}\n"
+    return why_unreachable([int(pid) for pid in arguments])
 
 
 if __name__ == "__main__":
     try:
-        main(sys.argv[1], sys.argv[2:])
+        sys.stdout.write(main(*sys.argv[1:]))
     except (FaketimeError, OSError) as error:
         sys.exit(f"the server's clock cannot be set or read: {error}")

@@ -11,7 +11,7 @@ zeros. There we write vdso.bin (from vdso.c), and the first bytes of the clock f
 write through /proc/PID/mem gives the process private copies of the pages, so other processes are not affected.
 Meanwhile the process is stopped, and none of its threads may be in the middle of these functions.
 
-A forked process inherits our code; one that executes a program loses it. So while a clock is skewed, a daemon
+A forked process inherits our code; one that executes a program loses it. So while a clock is skewed, a background task
 looks for new processes and patches them, too.
 
 A change keeps the current reading unless it sets the offset: time gained at a wrong rate remains when the rate returns
@@ -23,17 +23,20 @@ imports this module, and names the processes itself.
 
 from __future__ import annotations
 
+import ctypes
 import fcntl
 import json
+import mmap
 import os
 import re
 import signal
 import struct
-import subprocess
 import sys
+import threading
 import time  # noqa: TID251 - runs on a node, where there is no harness
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
+from functools import lru_cache
 from pathlib import Path
 from typing import NamedTuple
 
@@ -65,43 +68,9 @@ PAUSE_S = 0.005
 POLL_S = 0.05
 WAIT_S = 2.0
 TOLERANCE_NS = 10_000_000
+SAMPLES = 20
 Settings = dict[str, int]
 ListProcesses = Callable[[], list[int]]
-MEASURE_OFFSET = """
-import ctypes, mmap, sys
-
-SYS_CLOCK_GETTIME = 228
-entry = int(sys.argv[1])
-clock_id = int(sys.argv[2])
-image = sys.stdin.buffer.read()
-
-class Timespec(ctypes.Structure):
-    _fields_ = (("seconds", ctypes.c_long), ("nanoseconds", ctypes.c_long))
-
-memory = mmap.mmap(-1, len(image), prot=mmap.PROT_READ | mmap.PROT_WRITE | mmap.PROT_EXEC)
-memory.write(image)
-address = ctypes.addressof(ctypes.c_char.from_buffer(memory)) + entry
-process_clock = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_int, ctypes.POINTER(Timespec))(address)
-libc = ctypes.CDLL(None)
-
-def kernel_clock(clock_id, result):
-    libc.syscall(SYS_CLOCK_GETTIME, clock_id, result)
-
-def read_ns(clock_gettime):
-    result = Timespec()
-    clock_gettime(clock_id, ctypes.byref(result))
-    return result.seconds * 10**9 + result.nanoseconds
-
-samples = []
-for _ in range(20):
-    before = read_ns(kernel_clock)
-    reading = read_ns(process_clock)
-    after = read_ns(kernel_clock)
-    samples.append((after - before, reading - (before + after) // 2))
-duration, offset = min(samples)
-print(offset)
-"""
-"""Runs a copy of a process's clock function, and prints its offset from the kernel in the fastest of 20 samples."""
 
 
 class ClockError(Exception):
@@ -235,15 +204,28 @@ def find_our_code(image: bytes) -> int | None:
 
 
 def measure_image_offset_ns(image: bytes, clock_id: int) -> int:
-    """How far a clock of the process with this vDSO is ahead of the kernel's, in nanoseconds."""
-    if find_our_code(image) is None:
+    """How far a clock of the process with this vDSO is ahead of the kernel's, in nanoseconds.
+
+    It runs a copy of the process's clock function, and takes the fastest of SAMPLES readings.
+    """
+    code_offset = find_our_code(image)
+    if code_offset is None:
         return 0
-    entry = find_functions(image)[FUNCTIONS[0]]
-    command = [sys.executable, "-I", "-S", "-c", MEASURE_OFFSET, str(entry), str(clock_id)]
-    result = subprocess.run(command, input=image, capture_output=True, timeout=20, check=False)  # noqa: S603 - our own code
-    if result.returncode != 0:
-        raise ClockError(f"a clock function cannot be run ({result.returncode}): {result.stderr.decode()[-200:]}")
-    return int(result.stdout)
+    samples = []
+    with mmap.mmap(-1, len(image), prot=mmap.PROT_READ | mmap.PROT_WRITE | mmap.PROT_EXEC) as memory:
+        memory.write(image)
+        SEQUENCE.pack_into(memory, code_offset + SETTINGS_AT, 0)  # a copy made during a write would wait forever
+        address = ctypes.addressof(ctypes.c_char.from_buffer(memory)) + find_functions(image)[FUNCTIONS[0]]
+        clock_gettime = ctypes.PYFUNCTYPE(ctypes.c_int, ctypes.c_int, ctypes.c_void_p)(address)
+        timespec = (ctypes.c_long * 2)()
+        for _ in range(SAMPLES):
+            before_ns = time.clock_gettime_ns(clock_id)
+            clock_gettime(clock_id, timespec)
+            after_ns = time.clock_gettime_ns(clock_id)
+            reading_ns: int = timespec[0] * 10**9 + timespec[1]
+            samples.append((after_ns - before_ns, reading_ns - (before_ns + after_ns) // 2))
+    _, offset_ns = min(samples)
+    return offset_ns
 
 
 @contextmanager
@@ -272,6 +254,7 @@ def stop_temporarily(pid: int, *, is_paused: bool) -> Iterator[None]:
                 os.kill(pid, signal.SIGCONT)
 
 
+@lru_cache(maxsize=16)
 def find_functions(image: bytes) -> dict[str, int]:
     """Find the offsets of the clock functions in the vDSO's ELF symbol table.
 
@@ -361,12 +344,14 @@ def list_server_processes() -> list[int]:
     pids = []
     for directory in PROC.glob("[0-9]*"):
         with suppress(OSError):  # it ended meanwhile
+            if (directory / "cgroup").read_text() == own:
+                continue
             letter = (directory / "stat").read_text().rpartition(")")[2].split()[0]
             command = (directory / "cmdline").read_bytes()
             # A process that exits loses its memory, and with it its command, before it becomes a zombie.
             is_alive = letter not in "ZX" and bool(command)
             is_test_write = bytes(CODE.with_name("disk_tool.py")) in command
-            if is_alive and (directory / "cgroup").read_text() != own and not is_test_write:
+            if is_alive and not is_test_write:
                 pids.append(int(directory.name))
     return sorted(pids)
 
@@ -420,23 +405,35 @@ def measure_offset_ns(settings: Settings, clock: str, processes: ListProcesses) 
         time.sleep(POLL_S)
 
 
-def start_patching_daemon() -> None:
-    """Fork a daemon that patches new processes for as long as a clock fault is active."""
+def start_thread(work: Callable[[], None]) -> None:
+    """Work in the background of the agent."""
+    threading.Thread(target=work).start()
+
+
+def start_daemon(work: Callable[[], None]) -> None:
+    """Work in a process that outlives this command."""
     if os.fork():
         return
     os.setsid()
     for descriptor in (0, 1, 2):
         os.dup2(os.open(os.devnull, os.O_RDWR), descriptor)
+    work()
+    os._exit(0)
+
+
+def patch_new_processes() -> None:
+    """Patch new processes for as long as a clock fault is active."""
     with STATE.with_suffix(".keeper").open("w") as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError:
-            os._exit(0)  # another daemon is running
+            return  # another thread or daemon does it
         while True:
             time.sleep(POLL_S)
             with lock_settings() as settings:
                 if not is_wrong(settings):
-                    os._exit(0)
+                    fcntl.flock(lock, fcntl.LOCK_UN)  # before the next fault can change the settings
+                    return
                 apply(settings, CODE.read_bytes(), list_server_processes, only_unpatched=True)
 
 
@@ -453,25 +450,24 @@ def lock_settings() -> Iterator[Settings]:
         file.write(json.dumps(settings))
 
 
-def main(verb: str, argument: str) -> None:
-    """Run one command."""
+def main(verb: str, argument: str, in_background: Callable[[Callable[[], None]], None] = start_thread) -> str:
+    """Run one command, and return its output."""
     if verb == "show":
         with lock_settings() as settings:
             snapshot = dict(settings)
-        # Measure without the lock, which the daemon needs to patch the new processes that we may wait for.
+        # Measure without the lock, which is needed to patch the new processes that we may wait for.
         offset_ns = measure_offset_ns(snapshot, argument, list_server_processes)
-        sys.stdout.write(f"{offset_ns}\n")
-        return
+        return f"{offset_ns}\n"
     with lock_settings() as settings:
         settings |= change_settings(settings, verb, int(argument), time.time_ns(), time.monotonic_ns())
         apply(settings, CODE.read_bytes(), list_server_processes)
-        needs_daemon = is_wrong(settings)
-    if needs_daemon:
-        start_patching_daemon()
+    if is_wrong(settings):
+        in_background(patch_new_processes)
+    return ""
 
 
 if __name__ == "__main__":
     try:
-        main(sys.argv[1], sys.argv[2])
+        sys.stdout.write(main(sys.argv[1], sys.argv[2], start_daemon))
     except (ClockError, OSError) as error:
         sys.exit(f"the server's clock cannot be set or read: {error}")
