@@ -17,7 +17,7 @@ from splitbrain.harness.environments.completed_command import CompletedCommand
 from splitbrain.harness.environments.linux.control import Control
 from splitbrain.harness.environments.linux.network import SHOW_ADDRESSES
 from splitbrain.harness.environments.linux.node_image import CHAIN, CONFIGURE_LINKS, CONNECT, RECEIVED_PROBES_DIRECTORY
-from splitbrain.harness.environments.linux.rules import SAVE
+from splitbrain.harness.environments.linux.rules import SAVE, SAVE_FILTER
 from splitbrain.harness.environments.ssh.node import SERVER
 
 
@@ -140,7 +140,7 @@ class MemoryRemote:
     def _interpret(self, words: list[Any], stdin: bytes) -> CompletedCommand:
         if words[0] == "iptables-restore":
             self.nodes.take_rules(self.name, stdin.decode())
-        elif tuple(words) == SAVE:
+        elif tuple(words) in (SAVE, SAVE_FILTER):
             return _succeed(self.nodes.save_rules(self.name))
         elif tuple(words) == CONFIGURE_LINKS:
             self.nodes.queues[self.name] = json.loads(stdin)["links"]

@@ -35,6 +35,7 @@ from splitbrain.harness.environments.linux.node_image import (
 )
 from splitbrain.harness.environments.linux.rules import (
     SAVE,
+    SAVE_FILTER,
     CountsPackets,
     LinkFaults,
     count_established_packets,
@@ -189,9 +190,12 @@ class IptablesNet(CountsPackets):
         """Run an idempotent command on these nodes concurrently, and return their outputs in order."""
         return await asyncio.gather(*(self._control.check(node, command, repeatable=True) for node in nodes))
 
+    async def _read_rules(self, nodes: Iterable[str]) -> list[str]:
+        return await self._check_on_all(nodes, SAVE if self._faults.queued else SAVE_FILTER)
+
     async def count_encounters(self, nodes: Sequence[str]) -> int:
         """The number of packets that matched one of our rules on any node."""
-        outputs = await self._check_on_all(self._control.nodes, SAVE)
+        outputs = await self._read_rules(self._control.nodes)
         return sum(map(count_fault_packets, outputs))
 
     def counting_without(self, nodes: Set[str]) -> FilteredPacketCounter:
@@ -201,12 +205,12 @@ class IptablesNet(CountsPackets):
         """Return what SAVE prints on each of the other nodes, without the rules for packets from these."""
         addresses = await self._find_addresses()
         left_out = [address for node in nodes for address in addresses[node]]
-        outputs = await self._check_on_all([node for node in self._control.nodes if node not in nodes], SAVE)
+        outputs = await self._read_rules(node for node in self._control.nodes if node not in nodes)
         return [drop_rules_for(saved, left_out) for saved in outputs]
 
     async def read_cuts(self, destinations: Iterable[str]) -> frozenset[Link]:
         nodes = sorted(destinations)
-        outputs = await self._check_on_all(nodes, SAVE)
+        outputs = await self._check_on_all(nodes, SAVE_FILTER)
         cuts = set()
         for node, saved in zip(nodes, outputs, strict=True):
             blocked = find_blocked(saved)
@@ -223,7 +227,7 @@ class IptablesNet(CountsPackets):
 
         async def read(node: str) -> None:
             try:
-                saved = await self._control.check(node, SAVE)
+                saved = await self._control.check(node, SAVE_FILTER)
             except InfrastructureError:
                 return  # leave out the links to a node that does not respond
             traffic_by_address = find_traffic(saved)
@@ -239,7 +243,7 @@ class IptablesNet(CountsPackets):
         return links
 
     async def count_connection_packets(self) -> int:
-        outputs = await self._check_on_all(self._control.nodes, SAVE)
+        outputs = await self._read_rules(self._control.nodes)
         return sum(map(count_established_packets, outputs))
 
     async def _apply_queue_faults(self, shapes: dict[Link, LinkShape], clogged: frozenset[Link]) -> None:
