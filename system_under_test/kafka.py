@@ -233,8 +233,8 @@ class Kafka(sb.System):
         "rate": 50.0,
         # A failover and a restart each take seconds, so the usual faults would keep the cluster down.
         "target": "leader",
-        "interval_s": 8.0,
-        "duration_s": 6.0,
+        "interval_s": 10.0,
+        "duration_s": 12.0,  # clients need up to nine seconds to leave an isolated leader
         "op_timeout_s": 6.0,  # lets a producer's retries reach the next leader
     }
     events = {

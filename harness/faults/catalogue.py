@@ -21,7 +21,7 @@ from splitbrain.harness.faults.targets import validate
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.protocols import CRASH_POINTS, ChangesMembers, Tunable
 from splitbrain.interfaces.system import System
-from splitbrain.plan import Plan
+from splitbrain.plan.plan import AUTO_TARGET, Plan
 from splitbrain.verdicts.fault_facts import FaultFacts
 
 NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
@@ -100,7 +100,8 @@ def validate_names(plan: Plan) -> None:
             raise PlanError(f"There is no fault {name!r} in this plan's custom_faults.")
     if plan.partition not in SHAPES:
         raise PlanError(f"There is no partition shape {plan.partition!r}.{suggest_name(plan.partition, SHAPES)}")
-    validate(plan.target, plan.node_names())
+    if plan.target != AUTO_TARGET:
+        validate(plan.target, plan.node_names())
 
 
 def validate_faults(plan: Plan, offered: Set[str], lacking: Mapping[str, str] = NOTHING) -> None:

@@ -22,7 +22,7 @@ from splitbrain.base.errors import PlanError, suggest_name
 from splitbrain.history.circumstances import LEASE_HOLDER, OLD_LEADER
 from splitbrain.history.holders import LOCK_HOLDER
 from splitbrain.interfaces.protocols import Link
-from splitbrain.plan.plan import Plan
+from splitbrain.plan.plan import AUTO_TARGET, Plan
 from splitbrain.plan.script import SAME_NODE, PlannedFault, split_target
 from splitbrain.randomness.streams import Random
 
@@ -135,7 +135,7 @@ def _expand_target(target: str, plan: Plan) -> str:
     names, program = split_target(target)
     nodes = ",".join(node for name in names.split(",") for node in expand_service(name, plan))
     for name in nodes.split(",") if plan.services else ():
-        if name not in (*NAMED, SAME_NODE, "") and not _names_one_node(name, plan.node_names()):
+        if name not in (*NAMED, AUTO_TARGET, SAME_NODE, "") and not _names_one_node(name, plan.node_names()):
             advice = suggest_name(name, [*NAMED, *_list_names(plan)])
             raise PlanError(f"Target {target!r}: there is no service, node or group {name!r}.{advice}")
     if nodes == names:

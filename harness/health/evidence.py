@@ -49,6 +49,7 @@ from splitbrain.history.op import LEADER_SEEN
 from splitbrain.history.operations import OK
 from splitbrain.history.profile import INFERRED, learn_profile
 from splitbrain.history.responses import MALFORMED, UNEXPECTED
+from splitbrain.plan.plan import AUTO_TARGET
 from splitbrain.verdicts.fault_facts import name_fault
 from splitbrain.verdicts.result import MOSTLY_UNAVAILABLE, CoverageGap, RequirementResult
 
@@ -431,12 +432,30 @@ def _need_affected_traffic(run: RecordedRun) -> Iterator[CoverageGap]:
 
 
 def _need_operations_during_faults(run: RecordedRun) -> Iterator[CoverageGap]:
+    """Operations during one fault type say nothing about another."""
+    is_listed = run.plan.operations is not None
+    advice = "List an operation whose at_s lies within a fault." if is_listed else "Raise --rate or --fault-duration."
     if run.faults and not run.during_faults:
-        is_listed = run.plan.operations is not None
-        advice = (
-            "List an operation whose at_s lies within a fault." if is_listed else "Raise --rate or --fault-duration."
-        )
         yield CoverageGap("No operation ran during a fault.", advice)
+        return
+    for noun, faults in _group_effective_faults(run).items():
+        ran, succeeded = run.count_during(faults)
+        if succeeded or not faults[0].is_transient:
+            continue
+        if not ran and not _may_leave_out_kinds(run):
+            yield CoverageGap(f"No operation ran during any {noun}.", advice)
+        elif any(_spares_a_majority(fault, run) for fault in faults):  # even then, a correct system may not serve
+            caveat = "" if _may_leave_out_kinds(run) else f"no operation succeeded during any {noun}"
+            yield CoverageGap(f"No operation succeeded during any {noun}.", is_tolerated=True, caveat=caveat)
+
+
+def _group_effective_faults(run: RecordedRun) -> dict[str, list[FaultWindow]]:
+    """Group the faults that add coverage by the noun of their type."""
+    groups: dict[str, list[FaultWindow]] = {}
+    for fault in run.faults:
+        if fault.adds_coverage:
+            groups.setdefault(name_fault(fault.kind, run.history.header.fault_kinds), []).append(fault)
+    return groups
 
 
 def _describe_faults(run: RecordedRun) -> str:
@@ -449,7 +468,8 @@ def _describe_faults(run: RecordedRun) -> str:
     during = format_count(run.during_faults, "operation")
     if _list_unverified_kinds(run):
         return f"{during} ran during {faults}."
-    return f"{faults} took effect; {during} ran during faults."
+    counts = [f"{noun} {run.count_during(group)[1]:,}" for noun, group in _group_effective_faults(run).items()]
+    return f"{faults} took effect; {during} ran during faults. Successes by fault type: {', '.join(counts) or 'none'}."
 
 
 def _list_unverified_kinds(run: RecordedRun) -> list[str]:
@@ -566,7 +586,9 @@ def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[CoverageGap]:
     else:
         could_failover = any(fault.facts.effect == "cuts" or fault.facts.interrupts for fault in run.faults)
         caveat = NO_FAILOVER if could_failover and run.changes_of_leader == 0 else ""
-        hint = " Try --target leader." if caveat and run.plan.target == "random" and not run.plan.faults else ""
+        is_random = run.plan.target in (AUTO_TARGET, "random") and not run.plan.faults
+        was_isolated = any(fault.roles == (LEADER,) and fault.facts.effect == "cuts" for fault in run.faults)
+        hint = " Try --target leader." if caveat and is_random and not was_isolated else ""
         yield CoverageGap(f"No leader change was observed.{hint}", is_tolerated=True, caveat=caveat)
 
 

@@ -155,14 +155,26 @@ class RecordedRun:
 
     @cached_property
     def during_faults(self) -> int:
-        """How many operations ran while a fault may have been active."""
+        """How many operations ran during a fault."""
+        return self.count_during(self.faults)[0]
+
+    def count_during(self, faults: Sequence[FaultWindow]) -> tuple[int, int]:
+        """Count the operations that overlapped one of these faults, and those that began and succeeded within one.
+
+        A transient fault counts only while it was confirmed: after its injection, and before its healing began. Others,
+        such as a restart, do their work during these two steps.
+        """
         operations = self.operations
-        history_end = len(self.history.events)
-        ends = np.where(operations.completion < 0, history_end, operations.completion)
+        ends = np.where(operations.completion < 0, len(self.history.events), operations.completion)
         overlaps = np.zeros(len(operations), dtype=bool)
-        for fault in self.faults:
-            overlaps |= (operations.invoke <= get_stop_index(fault)) & (ends >= fault.start_index)
-        return int(np.count_nonzero(overlaps))
+        within = overlaps.copy()
+        for fault in faults:
+            first, last = fault.start_index, get_stop_index(fault)
+            if fault.is_transient:
+                first, last = fault.certain_from or NEVER, fault.certain_until or NEVER
+            overlaps |= (operations.invoke <= last) & (ends >= first)
+            within |= (operations.invoke >= first) & (ends <= last)
+        return int(np.count_nonzero(overlaps)), int(np.count_nonzero(within & self.served))
 
     @cached_property
     def sightings(self) -> list[Op]:

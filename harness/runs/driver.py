@@ -89,7 +89,7 @@ class PlanDriver:
 
 def clients_burst_at_faults(test: Test, script: FaultScript) -> bool:
     """Whether clients send a burst at each fault. A simulation needs none: its triggers can target a message."""
-    return not test.environment.is_simulated and test.plan.operations is None and script.follows_system
+    return not test.environment.is_simulated and test.plan.operations is None and bool(script.scenario)
 
 
 def _build_main_generator(run: Controls) -> Generator:

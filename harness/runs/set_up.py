@@ -172,7 +172,7 @@ class SetUp:
         plan = self.test.plan
         is_real = not self.test.environment.is_simulated  # only then does it take time to inject and to heal a fault
         return FaultScript.of(
-            () if self.is_driven else sample_faults(plan, streams),
+            () if self.is_driven else sample_faults(plan, streams, is_real=is_real),
             self.test.system.lifecycle,
             plan.time_limit_s,
             overlap=plan.combine,

@@ -128,10 +128,14 @@ class FaultWindow:
         return self.injected_proven and not is_in_vain and not self.refutation
 
     @property
+    def is_transient(self) -> bool:
+        """Whether it acts only while it lasts, unlike a kill."""
+        return self.facts.effect in ("cuts", "degrades", "pauses", "shifts clocks")
+
+    @property
     def is_brief(self) -> bool:
-        """Whether it acts only while it lasts, unlike a kill, and was certainly in force for less than BRIEF_NS."""
-        is_transient = self.facts.effect in ("cuts", "degrades", "pauses", "shifts clocks")
-        return is_transient and 0 < self.healing_ns < self.injected_ns + BRIEF_NS
+        """Whether it is transient, and was certainly in force for less than BRIEF_NS."""
+        return self.is_transient and 0 < self.healing_ns < self.injected_ns + BRIEF_NS
 
     @property
     def adds_coverage(self) -> bool:

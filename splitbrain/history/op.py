@@ -47,8 +47,10 @@ If there are several leaders, "leaders" has them all, each with the number of it
 is null, no node stands out, and leaders that were inferred before were wrong. "all_lead" is then true if the system
 itself reports that all nodes are leaders.
 """
-OBSERVATIONS: Final = frozenset({"server-exit", "overrun", "audit", "probe", "end"})
-"""The `f` of the events that record observations of the servers (`servers.py`). They affect no operation."""
+CPU_LOAD: Final = "cpu-load"
+"""The `f` of the event that records for which fraction of the main phase the CPUs of this machine were busy."""
+OBSERVATIONS: Final = frozenset({"server-exit", "overrun", "audit", "probe", "end", CPU_LOAD})
+"""The `f` of the events that record observations, mostly of servers (`servers.py`). They affect no operation."""
 
 _encode_sorted: Final = msgspec.json.Encoder(order="deterministic").encode
 

@@ -328,6 +328,11 @@ class Deployment:
         """Query the nodes, and explain briefly why the cluster is not ready; "" if it is."""
         return self.explain_statuses(await self.statuses(self.members_of(cluster)))
 
+    @property
+    def reports_readiness(self) -> bool:
+        """Whether `explain_not_ready` works. A system may implement only `wait_ready` instead."""
+        return self._overrides("status") or self._overrides("explain_not_ready")
+
     async def is_node_ready(self, cluster: Cluster, node: str) -> bool:
         """Whether one node has finished starting, regardless of the others. By default, this probes its client port."""
         return await is_listening(*cluster.address(node))

@@ -25,6 +25,8 @@ Fields = Mapping[str, Any]
 """The fields of a plan that a user has set, by name."""
 FAULT_FIELDS: Final = ("nemesis", "target", "partition", "interval_s", "duration_s", "combine", "faults")
 """The fields with which a user chooses faults, instead of the default scenarios."""
+AUTO_TARGET: Final = "auto"
+"""The default target. `faults/schedule/sampling.py` replaces it, so no single fault has it."""
 TABLES: Final = ("options", "thresholds", "world")
 """The fields that hold several settings."""
 NAME_MAX: Final = 120
@@ -114,6 +116,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         seed: Decides every random choice. On `sim`, it decides the whole run.
         nemesis: The fault types to inject; each happens at least once. Empty for a run without faults.
         target: The nodes that faults target: one, minority, majority, leader, followers, all, none, random, or n1,n2.
+            auto is random, except that a run on real nodes begins by partitioning the leader until it is replaced.
             With a suffix, as in leader:sentinel, process faults affect only that program of these nodes.
         partition: The shape of partitions: halves, random-halves, isolate, blocks, majorities-ring, bridge, one-way,
             mute or deaf. auto isolates the target, or picks random halves if the target is random.
@@ -150,7 +153,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     op_timeout_s: float = 2.0
     seed: int = 0
     nemesis: tuple[str, ...] = ("partition", "kill")
-    target: str = "random"
+    target: str = AUTO_TARGET
     partition: str = "auto"
     interval_s: float = 3.0
     duration_s: float = 3.0

@@ -251,7 +251,8 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
             and a later write was acknowledged. That wait is bounded, and `SAME_NODE` is then the first fault's node.
         until: In a scenario, `duration_s` counts from when another leader is "elected", or has "served" a write. The
             wait is bounded (`faults/schedule/pacing.py`). With "last", it counts from the start of the last fault.
-            With "lagged", it counts from when its node lags by `writes`.
+            With "lagged", it counts from when its node lags by `writes`. A fault outside a scenario can wait only
+            for "served".
         writes: In a scenario, its node has lagged once this many writes were acknowledged without it. The wait is
             bounded. When the fault is healed, the node is in the phase "catch-up".
         hit: The nodes that it affected in the recorded run; informational only.

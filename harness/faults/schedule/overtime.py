@@ -19,6 +19,7 @@ Limitations: overtime is at most as long as the main phase itself.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from typing import Final
 
 import msgspec
 
@@ -27,6 +28,9 @@ from splitbrain.generator.lift import Next, next_op
 from splitbrain.generator.timing import TimeLimit
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.upgrades import UPGRADE_OVER
+
+LATE_SHARE: Final = 0.95
+"""On real nodes, a fault that starts after this fraction of the time limit needs overtime to last long enough."""
 
 
 class WithOvertime(msgspec.Struct, frozen=True):
@@ -66,14 +70,17 @@ class WithOvertime(msgspec.Struct, frozen=True):
         return msgspec.structs.replace(self, limited=restarted, is_overtime=True).op(ctx)
 
     def update(self, ctx: Context, event: Op) -> Generator:
-        """Remove a type from `missing` when it starts in regular time, or is healed in overtime."""
+        """Remove a type from `missing` when it starts in regular time, or is healed after that."""
         if self.awaits_upgrade and event.f == UPGRADE_OVER:
             return msgspec.structs.replace(self, awaits_upgrade=False)
         missing = self.missing
         if missing and event.process == NEMESIS:
-            if not self.is_overtime and event.type == "invoke":
+            is_late = self.is_overtime or (
+                self.awaits_injection and (event.time or 0) > LATE_SHARE * self.limited.length_ns
+            )
+            if not is_late and event.type == "invoke":
                 missing = missing - {event.f.removeprefix("start-")}
-            elif self.is_overtime and event.type != "invoke":
+            elif is_late and event.type != "invoke":
                 missing = missing - {event.f.removeprefix("stop-")}
         is_injecting = self.is_injecting
         if self.awaits_injection and event.process == NEMESIS and event.f.startswith("start-"):

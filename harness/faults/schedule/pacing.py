@@ -21,6 +21,9 @@ from splitbrain.plan.script import PlannedFault
 
 WAIT_SHARE: Final = 1 / 3
 """The largest fraction of the main phase that one wait may take."""
+FAILOVER_ELECTIONS: Final = 4
+"""How many election times a fault outside a scenario waits for a successor. That time may be only a default, and
+unlike a scenario, the fault is not repeated with a longer wait. It may take twice the WAIT_SHARE."""
 ELECTION_NS_MAX: Final = 120 * SECOND_NS
 USUAL_OUTAGE_NS: Final = SECOND_NS
 """An outage up to this length causes no extra pause."""
@@ -36,7 +39,7 @@ class Pace(msgspec.Struct, frozen=True, kw_only=True):
     """How fast the system has been so far, and how long the script therefore waits. Times are in nanoseconds.
 
     Attributes:
-        wait_max_ns: The limit of every wait.
+        wait_max_ns: The limit of every wait, except as FAILOVER_ELECTIONS says.
         elect_ns: How long to wait for a successor.
         recover_ns: How long to wait for service after a scenario.
         elects: Whether the system fails over automatically.
@@ -85,6 +88,8 @@ class Pace(msgspec.Struct, frozen=True, kw_only=True):
 
     def limit_wait_ns(self, fault: PlannedFault) -> int:
         """Return how long a fault waits for its `until` event."""
+        if not fault.scenario:
+            return min(FAILOVER_ELECTIONS * self.elect_ns, 2 * self.wait_max_ns) if self.elects else 0
         if fault.until == "elected" and self.longest_election_ns is not None:
             # Not every such fault causes an election, so it waits only as long as one would take.
             return min(self.elect_ns, 2 * self.longest_election_ns)

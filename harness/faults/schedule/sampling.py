@@ -4,6 +4,9 @@ Pauses and durations vary between 0.5 and 1.5 times their mean, so that faults d
 timers. By default one fault is active at a time. With `combine`, each type has its own schedule, and faults may
 overlap. Every kind that the plan names is sampled at least once. A plan with `scenarios` samples those instead.
 
+Random targets may miss the leader, and a random duration may be too short for an election. So on real nodes, the
+default target begins with a partition of the leader, whose duration counts from when a successor serves.
+
 >>> from splitbrain.plan import Plan
 >>> from splitbrain.randomness.streams import Streams
 >>> [fault.kind for fault in sample_faults(Plan(nemesis=("kill",), time_limit_s=7), Streams(1))]
@@ -16,15 +19,15 @@ from collections.abc import Sequence
 
 import msgspec
 
-from splitbrain.harness.faults.schedule.scenarios import FAULTS_MAX, find_scenario, sample_scenarios
+from splitbrain.harness.faults.schedule.scenarios import FAULTS_MAX, QUORUM_NODES, find_scenario, sample_scenarios
 from splitbrain.history.profile import Profile
-from splitbrain.plan import Plan
+from splitbrain.plan.plan import AUTO_TARGET, Plan
 from splitbrain.plan.script import PlannedFault, split_target
 from splitbrain.randomness.streams import Random, Streams
 
 
-def sample_faults(plan: Plan, streams: Streams) -> tuple[PlannedFault, ...]:
-    """Return the plan's listed faults, or sample a list in chronological order."""
+def sample_faults(plan: Plan, streams: Streams, *, is_real: bool = False) -> tuple[PlannedFault, ...]:
+    """Return the plan's listed faults, or sample a list in chronological order. `is_real`: the nodes are real."""
     if plan.faults is not None:
         return plan.faults
     if not plan.nemesis or split_target(plan.target)[0] == "none":
@@ -33,20 +36,24 @@ def sample_faults(plan: Plan, streams: Streams) -> tuple[PlannedFault, ...]:
     if scenarios:
         return sample_scenarios(scenarios, Profile(), plan.time_limit_s, streams.stream("schedule"))
     if not plan.combine:
-        return tuple(_sample_sequence(plan, plan.nemesis, streams.stream("schedule")))
+        return tuple(_sample_sequence(plan, plan.nemesis, streams.stream("schedule"), is_real))
     faults = []
     for kind in plan.nemesis:
-        faults += _sample_sequence(plan, (kind,), streams.stream(f"schedule/{kind}"))
+        faults += _sample_sequence(plan, (kind,), streams.stream(f"schedule/{kind}"), is_real)
     return tuple(sorted(faults, key=lambda fault: fault.at_s))
 
 
-def _sample_sequence(plan: Plan, kinds: tuple[str, ...], random: Random) -> list[PlannedFault]:
+def _sample_sequence(plan: Plan, kinds: tuple[str, ...], random: Random, is_real: bool) -> list[PlannedFault]:
     """Sample consecutive faults up to the time limit. The first ones cover every type, even in a short run."""
     faults: list[PlannedFault] = []
     unused = list(kinds)
+    is_automatic = plan.target == AUTO_TARGET and plan.partition == "auto" and not plan.has_roles
+    begins_with_leader = is_real and is_automatic and "partition" in kinds
     time_s = _sample_around(plan.interval_s, random)
     while (time_s < plan.time_limit_s or unused) and len(faults) < FAULTS_MAX:
-        if unused:
+        if begins_with_leader and not faults:
+            kind = unused.pop(unused.index("partition"))
+        elif unused:
             kind = unused.pop(random.randrange(len(unused)))
         else:
             kind = kinds[random.randrange(len(kinds))]
@@ -55,12 +62,15 @@ def _sample_sequence(plan: Plan, kinds: tuple[str, ...], random: Random) -> list
             kind=kind,
             at_s=time_s,
             duration_s=duration_s,
-            target=plan.target,
+            target="random" if plan.target == AUTO_TARGET else plan.target,
             partition=plan.partition,
             draw=random.getrandbits(32),
         )
         faults.append(fault)
         time_s += duration_s + _sample_around(plan.interval_s, random)
+    if begins_with_leader:
+        until = "served" if plan.nodes >= QUORUM_NODES else ""
+        faults[0] = msgspec.structs.replace(faults[0], target="leader", until=until)
     if faults[-1].at_s >= plan.time_limit_s:
         return _scale_times(faults, plan.time_limit_s / time_s)
     return faults

@@ -12,6 +12,7 @@ A fault waits for one of three things (`plan/script.py` explains the fields):
 
 The faults of a scenario overlap as they are listed. Any other fault waits until none outside a scenario is active or,
 if faults may overlap, none of its type. A fault's duration counts from the end of its injection, or from its `until`.
+On real nodes, a sampled fault or scenario also waits until the cluster is ready after the previous one.
 
 The nemesis does one thing at a time, in chronological order. If several things are overdue, stops come first. An
 operation that it rejects, for example because there is no leader, is retried. The history records each rejection.
@@ -49,6 +50,8 @@ TRIGGERED: Final = "trigger"
 """The `f` of the event that announces a trigger. Its value holds the fault's index in the list."""
 WITHDRAWN: Final = "trigger-withdrawn"
 """Likewise, for a crash point whose fault did not start in time. The fault waits for its trigger again."""
+CLUSTER_READY: Final = "cluster-ready"
+"""The `f` of the event that announces that the cluster has recovered from the faults so far."""
 
 Stage = Literal["waiting", "starting", "in force", "stopping", "over", "given up"]
 
@@ -109,6 +112,10 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         scenario: The indexes of the current scenario's faults; empty after the last scenario.
         later_scenarios: Likewise, for each scenario that has not begun.
         follows_system: Whether some faults wait for elections and writes. The script then needs `LEADER_SEEN` events.
+        awaits_ready: Whether faults wait for `CLUSTER_READY` events.
+        unready_ns: When the first fault or scenario ended since the last such event; None if none has.
+        last_healed: The index of the fault outside a scenario that ended last.
+        awaiting_successor: The indexes of the faults outside scenarios that have an `until`, and are active.
         healed_ns: When the previous scenario ended.
         recovered_ns: When a write succeeded after that; None if none has.
         waits_for_audit: Whether an audit of the replicas holds up the next scenario.
@@ -129,6 +136,10 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
     scenario: tuple[int, ...] = ()
     later_scenarios: tuple[tuple[int, ...], ...]
     follows_system: bool
+    awaits_ready: bool
+    unready_ns: int | None = None
+    last_healed: int | None = None
+    awaiting_successor: frozenset[int] = frozenset()
     pace: Pace
     healed_ns: int = 0
     recovered_ns: int | None = None
@@ -166,7 +177,8 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             end_ns=to_ns(time_limit_s),
             states={index: FaultState() for index, fault in enumerate(faults) if not fault.scenario},
             later_scenarios=tuple(tuple(indexes) for _, indexes in scenarios),
-            follows_system=bool(in_scenarios),
+            follows_system=bool(in_scenarios) or any(fault.until for fault in faults),
+            awaits_ready=is_real and keeps_pauses and (bool(in_scenarios) or not overlap),
             pace=Pace.of(lifecycle, time_limit_s, is_real=is_real),
         )
         return script._begin_next_scenario(0)._plan_next()
@@ -274,9 +286,11 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             return (state.recovered_ns or healed_ns + self._limit_recovery_ns(state.previous)) + to_ns(fault.at_s)
         if state.previous is not None:
             return self._find_start_after(self.states[state.previous], fault)
-        if fault.scenario:
-            return self._find_start_after_recovery(fault)
-        return to_ns(fault.at_s)
+        start_ns = self._find_start_after_recovery(fault) if fault.scenario else to_ns(fault.at_s)
+        if self.unready_ns is None:
+            return start_ns
+        # A cluster that never becomes ready delays faults only once. Overtime, just after the end, does not wait.
+        return max(start_ns, min(self.unready_ns + self.pace.recover_ns, self.end_ns + SECOND_NS))
 
     def _find_start_after(self, previous: FaultState, fault: PlannedFault) -> int | None:
         """Return the time `at_s` after a fault's cue, which is an event of the fault before it."""
@@ -388,7 +402,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
     def update(self, ctx: Context, event: Op) -> Generator:
         if event.process == NEMESIS:
             return self._follow_nemesis(event)._plan_next()
-        if self.scenario and may_write(event):
+        if (self.scenario or self.awaiting_successor) and may_write(event):
             return self._follow_write(event)
         return self
 
@@ -398,6 +412,10 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         now_ns = event.time or 0
         if event.f == AUDITING:
             return replace(self, waits_for_audit=event.value["running"])
+        if event.f == CLUSTER_READY:
+            if self.unready_ns is None or self.last_healed is None:
+                return replace(self, unready_ns=None)
+            return replace(self, unready_ns=None)._keep_pause(self.last_healed, now_ns)
         if event.f == LEADER_SEEN:
             return self._follow_leaders(event.value, now_ns)
         index = event.value.get("planned")
@@ -413,9 +431,17 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         script = self._with_state(index, self._find_state_after(index, event))
         if self.faults[index].scenario:
             return script._advance_scenario(index, now_ns)
-        if self.keeps_pauses and script.states[index].stage == "over":
-            return script._keep_pause(index, now_ns)
+        stage = script.states[index].stage
+        if self.faults[index].until:
+            others = self.awaiting_successor - {index}
+            awaiting = others | {index} if stage == "in force" else others
+            script = replace(script, awaiting_successor=awaiting, writers=frozenset())
+        if self.keeps_pauses and stage == "over":
+            return replace(script, last_healed=index)._await_ready(now_ns)._keep_pause(index, now_ns)
         return script
+
+    def _await_ready(self, now_ns: int) -> FaultScript:
+        return replace(self, unready_ns=now_ns) if self.awaits_ready and self.unready_ns is None else self
 
     def _find_state_after(self, index: int, completion: Op) -> FaultState:
         """Return a fault's state after the nemesis has completed its start or stop."""
@@ -468,7 +494,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             pace = pace.without_election()
         script = replace(self, pace=pace, writers=frozenset())
         if all(self.states[other].ended_ns is not None for other in self.scenario):
-            return script._begin_next_scenario(now_ns)
+            return script._await_ready(now_ns)._begin_next_scenario(now_ns)
         return script
 
     def _begin_next_scenario(self, now_ns: int) -> FaultScript:
@@ -533,13 +559,13 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         pace = self.pace.with_write(now_ns)
         if event.process not in self.writers:
             return replace(self, pace=pace)
-        is_between_scenarios = self.states[self.scenario[0]].stage == "waiting"
+        is_between_scenarios = bool(self.scenario) and self.states[self.scenario[0]].stage == "waiting"
         if is_between_scenarios and self.recovered_ns is None:
             return replace(self, pace=pace.with_recovery(), recovered_ns=now_ns)._plan_next()
         if is_between_scenarios:
             pace = pace.with_write_in_pause(event.node, now_ns)
         states = dict(self.states)
-        for index in self.scenario:
+        for index in (*self.scenario, *self.awaiting_successor):
             state = states[index]
             has_successor = state.elected_ns is not None or self.is_leader_hidden
             if state.stage == "in force" and has_successor and state.served_ns is None:
@@ -560,7 +586,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         leaders = frozenset(leader_event.get("leaders") or filter(None, [leader_event["node"]]))
         pace = self.pace
         states = dict(self.states)
-        for index in self.scenario:
+        for index in (*self.scenario, *self.awaiting_successor):
             state = states[index]
             is_successor = bool(leaders) and state.leader not in leaders
             if state.stage == "in force" and state.elected_ns is None and is_successor:

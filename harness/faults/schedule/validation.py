@@ -120,8 +120,8 @@ def _check_fault(plan: Plan, fault: PlannedFault) -> None:
     nodes, _ = split_target(fault.target)
     if fault.scenario and (fault.after is not None or fault.duration_s is None):
         raise PlanError("in a scenario, it needs a duration_s and cannot have a trigger.")
-    if not fault.scenario and (fault.until or fault.cue != "started"):
-        raise PlanError("only a fault of a scenario can have a cue or an until.")
+    if not fault.scenario and (fault.until not in ("", "served") or fault.cue != "started"):
+        raise PlanError('only a fault of a scenario can have a cue or an until other than "served".')
     if fault.writes < 0 or (fault.until == "lagged" and not fault.writes):
         raise PlanError(f"writes must specify by how many writes its node lags, found {fault.writes}.")
     if fault.delay_ms is not None:

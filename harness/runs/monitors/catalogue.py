@@ -6,9 +6,11 @@ from collections.abc import Sequence
 from typing import Final
 
 from splitbrain.harness.runs.monitors.audits import AuditMonitor
+from splitbrain.harness.runs.monitors.cpu_load import CpuLoadMonitor
 from splitbrain.harness.runs.monitors.early_stop import StopAtViolation
 from splitbrain.harness.runs.monitors.leaders import LeaderMonitor
 from splitbrain.harness.runs.monitors.monitor import Monitor
+from splitbrain.harness.runs.monitors.readiness import ReadinessMonitor
 from splitbrain.harness.runs.monitors.triggers import TriggerMonitor
 from splitbrain.harness.runs.monitors.upgrades import UpgradeMonitor
 from splitbrain.plan import Plan
@@ -19,6 +21,8 @@ MONITORS: Final[Sequence[type[Monitor]]] = (
     StopAtViolation,
     UpgradeMonitor,
     AuditMonitor,
+    ReadinessMonitor,
+    CpuLoadMonitor,
 )
 """They start in this order, and end in the reverse order."""
 

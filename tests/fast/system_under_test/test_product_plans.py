@@ -76,7 +76,7 @@ def test_documented_behaviour_gets_its_reason_and_is_not_a_bug(arguments: str, g
 
 @pytest.mark.parametrize(
     ("system", "workload", "expected"),
-    [("kafka", "kafka", (6, 30, 50)), ("etcd-lock", "ids", (8, 30, 40)), ("etcd", "register", (0.9, 6, 200))],
+    [("kafka", "kafka", (12, 30, 50)), ("etcd-lock", "ids", (8, 30, 40)), ("etcd", "register", (0.9, 6, 200))],
 )
 def test_the_matrix_gives_slow_products_their_own_timing(
     system: str, workload: str, expected: tuple[float, ...]

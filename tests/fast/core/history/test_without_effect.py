@@ -42,7 +42,7 @@ def list_reasons(*events: Op) -> list[str]:
     kinds = tuple({op.value["kind"] for op in events if op.process == NEMESIS and op.value})
     claims = check_requirements(RecordedRun(make_history(*events), Plan(nemesis=kinds), None))
     [gaps] = [claim.gaps for claim in claims if claim.name == "faults"]
-    return [gap.detail for gap in gaps if gap.detail != "No operation ran during a fault."]
+    return [gap.detail for gap in gaps if gap.rule != "operations_during_faults"]
 
 
 @pytest.mark.parametrize("kind", ["kill", "stop", "power", "pause", "freeze", "corrupt"])

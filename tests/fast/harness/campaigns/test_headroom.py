@@ -2,8 +2,9 @@
 
 import pytest
 
+from splitbrain.base.load import Load
 from splitbrain.harness.campaigns import headroom
-from splitbrain.harness.campaigns.headroom import Headroom, JobRange, Load
+from splitbrain.harness.campaigns.headroom import Headroom, JobRange
 
 PLENTY = 16 << 30
 

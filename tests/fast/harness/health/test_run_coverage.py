@@ -6,7 +6,8 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.health.coverage import Coverage
 from splitbrain.harness.health.evidence import SUCCESSES_MIN, check_requirements
 from splitbrain.harness.health.recorded_run import RecordedRun
-from splitbrain.history.op import FINAL_READS, INTERRUPTED, LEADER_SEEN, NEMESIS
+from splitbrain.harness.runs.monitors.cpu_load import CpuLoadMonitor
+from splitbrain.history.op import CPU_LOAD, FINAL_READS, INTERRUPTED, LEADER_SEEN, NEMESIS
 from splitbrain.plan import Plan
 from splitbrain.plan.script import PlannedFault, Trigger
 from splitbrain.verdicts.result import MOSTLY_UNAVAILABLE
@@ -61,7 +62,7 @@ def test_a_run_with_all_its_evidence_reports_its_coverage():
     claims = weigh(script, faults=("partition",), nodes=3, workload="session")
     assert [claim.shown or claim.gaps[0].detail for claim in claims.values()] == [
         "24 of 24 operations succeeded.",
-        "1 fault took effect; 3 operations ran during faults.",
+        "1 fault took effect; 3 operations ran during faults. Successes by fault type: partition 3.",
         "No leader change was observed.",
         "All 3 nodes responded.",
         "The cluster served at the end; the recovery of writes was not tested. Time to recover: writes 0.00 s.",
@@ -516,3 +517,26 @@ def test_the_wait_for_a_request_that_a_fault_has_lost_does_not_make_a_run_untest
     add_writes(script, 2)
     [gap] = weigh(script, nodes=3)["operations"].gaps
     assert gap.is_tolerated
+
+
+@pytest.mark.parametrize(("tries", "verb"), [(0, "ran"), (1, "succeeded")])
+def test_operations_count_by_fault_type_and_only_while_the_fault_is_confirmed(tries, verb):
+    script = covered_script()
+    script.event(NEMESIS, "invoke", "start-reset")
+    add_writes(script, 1)
+    script.event(NEMESIS, "ok", "start-reset", {"fault": "reset-1", "nodes": ["n1"], "proven": True})
+    add_writes(script, tries, end="fail")
+    script.wait(1)
+    script.fault("stop", "reset")
+    [gap] = weigh(script, faults=("partition", "reset"), nodes=3)["faults"].gaps
+    assert gap.detail == f"No operation {verb} during any connection reset."
+    assert gap.is_tolerated == bool(gap.caveat) == bool(tries)
+
+
+@pytest.mark.parametrize(("busy", "count"), [(0.9, 0), (0.99, 1)])
+def test_an_overloaded_machine_is_only_a_warning(busy, count):
+    script = covered_script()
+    script.event(NEMESIS, "info", CPU_LOAD, busy)
+    [rule] = CpuLoadMonitor.requirements["machine"].needs
+    gaps = rule(RecordedRun(script.history(), Plan(), None))
+    assert [(gap.is_tolerated, gap.is_warning) for gap in gaps] == count * [(True, True)]

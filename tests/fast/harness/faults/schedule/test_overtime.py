@@ -74,3 +74,9 @@ def test_the_main_phase_lasts_until_a_scenario_has_had_its_follow_up(kind, cue, 
     events = list(simulate(limited, lambda op: (op.ok(op.value and {**op.value, "scenario": "trial"}), 0)))
     assert any(op.f == "start-kill" for op in events) == is_restarted
     assert events[-1].time < 14 * SECOND_NS
+
+
+def test_a_fault_type_that_first_starts_just_before_the_limit_gets_its_duration():
+    events = invocations(3.4, awaits_injection=True)
+    assert (9.8, "start-pause") in events
+    assert (16.2, "stop-pause") in events

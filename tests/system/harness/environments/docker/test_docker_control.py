@@ -60,6 +60,12 @@ def test_a_node_restarted_externally_is_reached_again(up: Up) -> None:
     assert up.do(up.control.check("n2", ["echo", "here"])) == "here\n"
 
 
+def test_a_killed_agent_fails_its_commands_and_is_replaced(up: Up) -> None:
+    with pytest.raises(RemoteError, match="lost during the command"):
+        up.do(up.control.run("n1", ["sh", "-c", "kill -KILL $PPID"]))
+    assert up.do(up.control.run("n1", ["no-such-program"])).status == 127
+
+
 def test_large_output_is_read_to_its_end_and_kept_up_to_a_bound(up: Up) -> None:
     done = up.do(up.control.run("n1", ["sh", "-c", "yes | head -c 20000000; echo over >&2"]))
     assert (done.status, done.errors, len(done.output)) == (0, "over\n", ssh.OUTPUT_BYTES_MAX)
