@@ -72,6 +72,12 @@ VARIATIONS = {
     "thresholds": Variation({"success_share_min": 1.0}),
     "world": Variation({"scheduler": "random"}),
 }
+REPLACED = {
+    "faults": ("nemesis", "target", "interval_s", "duration_s"),
+    "scenarios": ("target", "interval_s", "duration_s"),
+    "operations": ("rate",),
+}
+"""The fields of BASE that a variation leaves unused."""
 
 PLUG_IN = '''
 from dataclasses import replace
@@ -109,7 +115,8 @@ other-sim = varied_plug_in:ENVIRONMENT
 def vary(field: str) -> tuple[dict[str, Any], dict[str, Any]]:
     """The fields of a plan without and with the variation."""
     plain = merge_fields(BASE, VARIATIONS[field].context)
-    return plain, merge_fields(plain, {field: VARIATIONS[field].value})
+    varied = merge_fields(plain, {field: VARIATIONS[field].value})
+    return plain, {name: value for name, value in varied.items() if name not in REPLACED.get(field, ())}
 
 
 def to_toml(value: Any) -> str:
@@ -158,7 +165,6 @@ def test_every_field_of_a_plan_is_varied() -> None:
 
 @pytest.mark.extended
 @pytest.mark.parametrize("field", VARIATIONS)
-@pytest.mark.filterwarnings("ignore:.* does not apply")  # listed faults and operations replace other fields
 def test_a_field_changes_the_run_in_the_same_way_whoever_starts_it(
     field: str, nightly: list[Run], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
