@@ -21,7 +21,7 @@ from splitbrain.plan import Plan
 from splitbrain.verdicts.verdict import Outcome
 
 if TYPE_CHECKING:
-    from splitbrain.interfaces.system import System
+    from splitbrain.interfaces.system import Deployment
 
 
 class Failure(NamedTuple):
@@ -62,7 +62,7 @@ class RunFacts:
     requirements: Sequence[tuple[str, CoverageRequirement]] = ()
 
 
-def read_run_facts(run: Run, plan: Plan, system: System, history: History, failure: Failure | None) -> RunFacts:
+def read_run_facts(run: Run, plan: Plan, system: Deployment, history: History, failure: Failure | None) -> RunFacts:
     """Read what a run recorded of its servers and their logs. The fields about guarantees are left empty.
 
     Args:
@@ -95,7 +95,7 @@ def read_failure(run: Run) -> Failure | None:
     return None if failure is None else Failure(failure.outcome, failure.reason)
 
 
-def find_log_checkers(run: Run, plan: Plan, system: System, history: History) -> tuple[list[Checker], list[str]]:
+def find_log_checkers(run: Run, plan: Plan, system: Deployment, history: History) -> tuple[list[Checker], list[str]]:
     """Return the checker of the nodes' logs (an empty list if no node has logs), and the nodes whose log is missing.
 
     Raises:

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from splitbrain.interfaces.conditions import CLOCK_FAULTS
 from splitbrain.interfaces.protocols import Option
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 
 CLOCK_METHOD: Final = Option(
     name="clock_method",
@@ -32,7 +32,7 @@ def uses_faketime(options: Mapping[str, Any], architecture: str) -> bool:
     return bool(method == "libfaketime")
 
 
-def find_unsupported_clocks(options: Mapping[str, Any], architecture: str, system: System | None) -> dict[str, str]:
+def find_unsupported_clocks(options: Mapping[str, Any], architecture: str, system: Deployment | None) -> dict[str, str]:
     """Return "problem; remedy" for "clocks" or for their "rates", if the chosen method cannot change them."""
     if not uses_faketime(options, architecture):
         if architecture == X86_64:

@@ -7,15 +7,15 @@ from collections.abc import Iterable, Sequence
 from splitbrain.harness.environments.server import ServerCommand
 from splitbrain.harness.environments.supervised import SupervisedNode
 from splitbrain.interfaces.product_protocol import Start
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 
 
-def expand_search_path(system: System) -> list[str]:
+def expand_search_path(system: Deployment) -> list[str]:
     """The directories to search before PATH, with the system's version filled in."""
     return [directory.replace("{version}", system.version) for directory in system.search_path]
 
 
-def build_command(system: System, node: SupervisedNode, start: Start, argv: Sequence[str]) -> ServerCommand:
+def build_command(system: Deployment, node: SupervisedNode, start: Start, argv: Sequence[str]) -> ServerCommand:
     """Describe a command for a supervisor on `node`, with the user, variables and working directory of `start`."""
     return ServerCommand(
         words=list(argv),
@@ -42,7 +42,7 @@ def list_executables(starts: Iterable[Start]) -> list[str]:
     return names
 
 
-def describe_missing(system: System, executable: str, machine: str) -> str:
+def describe_missing(system: Deployment, executable: str, machine: str) -> str:
     """The error message for a machine on which one of a system's executables is missing."""
     if system.custom_build and executable == system.executables[0]:
         return f"{system.custom_build.describe_missing_server(system.name, executable)} on {machine}."

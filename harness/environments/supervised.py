@@ -30,7 +30,7 @@ from splitbrain.history.log_notes import NOTE_PREFIX
 from splitbrain.history.servers import CRASHED, Overrun, ServerExit, describe_program, quote_log
 from splitbrain.interfaces.product_protocol import Members, Start, is_listening
 from splitbrain.interfaces.protocols import Cluster, Net, ProcessState
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 
 Action = Literal["kill", "stop", "pause", "resume"]
 Files = Mapping[str, str | bytes | Path]
@@ -125,7 +125,7 @@ class SupervisedNode(ABC):
 
     def __init__(
         self,
-        system: System,
+        system: Deployment,
         options: Mapping[str, Any],
         *,
         name: str,

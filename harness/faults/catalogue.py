@@ -20,7 +20,7 @@ from splitbrain.harness.faults.shapes import SHAPES
 from splitbrain.harness.faults.targets import validate
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.protocols import CRASH_POINTS, ChangesMembers, Tunable
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 from splitbrain.plan.plan import AUTO_TARGET, Plan
 from splitbrain.verdicts.fault_facts import FaultFacts
 
@@ -145,7 +145,7 @@ def _validate_needs(plan: Plan, name: str, offered: Set[str], lacking: Mapping[s
         raise PlanError(f"The {plan.on} environment cannot inject {name}.")
 
 
-def system_faults(system: System) -> frozenset[str]:
+def system_faults(system: Deployment) -> frozenset[str]:
     """Return the entries of `FaultKind.needs` that a system satisfies."""
     satisfied = {f"system {system.name}"}
     if isinstance(system, ChangesMembers):

@@ -40,7 +40,7 @@ from splitbrain.verdicts.guarantees import (
 
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Checker
-    from splitbrain.interfaces.system import System
+    from splitbrain.interfaces.system import Deployment
     from splitbrain.workloads.protocol import Workload
 
 WITHOUT_LOSS: Final = frozenset({EVENTUAL, AT_LEAST_ONCE, EXACTLY_ONCE})
@@ -50,7 +50,7 @@ WITHOUT_LOSS: Final = frozenset({EVENTUAL, AT_LEAST_ONCE, EXACTLY_ONCE})
 # ── looking guarantees up ─────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def guarantees_of(plan: Plan, system: System) -> RunGuarantees | None:
+def guarantees_of(plan: Plan, system: Deployment) -> RunGuarantees | None:
     """Return what is guaranteed with the plan's settings and workload; None if nothing is declared."""
     # A system without a table guarantees whatever is checked.
     declared = plan.check if system.guarantees is None else ()
@@ -192,7 +192,7 @@ def _find_level(names: Sequence[str]) -> str:
     return next(filter(is_isolation_level, names), "")
 
 
-def choose_level(plan: Plan, system: System, workload: Workload) -> str:
+def choose_level(plan: Plan, system: Deployment, workload: Workload) -> str:
     """Return the level by which transactions are checked: the plan's, else the guaranteed one. "" is the strongest.
 
     Raises:

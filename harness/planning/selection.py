@@ -25,7 +25,7 @@ from splitbrain.interfaces.protocols import (
     Option,
     Simulated,
 )
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment, System
 from splitbrain.interfaces.upgrades import UPGRADE_TO
 from splitbrain.plan import Plan, Setting
 from splitbrain.plan.flags import format_flag
@@ -69,7 +69,7 @@ class Selection:
         return (*self.system_options, *self.lifecycle_options, *self.workload.options, *self.environment_options)
 
 
-def select(plan: Plan | Fields, *, system: System | None = None, workload: Workload | None = None) -> Selection:
+def select(plan: Plan | Fields, *, system: Deployment | None = None, workload: Workload | None = None) -> Selection:
     """Look up the plan's system, workload and environment.
 
     Args:

@@ -20,7 +20,7 @@ from splitbrain.interfaces.protocols import (
     Cluster,
     Traced,
 )
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 from splitbrain.plan import Plan
 
 if TYPE_CHECKING:
@@ -45,7 +45,7 @@ class Test:
     __test__ = False  # pytest must not collect this class
 
     plan: Plan
-    system: System
+    system: Deployment
     clients: ClientFactory
     workload: Workload
     environment: EnvironmentKind

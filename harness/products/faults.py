@@ -15,7 +15,7 @@ from splitbrain.base.blocking_calls import call
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow, on_each_node
 from splitbrain.harness.faults.links import links_of
 from splitbrain.interfaces.protocols import Net
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 from splitbrain.verdicts.fault_facts import Damage, Effect
 
 
@@ -102,7 +102,7 @@ class Command:
         heal: Callable[..., Any] | None,
         net: Net | None,
     ) -> None:
-        self._product: System = registry.load("systems", context.plan.system)
+        self._product: Deployment = registry.load("systems", context.plan.system)
         self._cluster = context.cluster
         self._inject = inject
         self._heal = heal

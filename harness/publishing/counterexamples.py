@@ -22,7 +22,7 @@ from splitbrain.verdicts.result import Result
 
 if TYPE_CHECKING:
     from splitbrain.harness.runs.finished import FinishedRun
-    from splitbrain.interfaces.system import System
+    from splitbrain.interfaces.system import Deployment
     from splitbrain.reports.counterexample import Counterexample, CounterexampleSources
     from splitbrain.reports.counterexample.stored import RunContents
     from splitbrain.verdicts.verdict import Anomaly
@@ -92,7 +92,7 @@ def list_finished(finished: FinishedRun, anomaly: Anomaly | None) -> str:
     return list_run(finished.result, stored.sources, anomaly)
 
 
-def load_stored(run: Run, result: Result, system: System | None = None) -> RunContents:
+def load_stored(run: Run, result: Result, system: Deployment | None = None) -> RunContents:
     """Read the history and the logs of a run, with the log patterns of its system."""
     from splitbrain.harness.planning.selection import find_system
     from splitbrain.reports.counterexample.stored import read_run_contents

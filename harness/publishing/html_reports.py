@@ -26,7 +26,7 @@ from splitbrain.history import History
 from splitbrain.history.files import digest_of
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.recording import Recording
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 from splitbrain.reports.html import Content, render_html
 from splitbrain.reports.html.messages import FILE, decode_messages, encode_messages, pair_messages
 from splitbrain.verdicts.result import Result
@@ -184,7 +184,7 @@ def _suggest_commands(run: Run, result: Result, *, is_shrunk: bool) -> Iterator[
     yield "Check the recorded history again", plugin_files.add_to_command(f"splitbrain check {path}")
 
 
-def current_versions(system: System) -> dict[str, str]:
+def current_versions(system: Deployment) -> dict[str, str]:
     """Return the versions of splitbrain and Python, and the commits of code that runs from a git checkout."""
     our_version = version("splitbrain")
     our_commit = _describe_commit(Path(__file__))

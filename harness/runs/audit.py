@@ -51,7 +51,7 @@ from splitbrain.history.servers import find_unready, to_event
 from splitbrain.interfaces.clients import ClientFactory
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.interfaces.protocols import ChangesMembers, Cluster
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 from splitbrain.plan import Plan
 from splitbrain.verdicts.guarantees import EVENTUAL
 
@@ -141,7 +141,7 @@ class Auditor:
     def __init__(
         self,
         plan: Plan,
-        system: System,
+        system: Deployment,
         factory: ClientFactory,
         workload: Workload,
         cluster: Cluster,

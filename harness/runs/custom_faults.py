@@ -36,7 +36,7 @@ from splitbrain.harness.faults.targets import ClusterView, validate
 from splitbrain.harness.products.placeholders import fill_placeholders, list_port_names, reject_typos
 from splitbrain.history.faults import WITHOUT_PROOF
 from splitbrain.interfaces.environment_kind import environment_traits
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import CustomFault
 from splitbrain.verdicts.fault_facts import Effect, Verbs
@@ -104,7 +104,7 @@ def _build_kind(name: str, custom: CustomFault) -> FaultKind:
     )
 
 
-def check_custom_faults(plan: Plan, system: System) -> None:
+def check_custom_faults(plan: Plan, system: Deployment) -> None:
     """Raise `PlanError` if one of the faults that a plan declares cannot work."""
     for name, custom in plan.list_custom_faults().items():
         if environment_traits(plan.on).is_simulated:

@@ -43,7 +43,7 @@ from splitbrain.interfaces.protocols import (
     Traced,
     Tunable,
 )
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import Fields
 
@@ -54,7 +54,7 @@ if TYPE_CHECKING:
 def prepare_test(
     plan: Plan | Fields,
     *,
-    system: System | None = None,
+    system: Deployment | None = None,
     workload: Workload | None = None,
     base_image: str | None = None,
 ) -> Test:

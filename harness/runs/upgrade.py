@@ -34,7 +34,7 @@ from splitbrain.history.upgrades import NEW, OLD, UPGRADE_OVER, Step, make_upgra
 from splitbrain.interfaces.custom_build import is_directory_path
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.protocols import Cluster, MayMissPrograms, StopsProcesses
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 from splitbrain.interfaces.upgrades import is_version
 from splitbrain.plan import Plan
 from splitbrain.plan.flags import format_flag
@@ -94,7 +94,7 @@ def check_upgrade(test: Test) -> None:
         raise PlanError(rejection)
 
 
-def _find_rejection(system: System, old: str, new: str) -> str:
+def _find_rejection(system: Deployment, old: str, new: str) -> str:
     """Explain why this upgrade is not supported; "" if it is."""
     objection = system.upgrades.explain_unsupported(old, new)
     if not objection:
@@ -114,7 +114,7 @@ class RollingUpgrade:
     def __init__(
         self,
         plan: Plan,
-        system: System,
+        system: Deployment,
         cluster: Cluster,
         nemesis: FaultNemesis,
         cluster_status: FindClusterStatus,

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from splitbrain.base.undo_log import UndoLog
     from splitbrain.interfaces.protocols import Cluster, Option
-    from splitbrain.interfaces.system import System
+    from splitbrain.interfaces.system import Deployment
     from splitbrain.plan import Setting
 
 
@@ -48,7 +48,7 @@ class Environment:
     report_progress: ProgressCallback = staticmethod(ignore_progress)
     outlasts_crashes: frozenset[str] = frozenset()
     needs: frozenset[str] = frozenset()
-    system: System | None = None
+    system: Deployment | None = None
     undo_log: UndoLog | None = None
 
     @property
@@ -57,7 +57,7 @@ class Environment:
         return frozenset()
 
     def cluster(
-        self, system: System, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
+        self, system: Deployment, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
     ) -> AbstractAsyncContextManager[Cluster]:
         """Return a context manager that starts `system` on the named `nodes`.
 
@@ -82,10 +82,10 @@ class Environment:
     def register_secrets(self, options: Mapping[str, Any]) -> None:
         """Register the credentials that the user's servers hold, and so may log, with `base/redaction.py`."""
 
-    def check_options(self, system: System, options: Mapping[str, Any]) -> None:
+    def check_options(self, system: Deployment, options: Mapping[str, Any]) -> None:
         """Raise `PlanError` if the system cannot run with these options, on any machine."""
 
-    def describe_source(self, system: System, options: Mapping[str, Any]) -> list[str]:
+    def describe_source(self, system: Deployment, options: Mapping[str, Any]) -> list[str]:
         """Return lines for `--dry-run` that describe where the server binaries come from, if there is a choice."""
         return []
 
@@ -97,7 +97,7 @@ class Environment:
         """Return the options with which a system gets the most fault types here. Hunts start from them."""
         return {}
 
-    def preflight(self, system: System) -> None:
+    def preflight(self, system: Deployment) -> None:
         """Check quickly whether it can run the system here, without starting anything.
 
         Raises:
@@ -176,7 +176,7 @@ class EnvironmentKind:
         """The command-line options that the implementation declares in its class attribute `options`."""
         return getattr(resolve_name(self.implementation), "options", ())
 
-    def why_unsuitable(self, system: System) -> str:
+    def why_unsuitable(self, system: Deployment) -> str:
         """Return why the system cannot run here, as a clause that follows its name; "" if it can."""
         if self.is_simulated:
             return "" if isinstance(system, Simulated) else "cannot run in the simulation"

@@ -13,7 +13,7 @@ from splitbrain.harness.faults.schedule.scenarios import LAG_WRITES
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.history.faults import fault_windows
 from splitbrain.interfaces.options import unprefix_options
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 from splitbrain.plan import Plan
 from splitbrain.plan.script import CATCH_UP, PHASES, START, FileOperation, describe_phase
 
@@ -85,7 +85,7 @@ class ReachedStates:
         if LAGGED in states and SENT_SNAPSHOT not in states:
             self._lags_without_snapshot += 1
 
-    def choose_lag_writes(self, system: System, plan: Plan) -> int:
+    def choose_lag_writes(self, system: Deployment, plan: Plan) -> int:
         """Return by how many writes a follower is to lag in a run with this plan."""
         expected = system.find_snapshot_lag(unprefix_options(plan.options, system.name))
         if expected is None or expected > LAG_WRITES_MAX:

@@ -213,7 +213,7 @@ def list_configurations(
 
 def _list_own_settings(written: Fields) -> dict[str, Any]:
     """Flatten the fields and options that a configuration sets itself, and not through a plan file."""
-    settings = {}
+    settings: dict[str, Any] = {}
     for table in (written.get("plan"), written.get("options")):
         if isinstance(table, dict):
             settings |= _list_own_settings(table)

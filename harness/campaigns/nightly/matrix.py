@@ -19,7 +19,7 @@ from splitbrain.harness.planning.selection import select
 from splitbrain.interfaces.environment_kind import Environment, find_environment
 from splitbrain.interfaces.options import prefix_clashing
 from splitbrain.interfaces.protocols import Tunable
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 from splitbrain.plan import Plan, Setting
 from splitbrain.verdicts.result import Result
 from splitbrain.verdicts.verdict import FAILED, results_by_guarantee
@@ -87,7 +87,7 @@ def list_rows(system_name: str, on: str) -> list[Cell]:
     return choose_cells(guarantees, checked)
 
 
-def _find_fault_kinds(system: System, environment: Environment) -> set[str]:
+def _find_fault_kinds(system: Deployment, environment: Environment) -> set[str]:
     """Return the fault types that can be injected into this system in this environment."""
     lacking = environment.find_unavailable({}) if isinstance(environment, Tunable) else {}
     offered = environment.faults | system_faults(system)
@@ -137,7 +137,7 @@ def build_row_plan(cell: Cell, system_name: str, on: str, *, seed: int = 1, time
     return msgspec.structs.replace(plan, options=defaults | select(plan).plan.options)
 
 
-def _base_settings(system: System) -> dict[str, Any]:
+def _base_settings(system: Deployment) -> dict[str, Any]:
     """Return `BASE` with a product's defaults. One that needs slower faults gets the timing of `splitbrain run`."""
     defaults = system.defaults
     is_slow = any(name in defaults for name in TIMING)

@@ -47,7 +47,7 @@ from splitbrain.history.servers import KILLED, Limit, Overrun, ServerExit
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.interfaces.product_protocol import Members, members_at
 from splitbrain.interfaces.protocols import Cluster, Link, LinkShape, Net, Processes, ProcessState
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 
 WAIT_UNTIL_READY: Final = f"until [ -e {RECEIVED_PROBES_DIRECTORY}/../listening ]; do sleep 0.05; done"
 HELPER_START_S: Final = 30
@@ -504,7 +504,7 @@ class ComposeCluster(Cluster):
         self._client = client
         self._containers = containers
 
-    async def make_reachable(self, reservations: contextlib.ExitStack, system: System) -> None:
+    async def make_reachable(self, reservations: contextlib.ExitStack, system: Deployment) -> None:
         """Open tunnels if there is no route. The servers keep their own addresses, and know nothing of ours."""
         containers = self._containers
         if await self.threads.run(containers[self.nodes[0]].has_route):

@@ -43,7 +43,7 @@ from splitbrain.harness.environments.docker.loopback import enter_namespace_with
 from splitbrain.harness.environments.linux.node_image import CHAIN
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.protocols import CLIENTS, Cluster, Option, list_capabilities
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 from splitbrain.plan.plan import COMPOSE_FILES, Service, find_compose_file
 
 OPTIONS: Final = (
@@ -144,7 +144,7 @@ class ComposeEnvironment(Environment):
 
     @asynccontextmanager
     async def cluster(
-        self, system: System, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
+        self, system: Deployment, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
     ) -> AsyncIterator[Cluster]:
         """Start a helper beside each container on entry; restore every container on exit.
 

@@ -22,7 +22,7 @@ from splitbrain.harness.environments.linux.packet_queue import NEED_QUEUE, NO_QU
 from splitbrain.harness.environments.linux.volume import why_no_loop_device
 from splitbrain.interfaces.conditions import CLOCK_FAULTS, Condition
 from splitbrain.interfaces.protocols import POWER_OFF, Option
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 
 OPTIONS: Final = (
     Option("control", default="ssh", help="docker: how commands reach the nodes", choices=("ssh", "exec")),
@@ -59,7 +59,7 @@ OPTIONS: Final = (
 NEED_LOOP_DISKS: Final = (POWER_OFF, "disk full", "disk read-only", "disk slow", "disk hung")
 
 
-def find_unsupported_faults(options: Mapping[str, Any], system: System | None = None) -> dict[str, str]:
+def find_unsupported_faults(options: Mapping[str, Any], system: Deployment | None = None) -> dict[str, str]:
     """Return what `Tunable.find_unavailable` does; with a `system`, also for faults that cannot affect that system."""
     reasons = {"freezes": "the engine stops processes, not a whole machine; use pause"}
     if reason := why_no_loop_disks(options):

@@ -42,7 +42,7 @@ from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.options import unprefix_options
 from splitbrain.interfaces.product_protocol import OFFICIAL, RECIPE, AdaptsToImage, Image
 from splitbrain.interfaces.protocols import CLIENTS, CRASH_POINTS, TRACER, Cluster, list_capabilities
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 from splitbrain.plan import Setting
 
 PREFLIGHT_S: Final = 10.0
@@ -64,7 +64,7 @@ class DockerEnvironment(Environment):
     def __init__(self, base_image: str | None) -> None:
         self.base_image = base_image or os.environ.get("SPLITBRAIN_BASE_IMAGE") or None
 
-    def preflight(self, system: System) -> None:
+    def preflight(self, system: Deployment) -> None:
         """Raise InfrastructureError if no engine responds."""
         with connect(PREFLIGHT_S):
             pass
@@ -84,13 +84,13 @@ class DockerEnvironment(Environment):
     def explain_unusable(self, options: Mapping[str, Any]) -> str | None:
         return find_option_problem(unprefix_options(options, self.name))
 
-    def check_options(self, system: System, options: Mapping[str, Any]) -> None:
+    def check_options(self, system: Deployment, options: Mapping[str, Any]) -> None:
         """Raise PlanError if an image is misspelled, or the product has no such image."""
         for product, chosen in _choose_images(system, unprefix_options(options, self.name)):
             if reason := why_no_image(product, chosen):
                 raise PlanError(f"{reason}.")
 
-    def describe_source(self, system: System, options: Mapping[str, Any]) -> list[str]:
+    def describe_source(self, system: Deployment, options: Mapping[str, Any]) -> list[str]:
         """Name the image, and the image of a rolling upgrade."""
         choices = _choose_images(system, unprefix_options(options, self.name))
         labels = ("image", "next image")
@@ -107,7 +107,7 @@ class DockerEnvironment(Environment):
 
     @asynccontextmanager
     async def cluster(
-        self, system: System, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
+        self, system: Deployment, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
     ) -> AsyncIterator[Cluster]:
         """Get the images and start the nodes on entry; remove everything on exit.
 
@@ -139,7 +139,7 @@ class DockerEnvironment(Environment):
                     yield cluster
 
 
-def _choose_images(system: System, options: Mapping[str, Any]) -> list[tuple[System, str]]:
+def _choose_images(system: Deployment, options: Mapping[str, Any]) -> list[tuple[Deployment, str]]:
     """Pair each version of the product with its value of `--image`: the first version, and the upgrade's if any."""
     image = str(options.get("image", ""))
     upgrade_version = str(options.get("upgrade_to", ""))
@@ -152,7 +152,7 @@ def _choose_images(system: System, options: Mapping[str, Any]) -> list[tuple[Sys
     return [(system, image), (upgraded_system, upgrade_image)]
 
 
-def _find_upgrade_image(images: ProductImages, system: System, options: Mapping[str, Any], first: Image) -> Image:
+def _find_upgrade_image(images: ProductImages, system: Deployment, options: Mapping[str, Any], first: Image) -> Image:
     """The image that a rolling upgrade installs; `first` if the options specify no other.
 
     Raises:

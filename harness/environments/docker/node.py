@@ -46,7 +46,7 @@ from splitbrain.harness.environments.supervised import Action, Files, ProgramExi
 from splitbrain.history.exit_reasons import SEARCHED_LINES
 from splitbrain.interfaces.product_protocol import AdaptsToImage, Image, Start
 from splitbrain.interfaces.protocols import ProcessState
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 from splitbrain.plan.script import NUMBERS
 
 FILES: Final = "/splitbrain"
@@ -82,7 +82,7 @@ class RunContext:
     threads: Threads
     run_id: str
     control: Control
-    product: System
+    product: Deployment
     image: Image
     options: Mapping[str, Any]
     data: str

@@ -39,7 +39,7 @@ from splitbrain.harness.environments.server import find_missing
 from splitbrain.interfaces.custom_build import CustomBuild
 from splitbrain.interfaces.product_protocol import OFFICIAL, RECIPE, Image
 from splitbrain.interfaces.progress import ProgressCallback
-from splitbrain.interfaces.system import Recipe, System
+from splitbrain.interfaces.system import Deployment, Recipe
 
 LOG: Final = logging.getLogger("image")
 IMAGE_NAME: Final = re.compile(
@@ -67,7 +67,7 @@ class ProductImages:
     is_abandoned: IsAbandoned
     report_progress: ProgressCallback
 
-    def obtain(self, product: System, chosen: str = "") -> Image:
+    def obtain(self, product: Deployment, chosen: str = "") -> Image:
         """The image of a product.
 
         Args:
@@ -86,7 +86,7 @@ class ProductImages:
         base = self._obtain_release(product, chosen or usual)
         return self._build_unless_present(product, _add_custom_build(base, product.custom_build))
 
-    def _obtain_release(self, product: System, chosen: str) -> Image:
+    def _obtain_release(self, product: Deployment, chosen: str) -> Image:
         if chosen not in ("", OFFICIAL, RECIPE):
             return self.obtain_named(chosen)
 
@@ -129,13 +129,13 @@ class ProductImages:
             return ""
         return pull(self.client, name, self.is_abandoned, self.report_progress)
 
-    def _build_unless_present(self, product: System, recipe: Recipe) -> Image:
+    def _build_unless_present(self, product: Deployment, recipe: Recipe) -> Image:
         tag = self._compute_tag(product, recipe)
         if not is_present(self.client, tag):
             self._build(recipe, tag)
         return self._inspect(tag)
 
-    def _compute_tag(self, product: System, recipe: Recipe) -> str:
+    def _compute_tag(self, product: Deployment, recipe: Recipe) -> str:
         """The tag of the local image, with a digest of its inputs."""
         base = find_base(self.client, self.base, self.is_abandoned, self.report_progress)
         context = pack_files({**recipe.files, "Dockerfile": recipe.dockerfile.encode()})
@@ -173,7 +173,7 @@ class ProductImages:
         )
 
 
-def why_no_image(product: System, chosen: str) -> str:
+def why_no_image(product: Deployment, chosen: str) -> str:
     """Why this value of `--image` cannot work for a product on any machine; "" if it may."""
     if chosen and not IMAGE_NAME.fullmatch(chosen):
         return f"{chosen!r} is not the name of an image, which is NAME or NAME:TAG, with NAME in lower case"
@@ -190,7 +190,7 @@ def why_no_image(product: System, chosen: str) -> str:
     return ""
 
 
-def describe_image(product: System, chosen: str) -> str:
+def describe_image(product: Deployment, chosen: str) -> str:
     """Describe the image that `ProductImages.obtain` will use, without contacting an engine or a registry."""
     if product.custom_build is None:
         return _describe_release(product, chosen)
@@ -226,7 +226,7 @@ def _add_custom_build(base: Image, custom_build: CustomBuild) -> Recipe:
     return Recipe(dockerfile="\n".join(lines) + "\n", fetch=fetch)
 
 
-def _describe_release(product: System, chosen: str) -> str:
+def _describe_release(product: Deployment, chosen: str) -> str:
     if chosen not in ("", OFFICIAL, RECIPE):
         return chosen
     official = product.image.format(version=product.version)
@@ -241,7 +241,7 @@ def _describe_release(product: System, chosen: str) -> str:
     return "none; specify one with --image"
 
 
-def _describe_missing(product: System, official: str, problem: str) -> str:
+def _describe_missing(product: Deployment, official: str, problem: str) -> str:
     if product.recipe() is not None:
         return (
             f"The image {official} cannot be pulled: {problem}. With --image recipe, we build one without a registry."

@@ -49,7 +49,7 @@ from splitbrain.harness.environments.supervised import start_nodes
 from splitbrain.harness.environments.traced_files import RemoteTracedFiles
 from splitbrain.interfaces.product_protocol import Image
 from splitbrain.interfaces.protocols import CRASH_POINTS, Clocks
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 
 START_CAPTURE: Final = 'setsid "$@" </dev/null >/dev/null 2>&1 &'
 TRACER_WAIT_S: Final = 4.0
@@ -78,7 +78,7 @@ class Provision:
 
     async def up(
         self,
-        product: System,
+        product: Deployment,
         nodes: Sequence[str],
         options: Mapping[str, Any],
         own_options: Mapping[str, Any],
@@ -180,7 +180,7 @@ class Provision:
         if failed_tunnel:
             raise InfrastructureError(failed_tunnel)
 
-    def _make_net(self, control: Control, product: System) -> IptablesNet:
+    def _make_net(self, control: Control, product: Deployment) -> IptablesNet:
         net = IptablesNet(control, tuple(product.ports.values()))
         for node, endpoint in self._endpoints.items():
             for port_name, number in endpoint.ports.items():

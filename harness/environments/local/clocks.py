@@ -22,13 +22,13 @@ from splitbrain.harness.environments.clock_methods import (
 )
 from splitbrain.harness.environments.linux.node_image import DIRECTORY, faketime_clocks, process_clocks
 from splitbrain.harness.environments.local.node import LocalNode
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 
 LIBFAKETIME_DIRECTORIES: Final = ("usr/lib*/faketime", "usr/lib/*/faketime", "usr/local/lib/faketime")
 """Where distributions and `make install` put it, as globs below the root."""
 
 
-def find_unsupported_local_clocks(options: Mapping[str, Any], system: System | None) -> dict[str, str]:
+def find_unsupported_local_clocks(options: Mapping[str, Any], system: Deployment | None) -> dict[str, str]:
     """Return "problem; remedy" for "clocks" or for their "rates", if they cannot be changed on this machine."""
     reasons = {}
     if commands.find_program("gcc") is None:

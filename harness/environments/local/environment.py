@@ -47,7 +47,7 @@ from splitbrain.harness.environments.supervised import NodeProcesses, Supervised
 from splitbrain.harness.environments.traced_files import TracedFiles, why_no_tracing
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.protocols import CLIENTS, CRASH_POINTS, POWER_OFF, TRACER, Cluster, list_capabilities
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 
 LOOPBACK = "127.0.0.1"
 
@@ -108,13 +108,13 @@ class LocalEnvironment(Environment):
         """Become root of a namespace, if that is possible and needed."""
         enter_user_namespace()
 
-    def preflight(self, system: System) -> None:
+    def preflight(self, system: Deployment) -> None:
         """Raise SetupError if an executable of the system is not installed."""
         require_installed(system, system.executables)
 
     @asynccontextmanager
     async def cluster(
-        self, system: System, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
+        self, system: Deployment, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
     ) -> AsyncIterator[Cluster]:
         """Start every program on entry; kill them and clean up on exit.
 
@@ -194,7 +194,7 @@ class LocalCluster(SupervisedCluster[LocalNode]):
 
 
 def _build_nodes(
-    system: System,
+    system: Deployment,
     names: Sequence[str],
     options: Mapping[str, Any],
     directory: Path,

@@ -39,13 +39,13 @@ from splitbrain.harness.environments.local.machine import Machine, can_create_pi
 from splitbrain.harness.environments.supervised import Action, Files, ProgramExit, SupervisedNode
 from splitbrain.interfaces.product_protocol import Start
 from splitbrain.interfaces.protocols import ProcessState
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 from splitbrain.plan.script import NUMBERS
 
 Supervisor = ForkedProcess | subprocess.Popen[bytes]
 
 
-def require_installed(system: System, executables: Sequence[str]) -> None:
+def require_installed(system: Deployment, executables: Sequence[str]) -> None:
     """Raise SetupError if one of the executables is not installed."""
     if missing := server.find_missing(executables, expand_search_path(system)):
         raise SetupError(describe_missing(system, missing, "this machine"))
@@ -71,7 +71,7 @@ class LocalNode(SupervisedNode):
 
     def __init__(
         self,
-        system: System,
+        system: Deployment,
         options: Mapping[str, Any],
         *,
         name: str,

@@ -12,7 +12,7 @@ from splitbrain.base.errors import UsageError
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.product_protocol import members_at
 from splitbrain.interfaces.protocols import CLIENTS, Cluster, Option
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 
 
 class RunningEnvironment(Environment):
@@ -41,7 +41,7 @@ class RunningEnvironment(Environment):
 
     @asynccontextmanager
     async def cluster(
-        self, system: System, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
+        self, system: Deployment, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
     ) -> AsyncIterator[Cluster]:
         addresses = dict(zip(nodes, parse_addresses(options["addresses"]), strict=True))
         yield RunningCluster(addresses, system.ports, key_prefix=f"{run_id}-")

@@ -15,7 +15,7 @@ from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.node import SimNode
 from splitbrain.history.servers import ServerExit
 from splitbrain.interfaces.protocols import Clocks, Cluster, Disks, Link, Net, Processes, Simulated
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 
 START_SPREAD_NS: Final = 20_000_000
 """Nodes start at random times within this interval."""
@@ -34,7 +34,7 @@ class SimCluster(Cluster):
 
         self._hosts = {name: SimNode(loop, name, program) for name in names}
         for host in self._hosts.values():
-            host.normal_exits = system.lifecycle.normal_exits if isinstance(system, System) else ()
+            host.normal_exits = system.lifecycle.normal_exits if isinstance(system, Deployment) else ()
         self._loop = loop
         self.net: Net | None = SimNet(loop)
         self.processes: Processes | None = SimProcesses(self._hosts)

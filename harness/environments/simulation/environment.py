@@ -29,7 +29,7 @@ from splitbrain.history.op import Op
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.protocols import CRASH_POINTS, Cluster, Simulated, list_capabilities
 from splitbrain.interfaces.recording import EVENTS_MAX, MESSAGES_MAX, Recording
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 from splitbrain.randomness.streams import Streams
 
 
@@ -110,7 +110,7 @@ class SimEnvironment(Environment):
         return "" if self._loop is None else self._loop.trace.digest()
 
     def cluster(
-        self, system: System, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
+        self, system: Deployment, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
     ) -> AbstractAsyncContextManager[Cluster]:
         """Run the system's program on simulated hosts.
 

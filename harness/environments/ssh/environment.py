@@ -29,7 +29,7 @@ from splitbrain.harness.environments.ssh.machines import SshMachine, parse_machi
 from splitbrain.harness.environments.supervised import NodeProcesses
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.protocols import CLIENTS, Cluster, Option, list_capabilities
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 
 THREADS_PER_MACHINE: Final = 8
 
@@ -79,7 +79,7 @@ class SshEnvironment(Environment):
         return {}
 
     def cluster(
-        self, system: System, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
+        self, system: Deployment, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
     ) -> AbstractAsyncContextManager[Cluster]:
         """Prepare, install and start on entry; clean every reachable machine on exit.
 
@@ -99,7 +99,7 @@ class SshEnvironment(Environment):
     @asynccontextmanager
     async def _cluster(
         self,
-        system: System,
+        system: Deployment,
         machines: Mapping[str, SshMachine],
         settings: SshSettings,
         options: Mapping[str, Any],

@@ -27,7 +27,7 @@ from splitbrain.harness.environments.ssh.machines import SshMachine, key_by_name
 from splitbrain.harness.environments.ssh.node import SshNode
 from splitbrain.harness.environments.ssh_connection import SshConnection
 from splitbrain.harness.environments.supervised import SupervisedCluster, start_nodes
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 
 MACHINE_SCRIPT: Final = Path(__file__).parent / "machine.sh"
 HELPERS: Final = ("probe_listener.py", "connect.py", "link_queue.py")
@@ -51,7 +51,7 @@ class Fleet:
         self._prepared: set[str] = set()
         self._supervision = AsyncExitStack()
 
-    async def up(self, system: System, options: Mapping[str, Any], run_id: str) -> SshCluster:
+    async def up(self, system: Deployment, options: Mapping[str, Any], run_id: str) -> SshCluster:
         """Claim every machine for `run_id`, and start the programs of `system` with `options`."""
         addresses = {node: await self._resolve_host(node) for node in self.nodes}
         control = Control(self.remotes, addresses)

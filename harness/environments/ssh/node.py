@@ -23,7 +23,7 @@ from splitbrain.harness.environments.linux.node_image import DATA_DIRECTORY, LOG
 from splitbrain.harness.environments.supervised import Action, Files, ProgramExit, SupervisedNode
 from splitbrain.interfaces.product_protocol import Start
 from splitbrain.interfaces.protocols import ProcessState
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 
 SERVER: Final = (*PYTHON, "/opt/splitbrain/node/server.py")
 FILES: Final = "/opt/splitbrain/files"
@@ -44,7 +44,9 @@ class SshNode(SupervisedNode):
 
     watch_s = 2.0
 
-    def __init__(self, system: System, options: Mapping[str, Any], name: str, control: Control, remote: Remote) -> None:
+    def __init__(
+        self, system: Deployment, options: Mapping[str, Any], name: str, control: Control, remote: Remote
+    ) -> None:
         host = control.addresses[name]
         super().__init__(system, options, name=name, host=host, ports=system.ports, data=DATA_DIRECTORY, files=FILES)
         self._control = control

@@ -14,12 +14,12 @@ from splitbrain.harness.faults.targets import NAMED, validate, validate_end
 from splitbrain.history.circumstances import LEASE_HOLDER
 from splitbrain.history.holders import ACQUIRE, LOCK_HOLDER
 from splitbrain.interfaces.environment_kind import environment_traits
-from splitbrain.interfaces.system import System
+from splitbrain.interfaces.system import Deployment
 from splitbrain.plan import Plan
 from splitbrain.plan.script import SAME_NODE, PlannedFault, PlannedOp, split_target
 
 
-def check_lists(plan: Plan, system: System, operations: Collection[str], *, observed: bool) -> None:
+def check_lists(plan: Plan, system: Deployment, operations: Collection[str], *, observed: bool) -> None:
     """Validate each listed fault and operation.
 
     Args:
@@ -58,7 +58,7 @@ def check_targets(plan: Plan, operations: Collection[str]) -> None:
         )
 
 
-def check_programs(plan: Plan, system: System) -> None:
+def check_programs(plan: Plan, system: Deployment) -> None:
     """Raise PlanError if a target names a program that the system lacks, or that no fault can target separately.
 
     The holder of a lease is a program too, so that target is rejected for a system without one.
@@ -72,7 +72,7 @@ def check_programs(plan: Plan, system: System) -> None:
             raise PlanError(f"Fault {index + 1} of the plan: {error}") from error
 
 
-def _check_program(target: str, kinds: Collection[str], system: System, on: str) -> None:
+def _check_program(target: str, kinds: Collection[str], system: Deployment, on: str) -> None:
     nodes, program = split_target(target)
     if LEASE_HOLDER in nodes.split(",") and not system.has_lease:
         raise PlanError(f"Target {target!r}: {system.name} has no lease holder; target the leader instead.")

@@ -9,7 +9,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from splitbrain import resolve
 from splitbrain.base import registry
+from splitbrain.base.errors import PlanError
 from splitbrain.generator import limit, time_limit
 from splitbrain.generator.simulate import simulate
 from splitbrain.harness.runs.preparation import prepare_test
@@ -100,8 +102,10 @@ def test_a_truncated_value_is_detected() -> None:
 def test_a_client_gets_neither_unless_it_lists_them() -> None:
     system = Tampered()
     system.operations = frozenset({"read", "write", "cas"})
-    with pytest.warns(UserWarning, match="does not apply: it needs a system with the operation"):
-        result = run(system)
+    with pytest.raises(PlanError, match="does not apply: it needs a system with the operation"):
+        run(system)
+    whole_plan = resolve({"nemesis": (), "nodes": 3, "time_limit_s": 2.0, "seed": 1, "options": RICH}).plan
+    result = run_plan(whole_plan, system=system).result
     assert result.outcome == "valid"
     assert {type(op.value) for op in system.sent if op.f == "write"} == {int}
     assert {op.f for op in system.sent} == system.operations
