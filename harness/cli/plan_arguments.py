@@ -44,7 +44,7 @@ def parse_fields(
         caller: The parser of another command that passes these arguments on. Errors then name that command.
 
     Returns:
-        The options with the plan file as `plan`, and the fields of the plan that are set, for `resolve`. The seed is
+        The options with the plan file as `plan`, and the fields that are set, for `prepare_test`. The seed is
         always set. `args.spec` holds what the user has set.
 
     Raises:

@@ -110,7 +110,7 @@ class HttpByUrl(UrlClients):
             self._leader_polling = asyncio.create_task(self._poll_leader(cluster))
 
     async def _poll_leader(self, cluster: Cluster) -> None:
-        """Like any client that caches the primary's address, ours read from a deposed one for a moment."""
+        """Refresh the cached leader. Clients may briefly use one that has been replaced."""
         while True:
             await asyncio.sleep(LEADER_POLL_S)
             with suppress(SplitbrainError):

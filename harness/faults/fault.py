@@ -143,7 +143,7 @@ class FaultContext:
     def interface(self, protocol: type[Interface]) -> Interface:
         """Return the fault interface of the cluster that implements a protocol, such as `Net` or `ShapesLinks`.
 
-        There is always one, because `resolve` has rejected plans whose environment lacks it.
+        There is always one, because `prepare_test` has rejected plans whose environment lacks it.
         """
         cluster = self.cluster
         processes = cluster.processes

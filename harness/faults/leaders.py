@@ -158,7 +158,7 @@ class Leaders:
         """Announce the leaders that the system reports until this is cancelled, unless `follow` does so already."""
         leader = None
         while self._announce is None:
-            with suppress(SplitbrainError):  # nothing depends on the response
+            with suppress(SplitbrainError):  # whoever needs the leader reports this
                 status = await self._query_status()
                 if not status.is_known:
                     return

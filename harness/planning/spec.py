@@ -69,7 +69,7 @@ CONDITIONS: Final[dict[str, Sequence[Condition]]] = {
 
 @dataclass(frozen=True)
 class Spec:
-    """The settings that the user has made, without any defaults.
+    """The settings that the user has made, by their source.
 
     Attributes:
         written: The fields in a plan file, a nightly configuration or Python code.
@@ -142,7 +142,8 @@ def find_changed_fields(selection: Selection) -> dict[str, Any]:
     defaults = msgspec.to_builtins(select({}, system=selection.system).plan)
     if selection.url_clients:
         defaults |= selection.url_clients.defaults
-    defaults["system"] = Plan().system  # any other system must be named
+    # Any other system must be named, and so must this one if its options would imply a custom system.
+    defaults["system"] = "" if plan.options.get("image") or "client" in plan.options else Plan().system
     default_options = {option.name: option.default for option in selection.options}
     fields: dict[str, Any] = msgspec.to_builtins(plan)
     fields["options"] = {name: value for name, value in plan.options.items() if value != default_options.get(name)}

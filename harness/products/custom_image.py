@@ -13,7 +13,7 @@ from splitbrain.interfaces.product_protocol import Image
 
 
 def split_words(flag: str, text: str) -> list[str]:
-    """Split an option's value as a shell does. `${NAME}`, as a word or after its `=`, is a variable of ours.
+    """Split a value as a shell does. `${NAME}`, as a word or after its `=`, is read from our environment.
 
     Raises:
         PlanError: A quote is not closed, or a variable is not set.
@@ -74,7 +74,7 @@ def choose_port(image: Image, protocol_port: int, *, is_passed: bool) -> int:
         return 0
     if image.ports:
         ports = ", ".join(map(str, image.ports))
-        raise SetupError(f"The image {image.name} exposes the ports {ports}: choose the clients' with --server-port.")
+        raise SetupError(f"The image {image.name} exposes the ports {ports}: choose one with --server-port.")
     return protocol_port
 
 

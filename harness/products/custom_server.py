@@ -1,8 +1,8 @@
 """A server in any language: `splitbrain run --server "node server.js --port {port}" --client "node client.js"`.
 
 `placeholders.py` lists what is filled in, such as `{host}` and `{port}`. `--server` runs on the node; without it, a
-node runs the command of `--image`. The init, the ready and the leader command run in the node's container if it has
-one, and otherwise on this machine. `choices.py` explains `{choose:20,5000}`.
+node runs the command of `--image`. The init, the ready and the leader command run in that image's container, or on
+this machine (`--commands-on`). `choices.py` explains `{choose:20,5000}`.
 """
 
 from __future__ import annotations
@@ -65,6 +65,8 @@ INIT_COMMAND_TIMEOUT_S: Final = 30.0
 """A longer `--start-limit` extends these two."""
 FIRST_NODE_WAIT_S: Final = 10.0
 """How long the other nodes wait for a first node that starts differently, if that does not listen."""
+FOLLOWER_WAIT_S: Final = 5.0
+"""With `--only-leader-answers`, a run begins without followers that open no port this long after the leader."""
 INIT_LINES: Final = 5
 """How many lines of a failed init command are quoted."""
 COMMAND_OPTIONS: Final = (*START_OPTIONS, "upgrade_server", "init_command", "ready_command", "leader_command")
@@ -189,6 +191,8 @@ class CustomServer(System):
     settings: Mapping[str, Any] = {option.name: option.default for option in options}
     _current_directory = ""  # set if the servers run on this machine
     _image = Image("", "")
+    _first_listened_s = 0.0
+    _only_leader_listens = False
 
     def with_plan(self, plan: Plan, *, needs_client: bool = True) -> Self:
         """Return a copy that runs the plan's commands.
@@ -249,7 +253,7 @@ class CustomServer(System):
         system = copy.copy(self)
         system._image = image
         start = _join_start(self.settings)
-        if not self.settings["server_port"]:
+        if not self.settings["server_port"] and not self._image.name:  # an upgrade keeps the ports
             clients = find_url_clients(self.settings)
             protocol_port = clients.ports["client"] if clients else 0
             port = custom_image.choose_port(image, protocol_port, is_passed=names_own_port(start))
@@ -401,6 +405,8 @@ class CustomServer(System):
         reasons = await asyncio.gather(*(self._why_not_ready(node, members) for node in nodes))
         by_node = zip(nodes, reasons, strict=True)
         missing = "; ".join(f"{node.name}: {reason}" for node, reason in by_node if reason)
+        if missing and not all(reasons) and self._may_only_leader_listen(members):
+            missing = ""
         if missing or not self.settings["leader_command"]:
             return missing
         answers, output = await self._query_leaders(cluster)
@@ -409,6 +415,14 @@ class CustomServer(System):
         if answers:
             return f"no node reports being the leader (for a leaderless system, use --leader-command {NO_LEADER})"
         return f"--leader-command must print the name or address of one node, or yes or no, but gave {output!r}"
+
+    def _may_only_leader_listen(self, members: Members) -> bool:
+        """Call this while only some nodes listen. Followers that listened when the run began must do so again."""
+        if self.settings["only_leader_answers"] and not self.settings["ready_command"] and not members.formed:
+            now_s = asyncio.get_running_loop().time()
+            self._first_listened_s = self._first_listened_s or now_s
+            self._only_leader_listens = now_s - self._first_listened_s >= FOLLOWER_WAIT_S
+        return self._only_leader_listens
 
     async def _why_not_ready(self, node: Node, members: Members) -> str:
         """Explain why a node is not ready; "" if it is."""
@@ -419,10 +433,6 @@ class CustomServer(System):
             return "" if is_ready else f"--ready-command failed: {output}"
         if await is_listening(node.host, node.ports["client"]):
             return ""
-        if self.settings["only_leader_answers"]:  # a follower need not open its port
-            others = [is_listening(other.host, other.ports["client"]) for other in members.nodes if other is not node]
-            if any(await asyncio.gather(*others)):
-                return ""
         return f"nothing listens at {format_address(node.host, node.ports['client'])}"
 
 
@@ -488,7 +498,8 @@ async def _run(
     result = await run(["sh", "-c", command], timeout_s)
     status = result.returncode
     output = result.stdout
-    missing = NOT_FOUND.search(result.stderr.decode(errors="replace"))
+    has_fallback = "||" in command and status not in CANNOT_RUN_STATUSES
+    missing = None if has_fallback else NOT_FOUND.search(result.stderr.decode(errors="replace"))
     if missing and container:
         raise SetupError(
             f"{option} cannot be run in the container: {missing[0]}. To run it here, add --commands-on host."

@@ -1,1 +1,1 @@
-"""One run from its plan to its verdict: `resolve` the plan, `execute` and `analyze` the test, `save_run` the run."""
+"""One run from its plan to its verdict: `prepare_test`, `execute`, `analyze` and `save_run`."""

@@ -69,7 +69,7 @@ def execute(
     """Run a test and analyze its history. Writes no reports; see `save_run`.
 
     Args:
-        test: From `resolve`.
+        test: From `prepare_test`.
         directory: Receives the history and the logs; it is created if necessary. It usually comes from
             `scratch_directory` or `saving.begin_run`.
         observers: Notified of each phase and event of the run.

@@ -72,7 +72,7 @@ def check_upgrade(test: Test) -> None:
     if is_own and plan.scenarios and not may_kill_all(test):
         raise PlanError(
             "An upgrade restarts servers during faults, which a server without persistent data may not survive:"
-            " give --server the directory {data}, or choose the faults with --nemesis."
+            " give the server the directory {data}, add durability to --check, or choose the faults with --nemesis."
         )
     if test.system.custom_build or is_directory_path(version):
         raise PlanError(f"{option} takes no directory: put your build in an image, for --image or --upgrade-image.")

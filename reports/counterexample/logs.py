@@ -132,7 +132,7 @@ class LogEvent:
 
 @dataclass(frozen=True)
 class TimedLogLine:
-    """A log line. `kind` is "event", "error", "" for an ordinary line, or UNTIMED if its time of 0 means nothing."""
+    """A log line. `kind` is "event", "error", "" for an ordinary line, or UNTIMED if it has no timestamp."""
 
     time_ns: int
     log: LogLine

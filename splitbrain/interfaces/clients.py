@@ -39,7 +39,7 @@ class ClientFactory:
         isolates_runs: Whether its clients use a new namespace in each run, so that their keys need no prefix.
         client_options: The names of the system's options that only its own clients use, and not its servers.
         only_leader_answers: Whether its clients send every request to the leader.
-        queries_roles: Whether `query_leaders` is to be asked if the servers' `Deployment` cannot name the leader.
+        queries_roles: Whether to call `query_leaders` when the servers' `Deployment` cannot name the leader.
         may_take_large_values: Whether large values may work although it does not list `LARGE_VALUE`.
         measured_value_bytes: The size of the largest value that a trial has written and read back; 0 if none.
     """

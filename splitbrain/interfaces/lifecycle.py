@@ -130,7 +130,7 @@ class Lifecycle:
     def run_s(self) -> float:
         """The default length of a run: three elections and a recovery, rounded up to tens of seconds.
 
-        A fault waits for an election for at most a third of the run (`faults/schedule/pacing.py`).
+        A scenario waits for an election for at most a third of the run (`faults/schedule/pacing.py`).
 
         >>> Lifecycle().run_s, Lifecycle(elect_s=8, recover_s=75).run_s
         (30.0, 100.0)

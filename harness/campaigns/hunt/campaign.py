@@ -147,11 +147,11 @@ class Hunt(Campaign):
         """Check the plan. The time limit starts with the first run.
 
         Args:
-            fields: What the user has set, as for `resolve`. `time_limit_s` is the main phase of each run, and `seed`
+            fields: What the user has set. `time_limit_s` is the main phase of each run, and `seed`
                 the seed of the first.
 
         Raises:
-            PlanError, UsageError, InfrastructureError: As `resolve` does.
+            PlanError, UsageError, InfrastructureError: As `prepare_test` does.
         """
         self.swarm = Swarm(fields, base_image)
         self.findings: dict[str, HuntFinding] = {}

@@ -70,7 +70,7 @@ class Subject:
     """
 
     def __init__(self, fields: Fields, base_image: str | None) -> None:
-        """Take the fields that the user has set, as `resolve` does, and raise what it raises."""
+        """Take the fields that the user has set, as `prepare_test` does, and raise what it raises."""
         self.find_test = lru_cache(CACHED)(self.resolve)
         self.list_feasible = lru_cache(CACHED)(self._list_feasible)
         self.is_useful = lru_cache(CACHED)(self._is_useful)

@@ -57,7 +57,7 @@ class Swarm:
     """
 
     def __init__(self, fields: Fields, base_image: str | None = None) -> None:
-        """Take the fields that the user has set, as `resolve` does, and raise what it raises."""
+        """Take the fields that the user has set, as `prepare_test` does, and raise what it raises."""
         self.subject = Subject(fields, base_image)
         self.test = self.subject.test
         self.plan = self.subject.plan

@@ -24,6 +24,7 @@ from __future__ import annotations
 import os
 import re
 import textwrap
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import date
@@ -95,7 +96,7 @@ class WrittenConfiguration:
     """A configuration of the file under one set of faults.
 
     Attributes:
-        fields: Those of its plan, for `resolve`.
+        fields: Those of its plan, for `prepare_test`.
         spec: What the user has set.
     """
 
@@ -124,15 +125,13 @@ class WrittenConfiguration:
 
 
 def resolve_configurations(configurations: Sequence[WrittenConfiguration], runs: int) -> list[NightlyConfiguration]:
-    """Resolve each configuration, and keep apart those that would share their findings. Raises as `resolve` does."""
-    resolved = []
-    combinations = set()
-    for written in configurations:
-        configuration = written.resolve(runs)
-        run = configuration.planned_run
-        resolved.append(replace(configuration, planned_run=replace(run, is_variant=run.combination in combinations)))
-        combinations.add(run.combination)
-    return resolved
+    """Resolve each configuration, and keep apart those that would share their findings."""
+    resolved = [written.resolve(runs) for written in configurations]
+    counts = Counter(each.planned_run.combination for each in resolved)
+    return [
+        replace(each, planned_run=replace(each.planned_run, is_variant=counts[each.planned_run.combination] > 1))
+        for each in resolved
+    ]
 
 
 def _list_anomalies(test: Test) -> Iterator[str]:
@@ -189,7 +188,7 @@ def list_configurations(
         invalid = _validate(expect, finds, plan)
         if invalid:
             raise PlanError(f"Configuration {number} of this nightly run is invalid: {invalid}")
-        changes = _list_own_settings(written)
+        changes = all_changes[number - 1]
         file = next((name for name in (plan, nightly.plan) if isinstance(name, str)), "")
         own_fields = merge_fields(read_plan_file(plan) if isinstance(plan, str) else plan, own_fields)
         if not all(isinstance(part.get("options", {}), dict) for part in (shared, own_fields)):
@@ -220,10 +219,10 @@ def _list_own_settings(written: Fields) -> dict[str, Any]:
     return {name: value for name, value in written.items() if name not in ("plan", "options")} | settings
 
 
-def _list_unusual(own: Fields, everyones: Sequence[Fields]) -> list[str]:
+def _list_unusual(own: Fields, all_settings: Sequence[Fields]) -> list[str]:
     """Return the names of a configuration's settings, except for those that most configurations share."""
-    half = max(1, len(everyones) // 2)
-    return [name for name, value in own.items() if sum(other.get(name) == value for other in everyones) <= half]
+    half = max(1, len(all_settings) // 2)
+    return [name for name, value in own.items() if sum(other.get(name) == value for other in all_settings) <= half]
 
 
 def _choose_name(plan: Plan, file: str, names: Sequence[str]) -> str:

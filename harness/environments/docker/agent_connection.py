@@ -8,6 +8,7 @@ import itertools
 import json
 import shlex
 import threading
+from collections.abc import Iterator
 from concurrent.futures import Executor
 from queue import Empty, SimpleQueue
 from typing import Final
@@ -20,6 +21,8 @@ from splitbrain.harness.environments.linux.node_image import AGENT
 from splitbrain.harness.environments.ssh_connection import CHUNK_BYTES, Login, SshConnection, seconds_until
 
 CONNECTION_ERRORS: Final = (paramiko.SSHException, OSError, EOFError)
+SEND_S: Final = 30.0
+"""How long a request may wait for an agent that does not read."""
 
 
 class AgentConnection(SshConnection):
@@ -35,10 +38,11 @@ class AgentConnection(SshConnection):
             with self._sending:
                 if self._agent is None or self._agent.has_ended or not self.is_connected():
                     self._agent = _Agent(self._open_channel(command, deadline_ns))
-                response = self._agent.send(shlex.split(command), stdin)
+                agent = self._agent
+                response = agent.send(shlex.split(command), stdin)
             completed = response.get(timeout=seconds_until(deadline_ns))
         except Empty as error:
-            self._agent = None  # it may hang. Opening another channel also detects a dead connection
+            agent.retire()  # it may hang. Opening another channel also detects a dead connection
             raise RemoteError(self.node, shorten(command), None) from error
         except CONNECTION_ERRORS as error:
             raise self._make_connection_lost_error(command) from error
@@ -55,6 +59,7 @@ class _Agent:
         self._channel = channel
         self._numbers = itertools.count()
         self._pending: dict[int, SimpleQueue[CompletedCommand | None]] = {}
+        channel.settimeout(SEND_S)
         channel.exec_command(shlex.join([*AGENT, str(OUTPUT_BYTES_MAX)]))
         threading.Thread(target=self._read_responses, name="agent", daemon=True).start()
 
@@ -64,12 +69,34 @@ class _Agent:
         response = self._pending[number] = SimpleQueue()
         if self.has_ended:
             raise EOFError
-        self._channel.sendall(json.dumps([number, arguments, base64.b64encode(stdin).decode()]).encode() + b"\n")
+        try:
+            self._channel.sendall(json.dumps([number, arguments, base64.b64encode(stdin).decode()]).encode() + b"\n")
+        except TimeoutError:
+            self.retire()  # it has only a part of the line
+            raise
         return response
 
+    def retire(self) -> None:
+        """Send it no more commands. It exits once those in progress have ended."""
+        self.has_ended = True
+        with contextlib.suppress(*CONNECTION_ERRORS):
+            self._channel.shutdown_write()
+
+    def _read_lines(self) -> Iterator[bytes]:
+        rest = b""
+        while True:
+            try:
+                chunk = self._channel.recv(CHUNK_BYTES)
+            except TimeoutError:  # the channel's timeout is meant for sending
+                continue
+            if not chunk:
+                return
+            *lines, rest = (rest + chunk).split(b"\n")
+            yield from lines
+
     def _read_responses(self) -> None:
-        with contextlib.suppress(*CONNECTION_ERRORS, ValueError):  # the last line may be incomplete
-            for line in self._channel.makefile("rb", CHUNK_BYTES):
+        with contextlib.suppress(*CONNECTION_ERRORS, ValueError):
+            for line in self._read_lines():
                 number, *result = json.loads(line)
                 self._pending.pop(number).put(CompletedCommand(*result))
         self.has_ended = True

@@ -11,6 +11,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
+import re
 import signal
 import tarfile
 from collections.abc import Callable, Mapping, Sequence
@@ -54,6 +56,7 @@ FILES: Final = "/splitbrain"
 SERVER_SCRIPT: Final = Path(server.__file__)
 TRIAL_S: Final = 60
 PAUSE_TRIES: Final = 20
+SET_AT_EXEC: Final = frozenset({"HOME", "HOSTNAME", "PWD"})
 EXEC_POLL_S: Final = 0.005
 FIND_PROCESSES: Final = """
 for group in $(grep -ls "$1" /proc/[0-9]*/cgroup); do
@@ -168,13 +171,22 @@ class DockerNode(SupervisedNode):
 
         async def execute() -> CompletedProcess[bytes]:
             try:
-                return await self._execute(self.system.programs[0], self._first_start, limited, timeout_s)
+                program = self.system.programs[0]
+                variables = await self._find_missing_variables(program, command)
+                return await self._execute(program, self._first_start, limited, timeout_s, variables)
             except RemoteError:
                 return CompletedProcess(command, -signal.SIGKILL, b"", b"")
             except InfrastructureError as error:
                 return CompletedProcess(command, 1, b"", str(error.__cause__).encode())
 
         return await asyncio.shield(execute())  # a cancellation must not release `_exec_lock` early
+
+    async def _find_missing_variables(self, program: str, command: Sequence[str]) -> dict[str, str]:
+        """Return those of our environment variables that a command names, and that its container does not set."""
+        names = set(re.findall(r"\$\{?(\w+)", " ".join(command))) & (os.environ.keys() - SET_AT_EXEC)
+        if names and (details := await self._inspect(program)):
+            names -= {text.partition("=")[0] for text in details["Config"]["Env"]}
+        return {name: os.environ[name] for name in names}
 
     async def limit(self, program: str, **limits: int) -> None:
         """Set resource limits for a program's current container and all later ones."""
@@ -486,11 +498,18 @@ class DockerNode(SupervisedNode):
                     raise
 
     async def _execute(
-        self, program: str, start: Start, command: Sequence[str], timeout_s: float
+        self,
+        program: str,
+        start: Start,
+        command: Sequence[str],
+        timeout_s: float,
+        variables: dict[str, str] | None = None,
     ) -> CompletedProcess[bytes]:
         """Run one command in a program's container. Raises RemoteError after the timeout."""
         api = self._client.api
-        create = partial(api.exec_create, self.containers[program].id, list(command), user=start.user)
+        create = partial(
+            api.exec_create, self.containers[program].id, list(command), user=start.user, environment=variables
+        )
 
         def execute(exec_id: str) -> CompletedProcess[bytes]:
             stdout, stderr = api.exec_start(exec_id, demux=True)

@@ -25,7 +25,7 @@ from splitbrain.interfaces.protocols import Link, Traffic
 SAVE: Final = ("iptables-save", "--counters")
 """Prints all rules, each with its counters in front: "[packets:bytes] -A CHAIN ..."."""
 SAVE_FILTER: Final = (*SAVE, "--table", "filter")
-"""Is faster, and has all of our rules except those of the queue."""
+"""Prints only the filter table, which is faster. It lacks the queue's rules."""
 
 
 @dataclass(frozen=True)

@@ -29,6 +29,8 @@ class LeaderMonitor(Monitor):
             finally:
                 watching.cancel()
                 await asyncio.wait([watching])
+            if not watching.cancelled():
+                watching.result()  # raises the error that ended it, if any
 
     def _record(self, event: Op) -> None:
         self.run.announce(self.run.recorder.record(event))

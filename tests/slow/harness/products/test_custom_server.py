@@ -189,10 +189,15 @@ def test_a_program_that_is_missing_in_a_pipeline_fails_at_once():
         asyncio.run(system.leader(CLUSTER))
 
 
-def test_followers_need_not_listen_if_only_the_leader_serves():
+def test_followers_need_not_listen_if_only_the_leader_serves(monkeypatch):
+    monkeypatch.setattr("splitbrain.harness.products.custom_server.FOLLOWER_WAIT_S", 0)
     system = parse_own("--only-leader-answers", "true").system
     with socket.create_server(("127.0.0.1", 0)) as leader:
         cluster = ClusterAt({"n1": ("127.0.0.1", 1), "n2": leader.getsockname()})
+        cluster.members = system.members_of(cluster)
+        cluster.members.formed = True  # so n1 has listened, and no longer does
+        assert "n1: nothing listens" in asyncio.run(system.explain_not_ready(cluster))
+        cluster.members.formed = False
         assert asyncio.run(system.explain_not_ready(cluster)) == ""
         assert "n1: nothing listens" in asyncio.run(parse_own().system.explain_not_ready(cluster))
     assert "n2: nothing listens" in asyncio.run(system.explain_not_ready(cluster))

@@ -1,4 +1,4 @@
-"""`resolve`, `execute` and `save_run` as a Python program uses them."""
+"""`prepare_test`, `execute` and `save_run` as a Python program uses them."""
 
 import asyncio
 import os
