@@ -155,6 +155,8 @@ def parse_url(text: str) -> ClientUrl:
 def _parse_query(query: str) -> dict[str, str]:
     parameters: dict[str, str] = {}
     for name, value in parse_qsl(query, keep_blank_values=True):
+        if (name == "password" and not value) or name.lower() == "readpreferencetags":
+            continue  # the first means no password. The second may repeat, and `--read` replaces it
         if not value:
             raise PlanError(f"--client: the parameter {name!r} has no value.")
         if name.lower() in map(str.lower, parameters):

@@ -69,6 +69,7 @@ class KafkaByUrl(UrlClients, Kafka):
             choices={"https": {TlsMode.VERIFY_NAME}, "none": NAME_UNCHECKED}
         ),
         "ssl.ca.location": TlsParameter(VERIFIED, choices={"probe": VERIFIED}, is_path=True),
+        "ssl.providers": TlsParameter(ENCRYPTED),
         "ssl.ca.pem": TlsParameter(VERIFIED),
         "ssl.crl.location": CA_FILE,
         **dict.fromkeys(("ssl.certificate.location", "ssl.key.location", "ssl.keystore.location"), CLIENT_FILE),

@@ -276,3 +276,10 @@ def test_a_client_certificate_turns_tls_on_for_mysql(tmp_path) -> None:
 def test_sessions_read_from_replicas_if_a_session_guarantee_is_named(scheme, check, options, expected) -> None:
     fields = {"check": [check], "options": {"client": f"{scheme}://a,b", **options}}
     assert resolve(select(fields), Survey(nodes=2)).plan.options["read"] == expected
+
+
+@pytest.mark.parametrize(
+    "url", ["postgresql://db?password=", "mongodb://db?readPreferenceTags=a:b&readPreferenceTags="]
+)
+def test_parameters_that_may_be_empty_or_repeated_are_accepted(url: str) -> None:
+    assert find_url_clients({"client": url}).build_login() == {}

@@ -115,7 +115,9 @@ def relay(path: Path, target: str = "/var/run/docker.sock") -> Iterator[threadin
 def test_a_container_that_is_removed_externally_is_reported_and_the_others_are_cleaned(
     tmp_path: Path, nemesis: str
 ) -> None:
-    run = BackgroundRun(tmp_path, "--on", "docker", "--nemesis", nemesis, "--target", "one")
+    run = BackgroundRun(
+        tmp_path, "--on", "docker", "--nemesis", nemesis, *([] if nemesis == "none" else ["--target", "one"])
+    )
     run_id = run.wait_for_history()
     engine("rm", "--force", f"splitbrain-{run_id}-n2")
     code, result, _ = run.end()

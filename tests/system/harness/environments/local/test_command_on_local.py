@@ -27,7 +27,7 @@ def test_a_plan_file_runs_on_processes_with_faults_and_leaves_nothing(
 ) -> None:
     monkeypatch.setattr(environment, "why_no_disks", lambda: "no disks; run as root")
     plan = tmp_path / "a plan; with 'signs'.toml"
-    plan.write_text('on = "sim"\nnemesis = ["kill"]\n[options]\ndisk = "image"\nmachines = "a,b"\n')
+    plan.write_text('on = "docker"\nnemesis = ["kill"]\n[options]\ndisk = "image"\n')
     code = main(["run", str(plan), "--on", "local", *SHORT, *SHAPE, "--store", str(tmp_path / "run s")])
     result = json.loads(capsys.readouterr().out)
     assert code == 0, result
