@@ -251,6 +251,10 @@ def _explain_group(result: Result, group: AnomalyGroup) -> Why | None:
                 reason = sanitize(finding.reason)
                 text = f"This is neither a bug nor a pass: {reason}."
                 return Why(guaranteed=False, text=text, reason=reason, is_unclear=True)
+            # Only the user says what a custom system guarantees.
+            is_declared = result.plan.get("system") == "custom" and group.guarantee in result.plan.get("check", ())
+            if finding.guaranteed and is_declared:
+                return Why(guaranteed=True, text="Your plan requires this guarantee.", reason=sanitize(finding.reason))
             return _format_why(finding)
     return None
 

@@ -18,13 +18,14 @@ Span = tuple[int, int]
 """The start and the end of a part of a text."""
 MASK: Final = "***"
 NAME: Final = re.compile(
-    r"(?:password|passwd|passphrase|[_.-]pass|[_;-]pwd|requirepass|masterauth|secret|secret[_-]?(?:access[_-]?)?key"
+    r"(?:password|passwd|passphrase|[_.-]pass|[_;-]pwd|requirepass|masterauth|primaryauth"
+    r"|secret|secret[_-]?(?:access[_-]?)?key"
     r"|api[_-]?key|(?<![a-z])(?<!cluster[_-])(?<!fencing[_-])token|(?<!client)[_-]auth)",
     re.IGNORECASE,
 )
 """Suffixes of option and variable names that hold a password. etcd's --initial-cluster-token is a name."""
 _CREDENTIAL_WORDS: Final = (
-    r"passw|passphrase|passcode|secret|token|credential|requirepass|masterauth"
+    r"passw|passphrase|passcode|secret|token|credential|requirepass|masterauth|primaryauth"
     r"|\b(?:\w*(?<!by)(?<!com)pass|(?!oldpwd)\w*pwd|pw)\b"
     r"|(?:api|access|private|master|auth|app|session|license|signing|encryption) ?key"
     # These also begin the names of ordinary settings, such as SESSION_STORE.

@@ -127,7 +127,9 @@ class RunGuarantees:
             if not status.holds:
                 return None
         if status.holds:
-            return Explanation(guaranteed=True, reason=status.reason)
+            return Explanation(
+                guaranteed=True, reason="--check requires it" if self.covers_all_faults else status.reason
+            )
         option, remedy = self._find_remedy(relevant_faults, guarantee, kind)
         return Explanation(guaranteed=False, reason=status.reason, option=option, remedy=remedy)
 

@@ -15,7 +15,7 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from splitbrain.base import passwords
-from splitbrain.base.errors import PlanError, suggest_name
+from splitbrain.base.errors import PlanError, find_closest_name, suggest_name
 from splitbrain.base.memory import read_bounded
 from splitbrain.base.words import name_services
 from splitbrain.plan.script import PlannedFault, PlannedOp
@@ -379,5 +379,7 @@ def _describe_error(error: str) -> str:
     if unknown_field is not None:
         field, is_in_thresholds = unknown_field.groups()
         struct = Thresholds if is_in_thresholds else Plan
+        if struct is Plan and not find_closest_name(field, Plan.__struct_fields__):
+            return f"there is no field {field!r}. If it is an option, put it below [options]."
         return f"there is no field {field!r}.{suggest_name(field, struct.__struct_fields__)}"
     return f"this is not a plan: {error}."

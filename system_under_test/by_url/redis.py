@@ -110,13 +110,13 @@ def _is_primary(connection: Any) -> bool:
 
 
 def _require_synchronized(node: sb.Node) -> None:
-    """Raise OSError if a replica has not finished its initial synchronization. It would serve an empty database."""
+    """Raise OSError if a replica has not finished its initial synchronization. Faults would test no replication."""
     with dial(node, "client", CALL_S) as server:
         if _is_primary(server):
             return
-        _role, host, port, state, *_ = server.role()
-    if state != "connected":
-        raise OSError(f"the replica {node.name} has not synchronized with {host}:{port}")
+        match server.role():
+            case ["slave", host, port, state, *_] if state != "connected":
+                raise OSError(f"the replica {node.name} has not synchronized with {host}:{port}; see its log")
 
 
 class ShardedStore(PrefixedRedisStore):
@@ -221,17 +221,16 @@ class RedisByUrl(UrlClients, sb.KeyValue):
         }
 
     def prepare(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:
-        """Find out whether the servers are in cluster mode, and check that they accept a write."""
-        try:
+        """Find out whether the servers are in cluster mode, and check that they accept a write and replicate."""
+        # With this declaration, followers need not listen.
+        tolerated = [redis.ConnectionError] if options.get("only_leader_answers") else []
+        with suppress(*tolerated):
             self.announced = _fetch_announced_addresses(cluster)
-        except redis.ConnectionError:
-            if not options.get("only_leader_answers"):  # then followers need not listen
-                raise
         self.used_keys = set()
         with closing(self.connect(cluster.nodes[0], {WAIT_REPLICAS.name: 0}, CALL_S)) as store:
             store.put("ready", "true")
-        if options[WAIT_REPLICAS.name] or reads_own_node({**options, "node_chosen": True}):
-            for node in cluster.nodes:
+        for node in cluster.nodes:
+            with suppress(*tolerated):
                 _require_synchronized(node)
 
     def status(self, node: sb.Node) -> sb.Status:

@@ -243,6 +243,8 @@ def stop_temporarily(pid: int, *, is_paused: bool) -> Iterator[None]:
             if _all_threads_in(pid, "TtD"):
                 break
             time.sleep(PAUSE_S)
+            if not _all_threads_in(pid, "TtD"):
+                os.kill(pid, signal.SIGSTOP)  # another process may have sent it SIGCONT
         else:
             raise ClockError(f"process {pid} cannot be stopped")
         yield
@@ -368,7 +370,8 @@ def apply(
         only_unpatched: Skip processes that have our code. The pid cannot tell, because exec keeps it but drops the
             code.
     """
-    for pid in processes():
+    # Children come first. An init such as dumb-init forwards our SIGCONT, which would resume a child that we patch.
+    for pid in sorted(processes(), reverse=True):
         try:
             vdso = Vdso(pid)
             if only_unpatched and find_our_code(vdso.image()) is not None:

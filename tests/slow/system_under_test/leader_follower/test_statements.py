@@ -20,6 +20,8 @@ SESSIONS = {"read-your-writes", "monotonic-reads"}
 
 def run(options):
     """The figures of a run that is decided."""
+    if "--nemesis" not in options:
+        options += " --nemesis none"
     _, test = plan_arguments.parse([str(ROOT / "examples" / "leader-follower.toml"), *options.split()])
     finished = execute_in_scratch(test)
     assert finished.result.outcome in ("valid", "violation"), finished.result.reason
