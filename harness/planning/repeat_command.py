@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from splitbrain.base import registry
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.clients.urls import is_url
 from splitbrain.harness.planning.guarantees import uses_data_directory
@@ -37,7 +38,8 @@ def repeat_command(plan: Plan) -> str:
         selection = select(_without_login(plan))
         changed = find_changed_fields(selection)
         has_own_level = plan.level not in ("", find_level(replace(plan, level=""), selection))
-        if has_own_level or find_unused(changed, selection):
+        knows_faults = all(registry.has("faults", name) for name in plan.nemesis)
+        if has_own_level or (knows_faults and find_unused(changed, selection)):
             return FROM_FILE  # no flag sets `level`, and unused settings would be errors as flags
     except PlanError:  # the run may come from a machine with other plugins
         return FROM_FILE

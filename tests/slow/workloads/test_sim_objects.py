@@ -9,7 +9,8 @@ from tests.support.torture import many
 
 OBJECTS = ("counter", "ids", "queue", "lock", "append", "set", "set-remove", "txn", "ranges", "long-fork")
 WORKLOADS = pytest.mark.parametrize("workload", OBJECTS)
-FAST = ("--nodes", "3", "--interval", "1", "--fault-duration", "1.5", "--quiet-period", "2")
+FAST = ("--nodes", "3", "--quiet-period", "2")
+PACE = ("--interval", "1", "--fault-duration", "1.5")
 
 
 @pytest.fixture
@@ -19,7 +20,8 @@ def run_json(tmp_path, capsys):
     def run(*arguments, seed, seconds=5):
         capsys.readouterr()
         limits = ("--seed", str(seed), "--time-limit", str(seconds), "--store", str(tmp_path / "store"), "--json")
-        code = main(["run", *FAST, *arguments, *limits])
+        pace = () if "none" in arguments else PACE
+        code = main(["run", *FAST, *pace, *arguments, *limits])
         return code, json.loads(capsys.readouterr().out)
 
     return run

@@ -145,7 +145,7 @@ def test_the_fast_path_finds_the_same_stale_reads_as_the_exact_check():
                 continue
             for asked in ((RYW,), (MR,), (RYW, MR)):
                 rules = Rules.of(asked, definition)
-                stale = exact.check(trace, rules, lambda: False).stale
+                stale = exact.check(trace, rules, lambda: False, cycles_max=1).stale
                 assert likely_order.find_stale_reads(trace, rules).tolist() == sorted(stale), (seed, asked)
                 counts[bool(stale)] += 1
     assert min(counts.values()) > 200

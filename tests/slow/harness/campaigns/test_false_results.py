@@ -234,7 +234,7 @@ def test_a_nightly_names_the_load_without_a_verdict(capsys):
     loads = "[[configurations]]\nrate = 150\n[[configurations]]\nrate = 10\n"
     Path("nightly.toml").write_text(f"plan = {{ {TINY} }}\n{loads}")
     assert run_command("nightly nightly.toml") == 2
-    assert "why: With rate 10: " in capsys.readouterr().out
+    assert "leader-follower rate=10, no faults" in capsys.readouterr().out
 
 
 @pytest.mark.usefixtures("panicking")

@@ -10,6 +10,7 @@ from splitbrain.archive import index
 from splitbrain.checkers.durability.checker import Durability
 from splitbrain.harness.campaigns.nightly.file import WrittenConfiguration
 from splitbrain.harness.cli import main
+from splitbrain.harness.planning.spec import Spec
 from splitbrain.verdicts.verdict import Verdict
 from tests.support.campaigns import execute_runs_here
 
@@ -70,7 +71,7 @@ def test_the_expectations_of_another_command_do_not_fail_a_summary():
 
 
 def test_finds_may_name_an_anomaly_that_only_the_check_reports():
-    written = WrittenConfiguration({"options": {}}, "shows", ("conflicting-updates",))
+    written = WrittenConfiguration({"options": {}}, "shows", ("conflicting-updates",), Spec({}))
     assert written.resolve(runs=1).planned_run.finds == ("conflicting-updates",)
 
 

@@ -23,8 +23,9 @@ from tests.support.containers import engine, made_by
 pytestmark = pytest.mark.extended
 
 SPLITBRAIN = [sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())"]
-SHORT = ["--nodes", "3", "--time-limit", "10", "--interval", "0.4", "--fault-duration", "0.4", "--quiet-period", "0.3"]
+SHORT = ["--nodes", "3", "--time-limit", "10", "--quiet-period", "0.3"]
 """A test must break the infrastructure before the time limit, and a busy engine takes seconds for one command."""
+PACE = ["--interval", "0.4", "--fault-duration", "0.4"]
 BEGIN_S = 120
 END_S = 240
 
@@ -34,8 +35,9 @@ class BackgroundRun:
 
     def __init__(self, store: Path, *words: str, **environment: str) -> None:
         self.store = store
+        pace = [] if "none" in words else PACE
         self.process = subprocess.Popen(
-            [*SPLITBRAIN, "run", *SHORT, "--seed", "3", "--json", "--store", str(store), *words],
+            [*SPLITBRAIN, "run", *SHORT, *pace, "--seed", "3", "--json", "--store", str(store), *words],
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             text=True,
