@@ -25,6 +25,7 @@ from msgspec.structs import replace
 from splitbrain.base.redaction import redact_report
 from splitbrain.harness.health.exemptions import may_stay_down
 from splitbrain.harness.planning.test import Test
+from splitbrain.harness.runs.background import run_in_background
 from splitbrain.harness.runs.replicas import (
     BATCH_S,
     LEAD,
@@ -194,14 +195,8 @@ class Auditor:
         def hold(is_held: bool) -> None:
             announce(Op(process=NEMESIS, type="info", f=AUDITING, value={"running": is_held}))
 
-        task = asyncio.create_task(self._audit_whenever_woken(hold))
-        try:
+        async with run_in_background(self._audit_whenever_woken(hold)):
             yield
-        finally:
-            task.cancel()
-            await asyncio.wait([task])
-        if not task.cancelled():
-            task.result()  # raises the error that ended it
 
     async def continue_final_audit(self) -> bool:
         """Compare the replicas of the healed cluster once more, and return whether they agree."""

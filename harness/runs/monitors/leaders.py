@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 
 from splitbrain.harness.faults.targets import needs_leader
+from splitbrain.harness.runs.background import run_in_background
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.history.op import Op
 
@@ -23,14 +23,8 @@ class LeaderMonitor(Monitor):
             if self.run.test.environment.is_simulated:  # its logs have the elections, and queries would change the run
                 yield
                 return
-            watching = asyncio.create_task(self.run.leaders.watch(self._record), name="watch the leader")
-            try:
+            async with run_in_background(self.run.leaders.watch(self._record), name="watch the leader"):
                 yield
-            finally:
-                watching.cancel()
-                await asyncio.wait([watching])
-            if not watching.cancelled():
-                watching.result()  # raises the error that ended it, if any
 
     def _record(self, event: Op) -> None:
         self.run.announce(self.run.recorder.record(event))

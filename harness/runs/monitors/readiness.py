@@ -9,6 +9,7 @@ from typing import Final
 
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.faults.schedule.script import CLUSTER_READY
+from splitbrain.harness.runs.background import run_in_background
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.history.functions import may_write
@@ -31,14 +32,8 @@ class ReadinessMonitor(Monitor):
             yield
             return
         self.run.recorder.listeners.append(self._on_event)
-        polling = asyncio.create_task(self._poll(), name="wait for readiness")
-        try:
+        async with run_in_background(self._poll(), name="wait for readiness"):
             yield
-        finally:
-            polling.cancel()
-            await asyncio.wait([polling])
-        if not polling.cancelled():
-            polling.result()  # raises the error that ended it
 
     def _on_event(self, op: Op) -> None:
         if op.process == NEMESIS and op.f.startswith(("start-", "stop-")):
