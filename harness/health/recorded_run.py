@@ -17,6 +17,7 @@ from splitbrain.harness.health.coverage import count_errors
 from splitbrain.harness.health.exemptions import may_stay_down
 from splitbrain.harness.health.recovery_times import FaultRecovery, list_recovery_times
 from splitbrain.history import History, Operations
+from splitbrain.history.access import find_functions
 from splitbrain.history.fault_effects import assess_faults
 from splitbrain.history.faults import FaultWindow
 from splitbrain.history.final_responses import (
@@ -144,8 +145,7 @@ class RecordedRun:
     @cached_property
     def server_operations(self) -> Rows:
         """The operations that cannot succeed without a server."""
-        consumer_codes = [code for code, f in enumerate(self.operations.fs) if f in CONSUMER_FUNCTIONS]
-        return ~np.isin(self.operations.f, consumer_codes)
+        return ~find_functions(self.operations, CONSUMER_FUNCTIONS)
 
     @cached_property
     def served(self) -> Rows:

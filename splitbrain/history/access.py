@@ -13,8 +13,8 @@ from splitbrain.history.operations import OK, Operations
 
 def find_reads(operations: Operations) -> NDArray[np.bool_]:
     """Mark the reads, dequeues and read-only transactions. Everything else counts as a write."""
-    reads = _find_functions(operations, READ_ONLY | READS)
-    transactions = _find_functions(operations, ["txn"])
+    reads = find_functions(operations, READ_ONLY | READS)
+    transactions = find_functions(operations, ["txn"])
     reads[transactions] = [
         all(micro_op[0] in READING_MICRO_OPS for micro_op in list_micro_ops(operations.values[code]))
         for code in operations.argument[transactions].tolist()
@@ -24,8 +24,8 @@ def find_reads(operations: Operations) -> NDArray[np.bool_]:
 
 def find_empty_polls(operations: Operations) -> NDArray[np.bool_]:
     """Mark the successes of consumers that returned no record. A driver gives these even if every server is down."""
-    empty: NDArray[np.bool_] = _find_functions(operations, CONSUMER_FUNCTIONS) & (operations.status == OK)
-    for row in np.flatnonzero(empty & _find_functions(operations, ["poll"])):
+    empty: NDArray[np.bool_] = find_functions(operations, CONSUMER_FUNCTIONS) & (operations.status == OK)
+    for row in np.flatnonzero(empty & find_functions(operations, ["poll"])):
         result = operations.values[operations.result[row]]
         if micro_ops := list_micro_ops(result):  # [["poll", {key: records}]]
             empty[row] = not any(isinstance(step[-1], dict) and any(step[-1].values()) for step in micro_ops)
@@ -34,5 +34,6 @@ def find_empty_polls(operations: Operations) -> NDArray[np.bool_]:
     return empty
 
 
-def _find_functions(operations: Operations, functions: Container[str]) -> NDArray[np.bool_]:
+def find_functions(operations: Operations, functions: Container[str]) -> NDArray[np.bool_]:
+    """Mark the operations whose `f` is one of `functions`."""
     return np.isin(operations.f, [code for code, f in enumerate(operations.fs) if f in functions])
