@@ -73,9 +73,9 @@ def _summarize_nightly(
     if nightly not in triaged.nightlies:  # it has no checked run, and must not show an earlier nightly run's
         triaged = Triage()
     hunt_runs = _find_hunt_runs(store, triaged)
+    runs = {hunt_runs.get((finding.example.run, finding.anomaly), finding.example.run) for finding in triaged.of(*SEEN)}
     counterexamples = {}
-    for finding in triaged.of(*SEEN):
-        run = hunt_runs.get((finding.example.run, finding.anomaly), finding.example.run)
+    for run in runs:
         counterexample = records.read_counterexample(Run(store / run))
         if counterexample is not None:
             counterexamples[run] = counterexample
