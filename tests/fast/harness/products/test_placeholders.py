@@ -94,5 +94,6 @@ def test_a_node_reports_itself_or_another_as_leader(output, answer):
 
 def test_the_plan_of_valkey_defines_a_complete_system(monkeypatch):
     monkeypatch.setattr("splitbrain.harness.environments.local.environment.why_no_namespaces", lambda: "")
-    system = prepare_test(tomllib.loads((ROOT / "examples/valkey.toml").read_text())).system
-    assert (system.name, list(system.ports)) == ("custom", ["client", "bus"])
+    test = prepare_test(tomllib.loads((ROOT / "examples/valkey.toml").read_text()))
+    assert (test.system.name, list(test.system.ports)) == ("custom", ["client", "bus"])
+    assert test.clients.queries_roles
