@@ -42,7 +42,7 @@ class RunFacts:
         unread_logs: The nodes whose log could not be read.
         failure: How the run itself failed, if it did.
         guarantees: Decides which anomalies are bugs; None if the system declares no guarantees.
-        compares_by_reading: See `System.compares_by_reading`.
+        compares_by_reading: See `ClientFactory.compares_by_reading`.
         repeat: The command that reproduces the run.
         unchecked: Guarantees that the workload is usually checked by, and this run is not.
         not_tested: The classes of bugs that were not tested because the environment cannot trigger them, as sentences.

@@ -342,7 +342,7 @@ def _format_option(parser: Parser, option: str, *, is_own: bool = False) -> list
 
 
 _CUSTOM_SERVER_HELP: Final = {
-    "--server": "starts a node, as can --image; see `run custom --help`. Fills in {node} {host} {port} {peers} {data}",
+    "--server": "starts a node (or use --image); see `run custom --help`. Fills in {node} {host} {port} {peers} {data}",
     "--client": "a URL such as redis://{host}:{port}, or your program",
 }
 """The short help texts of the options for a custom system."""

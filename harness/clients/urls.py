@@ -186,7 +186,7 @@ class UrlClients(ClientFactory):
             readiness check.
         status: Queries a node's role. It is needed for `queries_roles`, and must work with the URL's login.
         ports: Has the protocol's usual port.
-        options: Their defaults are safe: with them, a correct server is linearizable.
+        options: With their defaults, a correct server is linearizable, unless `session_read` applies.
         defaults: The fields that a plan gets unless it sets them.
         session_read: The value of `--read` that replaces "default" if the plan names a session guarantee.
         tls_parameters: The TLS parameters that the URL may have, by name.

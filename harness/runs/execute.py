@@ -1,7 +1,7 @@
 """Runs a test and checks what it recorded. Every command, campaign and Python test executes its runs here.
 
     with scratch_directory() as directory:
-        finished = execute(resolve(plan), directory)
+        finished = execute(prepare_test(plan), directory)
         if finished.result.outcome == "violation":
             save_run(finished, store)
 

@@ -136,7 +136,7 @@ def format_run_path(path: Path) -> str:
     return _format_relative(path)
 
 
-def _quote_lasting_path(run: Run) -> str:
+def _quote_run_directory(run: Run) -> str:
     """Return a run's directory for a command. `store/latest` would not do, since the next run moves it."""
     directory = run.path.resolve() if run.path.is_symlink() else run.path
     return shlex.quote(sanitize(_format_relative(directory), PARAGRAPH_LIMIT))
@@ -493,7 +493,7 @@ class _ReportWriter:
             return
         result = self._result
         directory = sanitize(format_run_path(self._run.path), PARAGRAPH_LIMIT)
-        path = _quote_lasting_path(self._run)
+        path = _quote_run_directory(self._run)
         if result.outcome != "valid":
             yield self._format_reproduce_command(self._run)
         if result.outcome == "violation" and not self._counterexample.tried:
@@ -505,7 +505,7 @@ class _ReportWriter:
         yield _format_command("report", f"{directory}/report.html" if has_report else f"splitbrain show {path} --web")
 
     def _format_reproduce_command(self, run: Run) -> Text:
-        path = _quote_lasting_path(run)
+        path = _quote_run_directory(run)
         is_simulated = environment_traits(self._result.plan.get("on")).is_simulated
         can_replay = is_simulated or self._result.outcome == "violation"
         command = f"splitbrain replay {path}" if can_replay else f"splitbrain run {path}/plan.json"
