@@ -10,6 +10,7 @@ import asyncio
 import math
 from collections.abc import AsyncIterator, Collection, Sequence
 from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
 from typing import Final
 
 import msgspec
@@ -63,6 +64,7 @@ class ServerWatch:
         self._served_s: dict[str, float] = {}  # by node, when it last served a probe
         self._slow_starts: list[Overrun] = []
         self._leaders: list[str] = []
+        self._terms: dict[str, int] = {}  # by node, the last term in which it was seen as the leader
         self._is_complete = False
 
     def begin(self) -> None:
@@ -159,12 +161,20 @@ class ServerWatch:
         return RESTART_FACTOR * (self._history_began_s - self._created_s)
 
     async def cluster_status(self) -> ClusterStatus:
-        """Query the system for its leader, and record the response."""
-        cluster_status = await self._test.cluster_status(self._cluster)
-        previous_leader = self._leaders[-1] if self._leaders else None
-        if cluster_status.leader is not None and cluster_status.leader != previous_leader:
-            self._leaders.append(cluster_status.leader)
-        return cluster_status
+        """Query the system for its leader, and record the response.
+
+        An isolated leader may still claim its old term. It is not the leader again if its successor misses a query.
+        """
+        status = await self._test.cluster_status(self._cluster)
+        leader = status.leader
+        if leader is None:
+            return status
+        if self._terms.get(leader) == status.term and status.term < self._terms[self._leaders[-1]]:
+            return replace(status, leader=None, claimants=status.claimants | {leader})
+        self._terms[leader] = status.term
+        if self._leaders[-1:] != [leader]:
+            self._leaders.append(leader)
+        return status
 
     def record(self, recorder: Recorder) -> None:
         """Add what was seen to the history, as its last events. Call it however the run ended."""

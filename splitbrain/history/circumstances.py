@@ -77,6 +77,7 @@ class ClusterStatus:
             is itself if it is the leader, and "" if it only reports that it is not.
         shards: Empty unless there are several concurrent leaders. `faults/leaders.py` derives them from `answers`, and
             `leader` is then that of one shard.
+        term: The leader's term; 0 if the system reports none.
     """
 
     leader: str | None
@@ -86,6 +87,7 @@ class ClusterStatus:
     lease_holder: str | None = None
     answers: Mapping[str, str] = field(default_factory=dict)
     shards: tuple[Shard, ...] = ()
+    term: int = field(default=0, compare=False)
 
     @classmethod
     def from_reported_leaders(cls, answers: Mapping[str, str], node_count: int) -> ClusterStatus:

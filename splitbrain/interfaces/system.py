@@ -374,7 +374,7 @@ class Deployment:
         if not claims:
             return ClusterStatus(None)
         *replaced, leader = [name for _, name in claims]
-        return ClusterStatus(leader=leader, claimants=frozenset(replaced))
+        return ClusterStatus(leader=leader, claimants=frozenset(replaced), term=statuses[leader].term)
 
     async def leader(self, cluster: Cluster) -> str | None:
         """Return the leader of the newest generation; None if there is none."""
