@@ -20,7 +20,8 @@ from splitbrain.plan.flags import format_flag
 from splitbrain.plan.plan import START_OPTIONS
 from splitbrain.randomness.streams import Streams
 
-COMMANDS: Final = (*START_OPTIONS, "upgrade_server", "client", "init_command", "ready_command", "leader_command")
+SERVER_COMMANDS: Final = (*START_OPTIONS, "upgrade_server", "init_command", "ready_command", "leader_command")
+COMMANDS: Final = (*SERVER_COMMANDS, "client")
 """The options that may hold choices."""
 ARROW: Final = "->"
 CHOICE_START: Final = re.compile(r"(?<!\$)\{choose:")

@@ -22,7 +22,7 @@ from typing import Any, Final, NamedTuple, Self
 
 from splitbrain.base import commands
 from splitbrain.base.errors import InfrastructureError, PlanError, SetupError
-from splitbrain.harness.clients.choices import insert_values
+from splitbrain.harness.clients.choices import SERVER_COMMANDS, insert_values
 from splitbrain.harness.clients.programs import format_address
 from splitbrain.harness.clients.urls import find_url_clients
 from splitbrain.harness.products import custom_image
@@ -69,7 +69,6 @@ FOLLOWER_WAIT_S: Final = 5.0
 """With `--only-leader-answers`, a run begins without followers that open no port this long after the leader."""
 INIT_LINES: Final = 5
 """How many lines of a failed init command are quoted."""
-COMMAND_OPTIONS: Final = (*START_OPTIONS, "upgrade_server", "init_command", "ready_command", "leader_command")
 CANNOT_RUN_STATUSES: Final = (126, 127)
 """Exit statuses of a shell that cannot find or execute a program."""
 NOT_FOUND: Final = re.compile(r"^\S*sh: .*: (?:command )?not found$", re.MULTILINE)
@@ -225,7 +224,7 @@ class CustomServer(System):
         if needs_image and not settings.get("image"):
             raise PlanError("Specify the image that your server runs in: --image IMAGE, such as python:3.12.")
         ports = _assign_ports(int(settings["server_port"]) or DEFAULT_PORT, settings)
-        for name in COMMAND_OPTIONS:
+        for name in SERVER_COMMANDS:
             reject_typos(format_flag(name), settings[name])
             reject_unknown_ports(format_flag(name), insert_values(settings[name]), ports)
         samples = Members(tuple(Address(name, name, ports, self.data) for name in plan.node_names()))
@@ -405,7 +404,8 @@ class CustomServer(System):
         reasons = await asyncio.gather(*(self._why_not_ready(node, members) for node in nodes))
         by_node = zip(nodes, reasons, strict=True)
         missing = "; ".join(f"{node.name}: {reason}" for node, reason in by_node if reason)
-        if missing and not all(reasons) and self._may_only_leader_listen(members):
+        self._note_listeners(members, reasons.count(""))
+        if self._only_leader_listens and not all(reasons):
             missing = ""
         if missing or not self.settings["leader_command"]:
             return missing
@@ -416,13 +416,17 @@ class CustomServer(System):
             return f"no node reports being the leader (for a leaderless system, use --leader-command {NO_LEADER})"
         return f"--leader-command must print the name or address of one node, or yes or no, but gave {output!r}"
 
-    def _may_only_leader_listen(self, members: Members) -> bool:
-        """Call this while only some nodes listen. Followers that listened when the run began must do so again."""
-        if self.settings["only_leader_answers"] and not self.settings["ready_command"] and not members.formed:
+    def _note_listeners(self, members: Members, listening: int) -> None:
+        """Learn whether followers open their port. If they ever do, every node must do so to be ready."""
+        if not self.settings["only_leader_answers"] or self.settings["ready_command"]:
+            return
+        leaders_max = 2 if members.formed else 1  # a deposed leader may still listen
+        if listening > leaders_max:
+            self._only_leader_listens = False
+        elif listening and not members.formed:
             now_s = asyncio.get_running_loop().time()
             self._first_listened_s = self._first_listened_s or now_s
             self._only_leader_listens = now_s - self._first_listened_s >= FOLLOWER_WAIT_S
-        return self._only_leader_listens
 
     async def _why_not_ready(self, node: Node, members: Members) -> str:
         """Explain why a node is not ready; "" if it is."""

@@ -201,3 +201,24 @@ def test_followers_need_not_listen_if_only_the_leader_serves(monkeypatch):
         assert asyncio.run(system.explain_not_ready(cluster)) == ""
         assert "n1: nothing listens" in asyncio.run(parse_own().system.explain_not_ready(cluster))
     assert "n2: nothing listens" in asyncio.run(system.explain_not_ready(cluster))
+
+
+@pytest.mark.parametrize("is_late", [False, True])
+def test_once_a_follower_has_listened_all_must(is_late, monkeypatch):
+    async def is_listening(host, port):
+        return port in open_ports
+
+    monkeypatch.setattr("splitbrain.harness.products.custom_server.FOLLOWER_WAIT_S", 0)
+    monkeypatch.setattr("splitbrain.harness.products.custom_server.is_listening", is_listening)
+    system = parse_own("--only-leader-answers", "true").system
+    cluster = ClusterAt({f"n{port}": ("127.0.0.1", port) for port in (1, 2, 3)})
+    cluster.members = system.members_of(cluster)
+    cluster.members.formed = False
+    open_ports = {1}
+    assert asyncio.run(system.explain_not_ready(cluster)) == ""
+    if is_late:
+        cluster.members.formed = True
+        open_ports = {1, 2, 3}
+        assert asyncio.run(system.explain_not_ready(cluster)) == ""
+    open_ports = {1, 2}
+    assert "n3: nothing listens" in asyncio.run(system.explain_not_ready(cluster))
