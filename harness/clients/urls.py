@@ -293,12 +293,16 @@ class UrlClients(ClientFactory):
         if plan.has_roles:
             self.queries_roles = False  # a service that clients call knows nothing of the others' roles
 
-    async def set_up_clients(self, cluster: Cluster, options: Mapping[str, Any], deadline_s: float) -> None:
+    def preflight(self) -> None:
+        """Raise `PlanError` if the driver rejects the URL's parameters. They may name files on this machine."""
         try:
             self.check_login()
         except Exception as error:  # a driver may raise anything
             raise PlanError(f"--client: the driver rejects the URL's parameters: {_describe(error)}.") from error
+
+    async def set_up_clients(self, cluster: Cluster, options: Mapping[str, Any], deadline_s: float) -> None:
         if self.servers is None:
+            self.preflight()  # a remote worker has not done so yet
             await self.begin_run(cluster, options, deadline_s - CALL_S)
         else:
             await self.wait_until_served(cluster, deadline_s)

@@ -12,6 +12,7 @@ import msgspec
 from splitbrain.archive.store import Run
 from splitbrain.base import registry
 from splitbrain.base.errors import InfrastructureError, PlanError, SplitbrainError
+from splitbrain.harness.clients.urls import UrlClients
 from splitbrain.harness.faults.catalogue import (
     available_faults,
     system_faults,
@@ -103,7 +104,10 @@ def require_available(test: Test) -> None:
 
     Raises:
         InfrastructureError: It is not available. The message says which environment would work.
+        PlanError: The driver rejects the parameters of a client URL.
     """
+    if isinstance(test.clients, UrlClients):
+        test.clients.preflight()
     with _suggesting_options(test):
         test.build_environment().preflight(test.system)
 

@@ -17,7 +17,7 @@ from splitbrain.base.errors import PlanError
 from splitbrain.harness.clients.urls import find_url_clients
 from splitbrain.harness.environments.running.environment import RunningCluster
 from splitbrain.harness.faults.client_proxy import ClientProxy
-from splitbrain.harness.runs.preparation import prepare_test
+from splitbrain.harness.runs.preparation import prepare_test, require_available
 from splitbrain.history.op import Op
 from splitbrain.plan import Plan
 from splitbrain.system_under_test.by_url import kafka, mongodb
@@ -173,7 +173,10 @@ def test_a_host_header_without_a_name_does_not_turn_tls_off():
 
 @pytest.mark.parametrize("url", ["kafka://db?securty.protocol=SSL", "mongodb://db?tsl=true", "etcd://db?cacert=ca.key"])
 def test_parameters_that_the_driver_rejects_end_the_run_before_it_connects(url):
-    clients = prepare_test({"options": {"client": url}, "nemesis": []}).clients
+    test = prepare_test({"options": {"client": url}, "nemesis": []})
+    with pytest.raises(PlanError, match="the driver rejects"):
+        require_available(test)
+    clients = test.clients
     cluster = RunningCluster({"n1": ("127.0.0.1", 1)}, {}, key_prefix="")
     with pytest.raises(PlanError, match="the driver rejects"):
         asyncio.run(clients.set_up_clients(cluster, {}, deadline_s=0))
