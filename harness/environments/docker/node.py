@@ -10,7 +10,6 @@ The user's own image (`AdaptsToImage`) may write anywhere, so its container is r
 from __future__ import annotations
 
 import asyncio
-import logging
 import os
 import re
 import signal
@@ -270,7 +269,7 @@ class DockerNode(SupervisedNode):
 
     async def _prepare(self, files: Files, starts: Sequence[Start]) -> None:
         self._files = files
-        if self._is_custom and not self.has_data:
+        if self._is_custom and not self.has_data and not self.first_launch_ns:
             await self._initialize_data(starts[0])
         if starts[0].user:
             self.owner = await self._on_thread(self._find_user, starts[0].user)
@@ -281,10 +280,7 @@ class DockerNode(SupervisedNode):
     async def _initialize_data(self, start: Start) -> None:
         """Give an empty data directory the files and the owner of the image's volume, as `docker run` does."""
         context = self._context
-        if self.first_launch_ns:
-            if self.host_directories:
-                logging.getLogger("faults").warning("Disk faults reach only %s, which is empty.", self.data)
-        elif self.data in context.image.volumes:
+        if self.data in context.image.volumes:
             tar = await self._on_thread(read_from_image, self._client, context.run_id, context.image.name, self.data)
             await self._control.check(self.name, ["tar", "-x", "--numeric-owner", "-C", self.directory], stdin=tar)
         elif not start.user:  # the entrypoint may switch to any user
