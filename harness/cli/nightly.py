@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -107,7 +108,7 @@ def main(argv: Sequence[str]) -> int:
                 require_available(prepare_test(plan))
         return 0
 
-    runs = _build_nightly(resolved, hunts, shard, args.store)
+    runs = _build_nightly(resolved, hunts, shard, args.file, args.store)
     plans = [configuration.planned_run.plan for configuration in resolved]
     parts = []
     if plans:
@@ -143,7 +144,7 @@ def _print_nightly(
 
 
 def _build_nightly(
-    configurations: Sequence[NightlyConfiguration], hunts: Sequence[Hunt], shard: Shard, store: Path
+    configurations: Sequence[NightlyConfiguration], hunts: Sequence[Hunt], shard: Shard, file: Path, store: Path
 ) -> Nightly:
     """Build the campaign for the configurations. Hunts are separate campaigns, and get the same name."""
     hunted = []
@@ -152,9 +153,11 @@ def _build_nightly(
         combination = (describe_hunt_configuration(plan).key, name_faults(plan.nemesis))
         hunted.append((combination, plan.seed))
     nightly = Nightly(configurations, shard)
+    nightly.file = os.path.relpath(file, store)
     nightly.choose_name(store, hunted)
     for hunt in hunts:
         hunt.nightly = nightly.nightly
+        hunt.file = nightly.file
         hunt.provisional_codes = nightly.provisional_codes
     return nightly
 

@@ -210,6 +210,7 @@ def name_nightly(
     combinations: Container[tuple[str, str]],
     earlier: Iterable[Record],
     seeds: Container[tuple[tuple[str, str], int | None]] | None = None,
+    unrelated: Container[str] = (),
 ) -> str:
     """Name the nightly run of a batch: "2026-12-18", or "2026-12-18T143005" if it repeats a batch of that date.
 
@@ -220,11 +221,13 @@ def name_nightly(
         combinations: What it tests.
         earlier: The runs that the store has.
         seeds: For a shard: its combinations with their seeds. It repeats a batch only if it repeats one of these.
+        unrelated: The runs of other nightly files. A batch never repeats those, or it would hide their failures.
     """
     day = began.date().isoformat()
     batches = [record for record in earlier if record.nightly.startswith(day)]
     current = max((record.nightly for record in batches), default=day)
-    similar = [record for record in batches if record.nightly == current and record.combination in combinations]
+    related = [record for record in batches if record.run not in unrelated]
+    similar = [record for record in related if record.nightly == current and record.combination in combinations]
     repeats = any(seeds is None or (record.combination, record.seed) in seeds for record in similar)
     return f"{day}T{began:%H%M%S}" if repeats else current
 

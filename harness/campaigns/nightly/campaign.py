@@ -15,6 +15,8 @@ from typing import Final
 import msgspec
 
 from splitbrain.archive import index
+from splitbrain.archive.jobs import list_directories, read_job
+from splitbrain.archive.manifests import is_manifest_directory
 from splitbrain.archive.record import Expect, Record, RunConfiguration, format_settings, name_faults, name_nightly
 from splitbrain.base import clock
 from splitbrain.harness.campaigns.options import WHOLE, Shard
@@ -209,7 +211,9 @@ class Nightly(Campaign):
         # Shards may share a store. Another shard's runs of these combinations have other seeds, and are part of the
         # same nightly run.
         own_seeds = None if self.shard == WHOLE else {*planned, *hunted}
-        self.nightly = name_nightly(clock.utc_now(), combinations, index.read(store, verify=True), own_seeds)
+        manifests = read_job(store, filter(is_manifest_directory, list_directories(store))).manifests.values()
+        unrelated = {run for manifest in manifests if manifest.file not in ("", self.file) for run in manifest.made}
+        self.nightly = name_nightly(clock.utc_now(), combinations, index.read(store, verify=True), own_seeds, unrelated)
         self.planned = tuple((", ".join(combination), seed) for combination, seed in planned)
         self.series = identify([_describe(configuration, seed=0) for configuration in self._configurations])
         self.provisional_codes = SUMMARY_CODES

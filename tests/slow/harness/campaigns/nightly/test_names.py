@@ -3,6 +3,8 @@
 from pathlib import Path
 from xml.etree import ElementTree
 
+import pytest
+
 from splitbrain.harness.cli import main
 
 PLAN = 'workload = "session"\nnodes = 3\nnemesis = []\ntime_limit_s = 1\nquiet_s = 0.5\nseed = 1'
@@ -37,3 +39,25 @@ def test_configurations_are_reported_separately_and_by_name(tmp_path, monkeypatc
     pages = [report, *map(Path, ["store/nights/latest.html", "store/nights/latest.md", "store/index.html"])]
     for text in [output, *(page.read_text() for page in pages)]:
         assert "stale replicas" in text
+
+
+@pytest.mark.parametrize(
+    ("configuration", "exit_code", "element"),
+    [
+        ('options = { replication = "async", read = "follower" }\nexpect = "holds"', 1, "<failure"),
+        ('on = "local"\noptions = { server = "exit 3", client = "redis://{host}:{port}" }', 2, "<error"),
+    ],
+    ids=["violation", "infrastructure"],
+)
+def test_only_the_same_file_replaces_a_failed_summary(configuration, exit_code, element, tmp_path, monkeypatch):
+    def run(file, text):
+        Path(file).write_text(text)
+        return main(["nightly", file, "--jobs", "1", "--store", "store"])
+
+    monkeypatch.chdir(tmp_path)
+    Path("cart.toml").write_text(PLAN)
+    passing = 'plan = "cart.toml"\n[[configurations]]\n'
+    assert run("first.toml", f"{passing}[[configurations]]\n{configuration}") == exit_code
+    assert run("second.toml", passing) != 0
+    assert element in Path("store/nights/latest.xml").read_text()
+    assert run("first.toml", passing) == 0
