@@ -48,9 +48,8 @@ from splitbrain.harness.environments.linux.rules import (
 )
 from splitbrain.interfaces.protocols import Link, LinkShape, Traffic
 
-LISTEN_S: Final = (0.0, 0.03)
+LISTEN_S: Final = (0.0, 0.03, 0.1, 0.4)
 """Pauses before each check for a probe. The first check usually finds it."""
-LISTEN_LONGER_S: Final = (0.1, 0.4)
 SEND_PROBE: Final = f'for address do printf %s "$0" >"/dev/udp/$address/{PROBE_PORT}" || true; done'
 """A bash script: /dev/udp needs no other program."""
 CONNECT_S: Final = "0.5"
@@ -119,25 +118,17 @@ class IptablesNet(CountsPackets):
         probe = secrets.token_hex(8)
         probe_file = f"{RECEIVED_PROBES_DIRECTORY}/{probe}"
         await self._control.check(source, ["bash", "-c", SEND_PROBE, probe, *addresses], repeatable=True)
-        if await self._wait_for_probe(destination, probe_file, LISTEN_S):
-            return True
-
-        # While the datagram may still arrive, check that no connection gets through either.
-        ports = [self._find_port(destination, port) for port in self._ports]
-        has_arrived, connections = await asyncio.gather(
-            self._wait_for_probe(destination, probe_file, LISTEN_LONGER_S),
-            self._try_connections(source, list(itertools.product(addresses, ports))),
-        )
-        return has_arrived or "open" in connections
-
-    async def _wait_for_probe(self, node: str, probe_file: str, pauses_s: Sequence[float]) -> bool:
-        for pause_s in pauses_s:
+        for pause_s in LISTEN_S:
             await asyncio.sleep(pause_s)
-            result = await self._control.run(node, ["test", "-e", probe_file], repeatable=True)
+            result = await self._control.run(destination, ["test", "-e", probe_file], repeatable=True)
             if result.status == 0:
-                await self._control.run(node, ["rm", "--force", probe_file], repeatable=True)
+                await self._control.run(destination, ["rm", "--force", probe_file], repeatable=True)
                 return True
-        return False
+
+        # No datagram arrived. Check that no connection gets through either.
+        ports = [self._find_port(destination, port) for port in self._ports]
+        results = await self._try_connections(source, list(itertools.product(addresses, ports)))
+        return "open" in results
 
     async def round_trip_ms(self, source: str, destination: str, count: int) -> list[float | None]:
         """Ping; None for each ping without a reply within PING_WAIT_S."""
