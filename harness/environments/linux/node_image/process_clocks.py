@@ -66,6 +66,7 @@ CLOCK_IDS = {"wall": 0, "monotonic": 1}
 TRIES = 100
 PAUSE_S = 0.005
 POLL_S = 0.05
+GENERATIONS_MAX = 3
 WAIT_S = 2.0
 TOLERANCE_NS = 10_000_000
 SAMPLES = 20
@@ -358,6 +359,18 @@ def list_server_processes() -> list[int]:
     return sorted(pids)
 
 
+def visit_processes(processes: ListProcesses) -> Iterator[int]:
+    """Yield each pid once, including those forked meanwhile: a child inherits the old clock of its parent."""
+    seen: set[int] = set()
+    for _ in range(GENERATIONS_MAX):
+        # Children come first. An init such as dumb-init forwards our SIGCONT, which would resume a child that we patch.
+        new = sorted(set(processes()) - seen, reverse=True)
+        if not new:
+            return
+        seen.update(new)
+        yield from new
+
+
 def apply(
     settings: Settings, code: bytes, processes: ListProcesses, *, only_unpatched: bool = False, is_paused: bool = False
 ) -> None:
@@ -370,8 +383,7 @@ def apply(
         only_unpatched: Skip processes that have our code. The pid cannot tell, because exec keeps it but drops the
             code.
     """
-    # Children come first. An init such as dumb-init forwards our SIGCONT, which would resume a child that we patch.
-    for pid in sorted(processes(), reverse=True):
+    for pid in visit_processes(processes):
         try:
             vdso = Vdso(pid)
             if only_unpatched and find_our_code(vdso.image()) is not None:

@@ -336,3 +336,8 @@ def test_a_frozen_clock_is_measured_again_only_if_it_has_not_stopped(monkeypatch
     monkeypatch.setattr(process_clocks, "measure_image_offset_ns", measure_slowly)
     assert process_clocks.measure_offset_ns({"frozen": 1, "frozen_at": -1000 * MS}, "wall", lambda: [1]) == offsets[-1]
     assert len(offsets) == measurements
+
+
+def test_clocks_are_set_in_children_first_and_in_those_forked_meanwhile():
+    listings = iter([[7, 8], [7, 8, 9], [7, 9]])
+    assert list(process_clocks.visit_processes(lambda: next(listings))) == [8, 7, 9]
