@@ -105,7 +105,7 @@ class HttpByUrl(UrlClients):
         await Trial(self._service, cluster, self._trial_prefix, deadline_s).try_requests(tries_cas=self._has_cas)
         if self.only_leader_answers:
             self._leader = await self._deployment.leader(cluster)
-            if self._leader in cluster.backend_nodes:
+            if self._leader not in cluster.client_facing_nodes:
                 raise PlanError("--read primary: the leader is not one of the nodes that clients call.")
             self._leader_polling = asyncio.create_task(self._poll_leader(cluster))
 
