@@ -20,9 +20,9 @@ from splitbrain.plan.flags import format_flag
 from splitbrain.plan.plan import START_OPTIONS
 from splitbrain.randomness.streams import Streams
 
-SERVER_COMMANDS: Final = (*START_OPTIONS, "upgrade_server", "init_command", "ready_command", "leader_command")
-COMMANDS: Final = (*SERVER_COMMANDS, "client")
-"""The options that may hold choices."""
+COMMANDS: Final = (*START_OPTIONS, "upgrade_server", "client", "init_command", "ready_command", "leader_command")
+"""The options that may hold choices. Their order decides which values a seed samples."""
+SERVER_COMMANDS: Final = tuple(name for name in COMMANDS if name != "client")
 ARROW: Final = "->"
 CHOICE_START: Final = re.compile(r"(?<!\$)\{choose:")
 CHOICE: Final = re.compile(r"(?<!\$)\{choose:([^{}]*)\}")
