@@ -302,7 +302,7 @@ class UrlClients(ClientFactory):
 
     async def set_up_clients(self, cluster: Cluster, options: Mapping[str, Any], deadline_s: float) -> None:
         if self.servers is None:
-            self.preflight()  # a remote worker has not done so yet
+            self.preflight()  # nightly runs and remote workers have not done so yet
             await self.begin_run(cluster, options, deadline_s - CALL_S)
         else:
             await self.wait_until_served(cluster, deadline_s)

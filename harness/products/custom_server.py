@@ -417,7 +417,7 @@ class CustomServer(System):
         return f"--leader-command must print the name or address of one node, or yes or no, but gave {output!r}"
 
     def _note_listeners(self, members: Members, listening: int) -> None:
-        """Learn whether followers open their port. If they ever do, every node must do so to be ready."""
+        """Infer from the number of open ports whether followers listen. If so, every node must listen to be ready."""
         if not self.settings["only_leader_answers"] or self.settings["ready_command"]:
             return
         leaders_max = 2 if members.formed else 1  # a deposed leader may still listen
