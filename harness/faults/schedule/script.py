@@ -46,6 +46,8 @@ AWAITING_EVENT: Final = Pending(2**62)
 """Waits for an event that may never come; the phase's time limit ends the wait."""
 RETRY_NS: Final = SECOND_NS // 2
 """Delay before retrying a fault that could not be injected or healed."""
+VERIFICATION_NS: Final = 2 * SECOND_NS
+"""How long a fault on real nodes needs to collect its evidence."""
 TRIGGERED: Final = "trigger"
 """The `f` of the event that announces a trigger. Its value holds the fault's index in the list."""
 WITHDRAWN: Final = "trigger-withdrawn"
@@ -242,13 +244,19 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         for index, state in self.states.items():
             if state.stage == "waiting" and not self._is_blocked(index, active_kinds):
                 start_ns = self._find_start_ns(index)
-                if start_ns is not None:
+                if start_ns is not None and not self._is_too_late(index, max(start_ns, state.not_before_ns)):
                     starts.append(Due(max(start_ns, state.not_before_ns), index))
             elif state.stage == "in force":
                 stop_ns = self._find_stop_ns(index)
                 if stop_ns is not None:
                     stops.append(Due(max(stop_ns, state.not_before_ns), index))
         return replace(self, next_start=min(starts, default=None), next_stop=min(stops, default=None))
+
+    def _is_too_late(self, index: int, start_ns: int) -> bool:
+        """Whether a sampled fault could not be verified before the end. The first of its type is tried anyway."""
+        fault = self.faults[index]
+        is_optional = self.awaits_ready and not fault.scenario and self._was_injected(fault.kind)
+        return is_optional and start_ns > self.end_ns - VERIFICATION_NS
 
     def _find_kinds(self, stages: Sequence[Stage]) -> set[str]:
         """Return the types of the faults outside scenarios that are in one of these stages."""

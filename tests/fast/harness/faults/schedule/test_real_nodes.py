@@ -71,6 +71,13 @@ def test_the_pause_between_faults_begins_when_the_cluster_is_ready():
     assert perform(perform(script, 12), 13).next_start.at_ns == 15 * SECOND_NS
 
 
+@pytest.mark.parametrize(("kind", "starts"), [("kill", False), ("pause", True)])
+def test_only_the_first_fault_of_a_type_starts_in_the_last_second(kind, starts):
+    last = PlannedFault(kind=kind, at_s=build([]).end_ns / SECOND_NS - 1, duration_s=1)
+    script = perform(perform(build([PlannedFault(kind="kill", at_s=1, duration_s=1), last]), 1), 2)
+    assert (script.next_start is not None) == starts
+
+
 def test_readiness_is_awaited_between_scenarios_but_not_within_one():
     script = build([PlannedFault(kind="kill", scenario=name, cue="healed", duration_s=1) for name in "aab"])
     script = perform(perform(script, 10), 11)
