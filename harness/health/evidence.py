@@ -615,7 +615,7 @@ def _need_equal_replicas(run: RecordedRun) -> Iterator[CoverageGap]:
 
 
 def _describe_audits(run: RecordedRun) -> str:
-    return "" if run.servers is None else replicas.describe_agreement(run.servers)
+    return "" if run.servers is None else replicas.describe_agreement(run.servers, run.plan.node_names())
 
 
 # ── no server failed ─────────────────────────────────────────────────────────────────────────────────────────────────

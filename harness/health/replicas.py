@@ -99,7 +99,7 @@ def find_gaps(servers: Servers, faults: Sequence[FaultWindow]) -> Iterator[Cover
     yield CoverageGap(detail, advice, is_tolerated=audit.state != "diverged", caveat="the replicas differed at the end")
 
 
-def describe_agreement(servers: Servers) -> str:
+def describe_agreement(servers: Servers, nodes: Sequence[str]) -> str:
     """Describe what the audits have shown, if the replicas agreed at the end; else ""."""
     audit = _get_final(servers)
     if audit is None or audit.state != "agreed" or len(audit.nodes) < 2:
@@ -109,6 +109,8 @@ def describe_agreement(servers: Servers) -> str:
     earlier = sum(each.state == "agreed" for each in servers.audits) - 1
     if earlier:
         sentence += f", and agreed in {format_count(earlier, 'earlier audit')}"
+    if omitted := [node for node in nodes if node not in audit.nodes]:
+        sentence += f". Not compared: {join_words(omitted)}"
     return f"{sentence}."
 
 
