@@ -87,6 +87,7 @@ def test_a_process_is_stopped_although_one_of_its_threads_has_just_ended(monkeyp
         monkeypatch.setattr(process_clocks, "_threads", lambda pid: [ended, pid])
         try:
             with process_clocks.stop_temporarily(process.pid, is_paused=False):
-                assert "(sleep) T" in Path(f"/proc/{process.pid}/stat").read_text()
+                _, status = os.waitpid(process.pid, os.WUNTRACED)  # it may still be waiting for the disk
+                assert os.WIFSTOPPED(status)
         finally:
             process.kill()
