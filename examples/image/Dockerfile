@@ -9,4 +9,4 @@ USER valkey
 WORKDIR /var/lib/valkey
 VOLUME /var/lib/valkey
 EXPOSE 6379
-CMD ["valkey-server", "--protected-mode", "no", "--repl-diskless-sync-delay", "0"]
+CMD ["valkey-server", "--repl-diskless-sync-delay", "0"]

@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import json
+import logging
 import os
 import re
 import secrets
@@ -61,6 +62,7 @@ DEFINITE_ERRORS: Final = re.compile(rf"{PERMANENT_ERRORS.pattern}|refused|read.?
 """The errors of `prepare` that are definite. After any other, such as a timeout, the data may exist."""
 PERMANENT_ERROR_GRACE_S: Final = 8.0
 """How long such an error may last. A server that is new may still be creating its accounts."""
+WARN_AFTER_S: Final = 15.0
 RETRY_S: Final = 0.2
 REMOVE_S: Final = 15.0
 """How long a removal that fails is retried."""
@@ -361,6 +363,7 @@ class UrlClients(ClientFactory):
         if cluster.undo_log is not None and cluster.outlives_run:
             self._change = cluster.undo_log.add(self._build_entry(cluster))
         give_up_s = deadline_s
+        warn_s = loop.time() + WARN_AFTER_S
         while True:
             preparing = asyncio.create_task(call(self.prepare, self.members_of(cluster), options))
             try:
@@ -379,6 +382,9 @@ class UrlClients(ClientFactory):
                     self.servers = None
                     self._half_prepared = cluster
                     raise SetupError(f"The {self.url.scheme}:// client cannot create its data: {reason}.") from error
+                if loop.time() >= warn_s:
+                    warn_s = deadline_s
+                    logging.getLogger("set up").warning("Still waiting for the servers: %s.", reason)
             await Deployment.check_servers(cluster)
             await asyncio.sleep(RETRY_S)
 

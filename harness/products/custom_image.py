@@ -7,9 +7,14 @@ import re
 import shlex
 import signal
 from collections.abc import Sequence
+from typing import Final
 
 from splitbrain.base.errors import PlanError, SetupError
 from splitbrain.interfaces.product_protocol import Image
+
+VARIABLE: Final = re.compile(r"(?:^|(?<==))\$(?:([A-Za-z_]\w*)|\{([A-Za-z_]\w*)\})$")
+COMMAND_END: Final = re.compile(r"[|;#\n]|(?<![&>])&(?![&>])")
+"""Shell syntax after which appended arguments would miss the server. Before `&&`, a script only prepares."""
 
 
 def split_words(flag: str, text: str) -> list[str]:
@@ -19,10 +24,7 @@ def split_words(flag: str, text: str) -> list[str]:
         PlanError: A quote is not closed, or a variable is not set.
     """
     try:
-        return [
-            re.sub(r"(?:^|(?<==))\$\{?([A-Za-z_]\w*)\}?$", lambda match: os.environ[match[1]], word)
-            for word in shlex.split(text)
-        ]
+        return [VARIABLE.sub(lambda match: os.environ[match[1] or match[2]], word) for word in shlex.split(text)]
     except ValueError as error:
         raise PlanError(f"{flag}: {str(error).lower()}.") from error
     except KeyError as error:
@@ -41,19 +43,29 @@ def build_command(image: Image, arguments: Sequence[str]) -> list[str]:
     """Return the image's command line. Arguments extend its CMD if they begin with a flag, and otherwise replace it.
 
     Raises:
-        SetupError: There is no program to run.
+        SetupError: There is no program to run, or the arguments might not reach it.
     """
     if arguments and not arguments[0].startswith("-"):
         command = list(image.entrypoint)
     elif not (command := [*image.entrypoint, *image.command]):
         raise SetupError(f"The image {image.name} has no ENTRYPOINT or CMD: specify --server CMD.")
-    if arguments:
-        # The shell form, as in `CMD serve --fast`, would ignore the arguments.
-        for start in (0, len(image.entrypoint)):
-            match command[start:]:
-                case [shell, "-c", script, *_] if shell.endswith("sh") and not re.search(r"\$\{?[@*\d]", script):
-                    return [*command[:start], shell, "-c", f'{script.rstrip()} "$@"', shell, *arguments]
+    for start in range(len(command) if arguments else 0):
+        match command[start:]:
+            case [shell, flags, script, *rest] if shell.endswith("sh") and re.fullmatch("-[a-z]*c", flags):
+                if re.search(r"\$\{?[@*0]", script):  # it passes its arguments on; the first becomes $0
+                    return [*command, *([] if rest or "$0" in script else [shell]), *arguments]
+                return [*command[:start], shell, flags, _pass_arguments(image, script.strip()), shell, *arguments]
     return [*command, *arguments]
+
+
+def _pass_arguments(image: Image, script: str) -> str:
+    """Make the shell form of a command, as in `CMD serve --fast`, take arguments. It would ignore them."""
+    if COMMAND_END.search(script.rpartition("exec ")[2]) or re.search(r"\$\{?\d", script):
+        raise SetupError(
+            f"--server-args cannot be added to the shell command of the image {image.name}:"
+            " specify the whole command with --server, or use --server-env."
+        )
+    return f'{script} "$@"'
 
 
 def choose_port(image: Image, protocol_port: int, *, is_passed: bool) -> int:

@@ -46,7 +46,6 @@ from splitbrain.plan import Plan
 from splitbrain.plan.flags import format_flag
 from splitbrain.plan.plan import START_OPTIONS
 
-Addresses = Mapping[str, tuple[str, int]]
 HOST_AND_NUMBER: Final = re.compile(r"\{host\}(?::| +(?:-[pP] *|--port[ =])?)(\d{2,5})\b")
 """A port that a command gives as a number, as in `{host}:8008` or `-h {host} -p 26379`."""
 DEFAULT_PORT: Final = 7000
@@ -77,24 +76,8 @@ STARTS_SERVERS: Final = Condition("--server or --image", lambda run: not environ
 ONLY_LEADER_ANSWERS: Final = Option("only_leader_answers", False, "whether only the leader serves clients")
 
 
-def fill_in(command: str, node: str, addresses: Addresses, data: str = "") -> str:
-    """Replace the placeholders in a command by values that are quoted for the shell.
-
-    Args:
-        command: The user's shell command. Other braces and shell variables such as `${port}` stay as they are.
-        node: The node that the command is for.
-        addresses: Host and port of every node.
-        data: The node's data directory.
-
-    >>> fill_in("serve {port} {peers}", "n1", {"n1": ("10.0.0.1", 80), "n2": ("10.0.0.2", 80)})
-    'serve 80 n1=10.0.0.1:80,n2=10.0.0.2:80'
-    """
-    nodes = [Address(name, host, {"client": port}, data) for name, (host, port) in addresses.items()]
-    members = Members(tuple(nodes))
-    return _fill_in_for(command, members[node], members)
-
-
-def _fill_in_for(command: str, node: Node, members: Members) -> str:
+def fill_in(command: str, node: Node, members: Members) -> str:
+    """Replace the choices and placeholders in a command. The values of placeholders are quoted for the shell."""
     return fill_placeholders(insert_values(command), node, members.nodes)
 
 
@@ -273,7 +256,7 @@ class CustomServer(System):
             await _wait_until_listening(first)  # a server may give up if the node that it is to join is not there
         arguments, variables = _fill_in_start(options, node, cluster)
         if options["server"]:
-            command = ["sh", "-c", _fill_in_for(options["server"], node, cluster)]
+            command = ["sh", "-c", fill_in(options["server"], node, cluster)]
         else:
             command = custom_image.build_command(self._image, arguments)
         files = {} if self._current_directory else self.files()
@@ -334,7 +317,7 @@ class CustomServer(System):
 
     async def form(self, cluster: Members, options: Mapping[str, Any]) -> None:
         """Run the init command once, with the placeholders of the first node."""
-        command = _fill_in_for(self.settings["init_command"], cluster.nodes[0], cluster)
+        command = fill_in(self.settings["init_command"], cluster.nodes[0], cluster)
         timeout_s = self._extend_timeout(INIT_COMMAND_TIMEOUT_S)
         container = self._find_container(cluster.nodes[0])
         succeeded, output = await _run("--init-command", command, timeout_s, container, lines=INIT_LINES)
@@ -361,7 +344,7 @@ class CustomServer(System):
         if self.settings["leader_command"] == NO_LEADER:
             return {node.name: node.name for node in members.nodes}, ""
         commands = {
-            node.name: (_fill_in_for(self.settings["leader_command"], node, members), self._find_container(node))
+            node.name: (fill_in(self.settings["leader_command"], node, members), self._find_container(node))
             for node in members.nodes
         }
         tasks = {
@@ -431,7 +414,7 @@ class CustomServer(System):
     async def _why_not_ready(self, node: Node, members: Members) -> str:
         """Explain why a node is not ready; "" if it is."""
         if self.settings["ready_command"]:
-            command = _fill_in_for(self.settings["ready_command"], node, members)
+            command = fill_in(self.settings["ready_command"], node, members)
             timeout_s = READY_COMMAND_TIMEOUT_S if members.formed else self._extend_timeout(READY_COMMAND_TIMEOUT_S)
             is_ready, output = await _run("--ready-command", command, timeout_s, self._find_container(node))
             return "" if is_ready else f"--ready-command failed: {output}"
@@ -447,8 +430,8 @@ def _join_start(settings: Mapping[str, Any]) -> str:
 
 def _fill_in_start(settings: Mapping[str, Any], node: Node, members: Members) -> tuple[list[str], dict[str, str]]:
     """Return a node's `--server-args` and `--server-env`. Raises PlanError if one is malformed."""
-    arguments = custom_image.split_words("--server-args", _fill_in_for(settings["server_args"], node, members))
-    return arguments, custom_image.parse_variables(_fill_in_for(settings["server_env"], node, members))
+    arguments = custom_image.split_words("--server-args", fill_in(settings["server_args"], node, members))
+    return arguments, custom_image.parse_variables(fill_in(settings["server_env"], node, members))
 
 
 def _assign_ports(client_port: int, settings: Mapping[str, Any]) -> dict[str, int]:

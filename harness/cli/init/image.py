@@ -82,8 +82,10 @@ def _draft(image: str, base: str, ports: Sequence[int], starter: Starter | None)
         "# Each node runs the image's own command. Tell it about the other nodes with arguments or variables:",
         '# server_args = "--id {number} {unless-first:--join {first}}"',
         '# server_env = "NAME={node} PEERS={addresses}"',
+        "# elects = false  # if there is no automatic failover",
     ]
-    if len(ports) > 1:
-        lines.append(f"server_port = {(likely_ports or ports)[0]}  # for clients; one of {', '.join(map(str, ports))}")
+    if len(ports) > 1:  # unless one is likely, the run asks the user to choose
+        line = f"server_port = {(likely_ports or ports)[0]}  # for clients; one of {', '.join(map(str, ports))}"
+        lines.append(line if likely_ports else f"# {line}")
     advice = f"It tests {image}.\nSet `server_args` or `server_env`, so that nodes form a cluster,\nand {advice}. Then:"
     return Draft("\n".join([*lines, *client]) + "\n", advice, starter=starter)

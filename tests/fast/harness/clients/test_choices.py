@@ -10,9 +10,10 @@ from splitbrain.harness.clients.choices import find_choices, reopen, with_comman
 from splitbrain.harness.products.custom_server import fill_in
 from splitbrain.harness.publishing.records import configuration_of
 from splitbrain.harness.runs.preparation import prepare_test
+from splitbrain.interfaces.product_protocol import members_at
 
 SERVER = """CONF='{"every":{choose:20,5000}}' db {port} --retry={choose:20,5000}"""
-ADDRESSES = {"n1": ("10.0.0.1", 80)}
+MEMBERS = members_at({"n1": ("10.0.0.1", 80)}, {"client": 80})
 
 
 def make_plan(server, seed=1):
@@ -20,7 +21,7 @@ def make_plan(server, seed=1):
 
 
 def format_command(plan):
-    return fill_in(plan.options["server"], "n1", ADDRESSES)
+    return fill_in(plan.options["server"], MEMBERS["n1"], MEMBERS)
 
 
 def test_each_choice_is_sampled_independently_and_inserted_as_it_was_typed():

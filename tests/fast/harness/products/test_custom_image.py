@@ -58,12 +58,22 @@ def test_a_mistake_is_rejected_before_anything_starts(words, advice):
         ("entry", "serve -a", "agent -b", "entry agent -b"),
         ("entry", "sh -c serve", "-b", """entry sh -c 'serve "$@"' sh -b"""),
         ("sh -c serve", "ignored", "-b", """sh -c 'serve "$@"' sh -b"""),
-        ("sh -c 'serve $1' --", "", "-b", "sh -c 'serve $1' -- -b"),
+        ("sh -c 'serve $@' --", "", "-b", "sh -c 'serve $@' -- -b"),
+        ("", "sh -c 'serve $@'", "-b", "sh -c 'serve $@' sh -b"),
+        ("", "tini -- bash -ec 'a; exec b 2>&1'", "-b", """tini -- bash -ec 'a; exec b 2>&1 "$@"' bash -b"""),
     ],
 )
 def test_arguments_reach_the_server(entrypoint, command, arguments, expected):
     image = Image("mine", "", entrypoint=shlex.split(entrypoint), command=shlex.split(command))
     assert build_command(image, shlex.split(arguments)) == shlex.split(expected)
+
+
+@pytest.mark.parametrize("script", ["serve | tee log", "serve & wait", "serve # fast", "serve; sleep 9", "serve $1"])
+def test_arguments_that_might_not_reach_the_server_are_rejected(script):
+    image = Image("mine", "", command=["sh", "-c", script])
+    assert build_command(image, []) == image.command
+    with pytest.raises(SetupError, match="whole command"):
+        build_command(image, ["--join", "n1"])
 
 
 @pytest.mark.parametrize(

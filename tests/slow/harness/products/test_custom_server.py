@@ -15,12 +15,13 @@ from splitbrain.harness.cli.plan_arguments import parse, parse_fields
 from splitbrain.harness.clients.programs import ProgramClient
 from splitbrain.harness.products.custom_server import SYSTEM, fill_in
 from splitbrain.harness.runs.preparation import prepare_test
-from splitbrain.interfaces.product_protocol import members_at
+from splitbrain.interfaces.product_protocol import Address, members_at
 from tests.support.clusters import ClusterAt
 
 pytestmark = pytest.mark.real_time
 
 ADDRESSES = {"n1": ("10.0.0.1", 80), "n2": ("10.0.0.2", 80)}
+MEMBERS = members_at(ADDRESSES, SYSTEM.ports)
 CLUSTER = ClusterAt(ADDRESSES, aliases={"n1": ["db"], "n2": ["db", "db-2"]})
 
 
@@ -29,13 +30,15 @@ def parse_own(*words):
 
 
 def test_placeholders_are_quoted_for_the_shell():
-    command = fill_in("printf '%s|' {data} {peers}", "n1", ADDRESSES, "/tmp/my data; touch x")
+    command = fill_in(
+        "printf '%s|' {data} {peers}", Address("n1", "", {"client": 80}, "/tmp/my data; touch x"), MEMBERS
+    )
     printed = subprocess.run(["sh", "-c", command], capture_output=True, text=True, check=True).stdout
     assert printed == "/tmp/my data; touch x|n1=10.0.0.1:80,n2=10.0.0.2:80|"
 
 
 def test_shell_variables_and_other_braces_stay():
-    assert fill_in("${port} {port} {print}", "n1", ADDRESSES) == "${port} 80 {print}"
+    assert fill_in("${port} {port} {print}", MEMBERS["n1"], MEMBERS) == "${port} 80 {print}"
 
 
 @pytest.mark.parametrize(
