@@ -303,6 +303,11 @@ class Nats(sb.KeyValue):
         await create_bucket(cluster)
         await asyncio.gather(*(sync_data(node) for node in cluster.nodes))
 
+    def classify_error(self, error: BaseException) -> sb.Reason | None:
+        if isinstance(error, APIError) and error.err_code == NO_STREAM:
+            return sb.Reason.NO_DATA
+        return sb.Reason.TOO_LARGE if isinstance(error, MaxPayloadError) else super().classify_error(error)
+
     async def connect(self, node: sb.Node, options: Mapping[str, Any], timeout_s: float) -> NatsStore:
         connection = await dial(node)
         return NatsStore(connection, direct=options["read"] == "direct", timeout_s=timeout_s, bucket=node.members.name)

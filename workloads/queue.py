@@ -18,6 +18,7 @@ from splitbrain.checkers.datatypes.total_queue import DRAINED_AFTER_NS
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.generator import BUSY, Context, Generator, Pending, phases
 from splitbrain.history.op import Op, encode_canonical
+from splitbrain.history.reasons import Reason
 from splitbrain.interfaces.protocols import Option
 from splitbrain.plan import Plan
 from splitbrain.verdicts.guarantees import AT_LEAST_ONCE
@@ -75,7 +76,7 @@ class Drain:
             done = after.taken > self.enqueued[event.key]
         else:
             after = replace(self, failures=self.failures + 1)
-            is_empty = event.type == "ok" or event.error == "empty"
+            is_empty = event.type == "ok" or event.reason is Reason.EMPTY
             done = is_empty or after.failures == FAILED_DEQUEUES_MAX
         if done:
             return Drain(keys=self.keys[1:], enqueued=self.enqueued)

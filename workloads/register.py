@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any, Final
 from splitbrain.generator import BUSY, Context, Generator, Pending
 from splitbrain.history import Header
 from splitbrain.history.op import NEMESIS, Op
+from splitbrain.history.reasons import Reason
 from splitbrain.history.validate import is_pair
 from splitbrain.interfaces.clients import LARGE_VALUE, SLOW_REQUEST
 from splitbrain.interfaces.environment_kind import environment_traits
@@ -138,7 +139,12 @@ def _find_observed_value(event: Op) -> Any:
         return event.value
     if event.type == "ok" and is_pair(event.value):  # the response to a cas need not repeat [expected, new]
         return event.value[1]
-    if event.type == "fail" and event.error == "mismatch" and isinstance(event.value, list) and len(event.value) == 3:
+    if (
+        event.type == "fail"
+        and event.reason is Reason.MISMATCH
+        and isinstance(event.value, list)
+        and len(event.value) == 3
+    ):
         return event.value[2]  # [expected, new, current]
     return _NOT_OBSERVED
 

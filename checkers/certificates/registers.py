@@ -101,7 +101,8 @@ def _effect_of_failed_cas(op: Operation, header: Header) -> RegisterEffect | Non
     if header.fail_cas == "drop":
         return None
     is_mismatch_implied = not op.error and not header.splitbrain  # other tools record no error for a mismatch
-    if not is_mismatch_implied and not op.error.startswith("mismatch"):
+    is_mismatch_named = op.error == "mismatch" if header.splitbrain else op.error.startswith("mismatch")
+    if not is_mismatch_implied and not is_mismatch_named:
         return None
     expected = json_of(op.argument[0])
     if header.fail_cas == "returned" and isinstance(op.result, list | tuple) and len(op.result) == 3:

@@ -21,6 +21,7 @@ from splitbrain.history import History
 from splitbrain.history.functions import is_read_only
 from splitbrain.history.op import NEMESIS, Op, encode_canonical
 from splitbrain.history.operations import FAIL
+from splitbrain.history.reasons import Reason
 from splitbrain.verdicts.anomalies import find_kind
 from splitbrain.verdicts.verdict import AnomalyKind, Verdict
 
@@ -120,7 +121,7 @@ def _remove_reads(history: History, *, compares_by_reading: bool, kept: Containe
     for op in history.events:
         if op.process != NEMESIS and op.type == "ok" and is_read_only(op) and op.index not in kept:
             op = _without_result(op)
-        elif compares_by_reading and op.f == "cas" and op.error == "mismatch":
+        elif compares_by_reading and op.f == "cas" and op.reason is Reason.MISMATCH:
             # Keep the expected and the new value, and drop what the operation has found.
             op = msgspec.structs.replace(_without_result(op), value=op.value[:2], version=None)
         events.append(op)

@@ -22,8 +22,8 @@ from splitbrain.harness.clients.http_responses import Envelope, find_page_marker
 from splitbrain.harness.clients.http_service import HttpService
 from splitbrain.harness.clients.http_session import HttpSession, RequestError
 from splitbrain.history.functions import OPENING_BALANCE
-from splitbrain.history.op import MISMATCH, Op
-from splitbrain.history.responses import MALFORMED, UNEXPECTED
+from splitbrain.history.op import Op
+from splitbrain.history.reasons import Reason
 from splitbrain.interfaces.protocols import Cluster
 
 EMPTY: Final[Mapping[str, Any]] = {"write": None, "append": [], "increment": 0, "add": [], "transfer": {}}
@@ -96,7 +96,7 @@ class HttpClient:
         except RequestError as error:
             completion = op.fail(str(error)) if error.is_definite or op.f == "read" else op.info(str(error))
         except ResponseShapeError as error:
-            completion = op.info(f"{MALFORMED}{error}: {exchanges[-1]}")
+            completion = op.info(Reason.MALFORMED.with_message(f"{error}: {exchanges[-1]}"))
         return replace(completion, node=self._node, http_exchange="; then ".join(exchanges[-EXCHANGES_MAX:]) or None)
 
     async def close(self) -> None:
@@ -201,12 +201,12 @@ class HttpClient:
         """Return an ETag with which a read returned the old value. The service must notice if it is out of date."""
         version = (op.key, str(op.value[0]))
         if version not in self._service.etags and await self._read_value(op.key, values) != op.value[0]:
-            raise RequestError(MISMATCH)
+            raise RequestError(Reason.MISMATCH)
         return self._service.etags[version]
 
     def _reject_cas(self, op: Op) -> RequestError:
         if not self._api.compares_etags:
-            return RequestError(MISMATCH, is_definite=True)
+            return RequestError(Reason.MISMATCH, is_definite=True)
         # This is no mismatch: the key may hold the old value again, with a newer ETag.
         self._service.etags.pop((op.key, str(op.value[0])), None)
         return RequestError(STALE_ETAG, is_definite=True)
@@ -326,7 +326,7 @@ class HttpClient:
         envelope = Envelope.of(response, self._api.data_fields, has_other_rows="[?" in request.place)
         self.envelopes.append((request.option, envelope))
         if not self.is_learning and not allows(request.option, envelope):
-            raise RequestError(UNEXPECTED + self._describe(response))
+            raise RequestError(Reason.UNEXPECTED.with_message(self._describe(response)))
 
     def _describe(self, response: Response) -> str:
         text = self._session.quote(response.text, ERROR_MAX)

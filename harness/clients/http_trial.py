@@ -23,8 +23,8 @@ from splitbrain.harness.clients.http_service import HttpService
 from splitbrain.harness.clients.http_session import QUOTE_MAX
 from splitbrain.harness.clients.urls import PERMANENT_ERROR_GRACE_S
 from splitbrain.history.functions import OPENING_BALANCE
-from splitbrain.history.op import MISMATCH, Op
-from splitbrain.history.responses import MALFORMED
+from splitbrain.history.op import Op
+from splitbrain.history.reasons import Reason, strip_code
 from splitbrain.interfaces.protocols import Cluster
 from splitbrain.plan.flags import format_flag
 
@@ -45,7 +45,7 @@ SETTLE_S: Final = 2.0
 """How long a read may miss elements of the long list before the extra ones are sent."""
 WRITERS: Final = 8
 """How many clients finish the long list of a service that is too slow for one."""
-PERMANENT_ERRORS: Final = ("http-2", "http-3", "http-4", MISMATCH, STALE_ETAG)
+PERMANENT_ERRORS: Final = ("http-2", "http-3", "http-4", Reason.MISMATCH, STALE_ETAG)
 CHECK_STATUS: Final = "Check the request. If that means success, list the status in --http-done."
 
 
@@ -283,7 +283,7 @@ class Trial:
         """Try a few times, because an error may be transient rather than a rejection of null."""
         for attempt in range(NULL_ATTEMPTS):
             creation = await self._send("cas", f"{key}-new{attempt}", [None, TRIAL_VALUES[0]])
-            if creation.type == "ok" or creation.error == MISMATCH:
+            if creation.type == "ok" or creation.error == Reason.MISMATCH:
                 return creation.type == "ok"
             await asyncio.sleep(POLL_S)
         return False
@@ -319,12 +319,12 @@ class Trial:
         """Send a request and return its successful completion. Raises `SetupError` for a permanent error."""
         completion = await self._send(f, key, value)
         error = completion.error or ""
-        if completion.type == "ok" or (may_mismatch and error in (MISMATCH, STALE_ETAG)):
+        if completion.type == "ok" or (may_mismatch and error in (Reason.MISMATCH, STALE_ETAG)):
             return completion
         if self._service.api.create is not None and key not in self._service.created:
             f, advice = "create", CHECK_STATUS
-        if error.startswith(MALFORMED):
-            problem = error.removeprefix(MALFORMED)
+        if completion.reason is Reason.MALFORMED:
+            problem = strip_code(error)
             raise SetupError(f"{self._name(f)}: {problem}. Specify the field, as in `-> data.value`.")
         if error.startswith(PAGINATED):
             raise SetupError(f"{self._name(f)} got `{error}`: {completion.http_exchange}")

@@ -23,6 +23,7 @@ import msgspec
 from splitbrain.base import commands
 from splitbrain.base.redaction import redact, redact_report
 from splitbrain.history.op import Op, Version
+from splitbrain.history.recorder import redact_error
 from splitbrain.history.repeated_names import find_repeated_name
 
 STDIN, STDOUT, STDERR = range(3)
@@ -158,7 +159,7 @@ class ClientProgram(asyncio.SubprocessProtocol):
 
     def describe_exit(self) -> str:
         """Format the exit status and the latest output as the error of an operation."""
-        return f"exit: the client program ended with status {self._transport.get_returncode()}{self.quote()}"
+        return f"client: the client program ended with status {self._transport.get_returncode()}{self.quote()}"
 
     # ── called by asyncio ────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -254,7 +255,7 @@ def complete(op: Op, response: ProgramResponse, home: str) -> Op:
     completion = op.ok(value, version=response.version, node=redact_report(response.node) if response.node else home)
     error = None
     if response.type != "ok":
-        error = redact(response.error or response.type)[:QUOTE_MAX]
+        error = redact_error(response.error or response.type)[:QUOTE_MAX]
     return msgspec.structs.replace(
         completion, type=response.type, error=error, token=response.token, applied=response.applied
     )

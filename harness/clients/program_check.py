@@ -32,7 +32,7 @@ from splitbrain.harness.clients.program import LOG
 from splitbrain.harness.faults.client_proxy import ClientProxy
 from splitbrain.harness.faults.connections import Connection, Direction
 from splitbrain.history.op import Op
-from splitbrain.history.responses import MALFORMED
+from splitbrain.history.reasons import Reason, strip_code
 from splitbrain.interfaces.product_protocol import members_at
 from splitbrain.interfaces.protocols import Cluster
 from splitbrain.workloads.client_examples import Example, Exchange, insert_key
@@ -49,7 +49,7 @@ HANDSHAKE_MAX: Final = 10
 """How many responses, such as a login's, may come before the write's."""
 OTHER_VALUE: Final = 58
 QUOTE_MAX: Final = 120
-UNSUPPORTED: Final = "unsupported"
+PROTOCOL_ERRORS: Final = (Reason.MALFORMED, Reason.UNSUPPORTED)
 WRONG_FAIL: Final = (
     'Return "fail" only if the operation definitely did not happen; after a timeout or a reset, return "info".'
 )
@@ -185,7 +185,7 @@ class ClientCheck:
                 assessment = _check(exchange, key, completion)
                 if assessment == CORRECT:
                     continue
-                if assessment == WRONG or (example.must_succeed and not _is_timeout(completion)):
+                if assessment == WRONG or (example.must_succeed and completion.reason is not Reason.TIMEOUT):
                     may_be_lag = index > 0 and _could_be_stale(exchange, key, completion)
                     return WrongResponse(node, exchange, request, completion, may_be_lag=may_be_lag)
                 if completion.type == "fail" and index == 0 and await self._took_effect(example, key, caller):
@@ -331,13 +331,12 @@ def _find_key(request: Op) -> str:
 
 def _check(exchange: Exchange, key: str, completion: Op) -> str:
     """Return `CORRECT`, `WRONG`, or `INCONCLUSIVE` for an error that reveals nothing about the data."""
-    error = completion.error or ""
-    if error.startswith((MALFORMED, UNSUPPORTED)):
+    if completion.reason in PROTOCOL_ERRORS:
         return WRONG
-    is_mismatch = error.startswith("mismatch") or (completion.type == "ok" and completion.value is False)
+    is_mismatch = completion.reason is Reason.MISMATCH or (completion.type == "ok" and completion.value is False)
     if exchange.f == "cas" and (is_mismatch or completion.type == "ok"):
         return _check_cas(exchange, completion, is_mismatch=is_mismatch)
-    if completion.type == "fail" and error == "empty":  # the same as an `ok` with null
+    if completion.type == "fail" and completion.reason is Reason.EMPTY:  # the same as an `ok` with null
         return CORRECT if exchange.result is None else WRONG
     if completion.type != "ok":
         return INCONCLUSIVE
@@ -373,23 +372,17 @@ def _contains(found: Any, exchange: Exchange, key: str) -> bool:
 
 def _could_be_stale(exchange: Exchange, key: str, completion: Op) -> bool:
     """Whether a wrong response is well-formed, and not merely the right one in another type."""
-    is_protocol_error = (completion.error or "").startswith((MALFORMED, UNSUPPORTED))
-    return not is_protocol_error and not _contains(completion.value, exchange, key)
+    return completion.reason not in PROTOCOL_ERRORS and not _contains(completion.value, exchange, key)
 
 
 def _is_rejection(wrong: WrongResponse) -> bool:
     return not wrong.rule and _check(wrong.exchange, _find_key(wrong.request), wrong.completion) == INCONCLUSIVE
 
 
-def _is_timeout(completion: Op) -> bool:
-    return (completion.error or "").startswith("timeout")
-
-
 def _describe_kind(wrong: WrongResponse) -> str:
     """Name the kind of a wrong response, so that two with the same cause are reported once."""
-    error = wrong.completion.error or ""
-    if error.startswith((MALFORMED, UNSUPPORTED)) or wrong.rule:
-        return wrong.rule or error[: len(UNSUPPORTED)]
+    if wrong.completion.reason in PROTOCOL_ERRORS or wrong.rule:
+        return wrong.rule or str(wrong.completion.reason)
     if wrong.may_be_lag:
         return "stale"
     return "type" if _contains(wrong.completion.value, wrong.exchange, _find_key(wrong.request)) else "value"
@@ -400,10 +393,10 @@ def _describe(wrong: WrongResponse, example: Example) -> str:
     completion = wrong.completion
     error = completion.error or ""
     f = wrong.request.f
-    if error.startswith(UNSUPPORTED):
+    if completion.reason is Reason.UNSUPPORTED:
         return f'It returns "{error}" for {f}, which the workload sends: implement that operation.'
-    if error.startswith(MALFORMED):
-        problem = error.removeprefix(MALFORMED)
+    if completion.reason is Reason.MALFORMED:
+        problem = strip_code(error)
         return f"Its response to {f} is malformed: {problem}. A correct response is {wrong.exchange.format_response()}."
     fields: dict[str, Any] = {"type": completion.type}
     if error:

@@ -30,7 +30,8 @@ from splitbrain.harness.clients.program import (
 from splitbrain.harness.clients.program_check import ClientCheck
 from splitbrain.history.header import Header
 from splitbrain.history.op import Op
-from splitbrain.history.responses import MALFORMED, ResponseCheck
+from splitbrain.history.reasons import Reason, find_reason
+from splitbrain.history.responses import ResponseCheck
 from splitbrain.interfaces.clients import VALUE_BYTES_MAX, ClientFactory
 from splitbrain.interfaces.conditions import Condition
 from splitbrain.interfaces.environment_kind import environment_traits
@@ -166,7 +167,7 @@ class ClientPrograms:
             if may_crash and program.exited.done():
                 return False
             raise SetupError(f"The client program failed at `setup`: {error}.") from error
-        is_unsupported = (response.error or "").startswith("unsupported")
+        is_unsupported = find_reason(response.error) is Reason.UNSUPPORTED
         if response.type != "ok" and not is_unsupported:
             raise SetupError(
                 f"The client program failed at `setup`: {response.error or response.type}{program.quote()}."
@@ -310,7 +311,7 @@ class ProgramClient:
 
         # Until the operation is sent, every problem is a `fail`.
         if not self._opening.done():
-            return op.fail("starting: the client program has not answered `open` yet", node=home)
+            return op.fail("client: the program has not responded to `open` yet", node=home)
         try:
             program = self._opening.result()
         except SetupError as error:
@@ -321,7 +322,7 @@ class ProgramClient:
             return op.fail(programs.note_failure(program.describe_exit()), node=home)
         if program.opened_with["addresses"] != _format_addresses(self._cluster):
             await self.close()
-            return op.fail("moved: a node has a new address, so the client program gets `open` again", node=home)
+            return op.fail("client: a node has a new address, so the program gets `open` again", node=home)
         return await self._send(op, program, home, deadline_s)
 
     async def _send(self, op: Op, program: ClientProgram, home: str, deadline_s: float) -> Op:
@@ -336,7 +337,7 @@ class ProgramClient:
                 programs.note_failure(str(error))
             return op.info(str(error), node=home)
         if is_result_missing(op, response):
-            problem = f'{MALFORMED}"ok" to {op.f} needs a value{program.quote()}'
+            problem = f'{Reason.MALFORMED}: "ok" to {op.f} needs a value{program.quote()}'
             return op.info(programs.note_failure(problem), node=home)
         if response.type == "ok" and response.node:
             programs.has_named_a_node = True
@@ -377,7 +378,7 @@ class _CheckedSession:
             await self.aclose()
             self._request = self._request | {"process": self._request["process"] + 1}
         if is_result_missing(op, response):
-            return op.info(f'{MALFORMED}"ok" to {op.f} needs a value')
+            return op.info(f'{Reason.MALFORMED}: "ok" to {op.f} needs a value')
         return complete(op, response, self._request["node"])
 
     async def aclose(self) -> None:

@@ -20,9 +20,8 @@ from splitbrain.checkers import models
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.history import Header, History, Operations
 from splitbrain.history.functions import READING_MICRO_OPS, READS, WRITES, list_micro_ops
-from splitbrain.history.op import MISMATCH
 from splitbrain.history.operations import OK
-from splitbrain.history.responses import MALFORMED
+from splitbrain.history.reasons import Reason, find_reason
 from splitbrain.verdicts.result import CoverageGap, ErrorCount
 from splitbrain.verdicts.verdict import Verdict
 
@@ -152,9 +151,9 @@ def find_most_common(errors: Counter[str]) -> tuple[ErrorCount, ...]:
     """Find the ERRORS_QUOTED commonest errors. The mismatch of a compare-and-set is not counted."""
     shortened = Counter[str]()
     for error, count in errors.items():
-        if error.startswith(MALFORMED):  # each quotes its own request
-            shortened[MALFORMED.rstrip(": ")] += count
-        elif error != MISMATCH:
+        if find_reason(error) is Reason.MALFORMED:  # each quotes its own request
+            shortened[Reason.MALFORMED.value] += count
+        elif find_reason(error) is not Reason.MISMATCH:
             one_line = " ".join(error.split())
             shortened[one_line[:ERROR_LENGTH_MAX]] += count
     return tuple(ErrorCount(error=error, count=count) for error, count in shortened.most_common(ERRORS_QUOTED))

@@ -48,7 +48,7 @@ from splitbrain.history.faults import BRIEF_NS, WITHOUT_PROOF, FaultWindow
 from splitbrain.history.op import LEADER_SEEN
 from splitbrain.history.operations import OK
 from splitbrain.history.profile import INFERRED, learn_profile
-from splitbrain.history.responses import MALFORMED, UNEXPECTED
+from splitbrain.history.reasons import Reason, strip_code
 from splitbrain.plan.plan import AUTO_TARGET
 from splitbrain.verdicts.fault_facts import name_fault
 from splitbrain.verdicts.result import MOSTLY_UNAVAILABLE, CoverageGap, RequirementResult
@@ -134,7 +134,7 @@ def _need_fitting_answers(run: RecordedRun) -> Iterator[CoverageGap]:
     problem = (
         "1 response did not match its request" if count == 1 else f"{count:,} responses did not match their requests"
     )
-    first = next(iter(run.malformed_answers)).removeprefix(MALFORMED)
+    first = strip_code(next(iter(run.malformed_answers)))
     if any(op.http_exchange for op in run.history.events):  # the preflight check has shown that the plan is right
         advice = "The service responded correctly before. It may return another request's result, or an error."
         yield CoverageGap(f"{problem}. The first: {first}.", advice)
@@ -144,11 +144,11 @@ def _need_fitting_answers(run: RecordedRun) -> Iterator[CoverageGap]:
 
 def _note_unexpected_responses(run: RecordedRun) -> Iterator[CoverageGap]:
     """Such a response counts as an error, but may be a wrong result in an unusual form."""
-    unexpected = [op for op in run.history.events if op.error and op.error.startswith(UNEXPECTED)]
+    unexpected = [op for op in run.history.events if op.reason is Reason.UNEXPECTED]
     doubtful = [
         op
         for op in unexpected
-        if str(op.error).startswith(f"{UNEXPECTED}http-2")
+        if strip_code(op.error).startswith("http-2")
         or not any(fault.overlaps(op.index, op.index) for fault in run.faults)
     ]
     if doubtful:

@@ -1,6 +1,6 @@
-"""Finds a cluster that has lost all its data, and fails the final reads with a "does not exist" error.
+"""Finds a cluster that has lost all its data, and fails the final reads with the reason `no-data`.
 
-    write 5 → ok   …   final reads on n1, n2, n3 → fail: "stream not found"          a loss, and not an outage
+    write 5 → ok   …   final reads on n1, n2, n3 → fail: no-data          a loss, and not an outage
 
 One node may say so while it catches up. So it counts only if every fault is over, no node serves a final read, and that
 is the last response of a majority.
@@ -8,7 +8,6 @@ is the last response of a majority.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from typing import Final
 
@@ -20,18 +19,8 @@ from splitbrain.history.faults import FaultWindow
 from splitbrain.history.final_responses import find_final_responses
 from splitbrain.history.functions import may_write
 from splitbrain.history.operations import OK
+from splitbrain.history.reasons import Reason, find_reason
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
-
-_CONTAINER: Final = r"(?:stream|bucket|table|relation|collection|database|keyspace|topic)"
-_WORD_START: Final = r"(?-i:(?<![A-Za-z])|(?<=[a-z])(?=[A-Z]))"  # also inside ErrStreamNotFound
-_PART: Final = r"(?:leader|host|node|key|server|peer|replica|shard|partition|member|message|row|connection)"
-"""If one of these is not found, its container may well exist."""
-DOES_NOT_EXIST: Final = re.compile(
-    rf"{_WORD_START}{_CONTAINER}(?:[ _](?!{_PART})\S+)?[ _]?(?:not[ _]?found|does ?n[o']t exist)"
-    rf"|(?:no[ _]?such|unknown)[ _]?{_CONTAINER}(?![ _]?{_PART})",
-    re.IGNORECASE,
-)
-"""Matches an error about a missing table, topic or other container. A single key may always be missing."""
 
 LOST_DATA: Final = AnomalyKind(
     name="lost-data",
@@ -51,7 +40,7 @@ def check_data_exists(history: History, faults: Sequence[FaultWindow], node_coun
     if responses.serving or any(fault.stop_ns is None for fault in faults):
         return None
     last_rejections = {node: rejections[-1] for node, rejections in responses.rejections.items()}
-    denials = {node: rejection for node, rejection in last_rejections.items() if DOES_NOT_EXIST.search(rejection.error)}
+    denials = {node: each for node, each in last_rejections.items() if find_reason(each.error) is Reason.NO_DATA}
     if 2 * len(denials) <= node_count:
         return None
     acknowledged = [op for op in history.events if op.type == "ok" and may_write(op)]

@@ -28,7 +28,7 @@ from splitbrain.history.functions import CONSUMER_FUNCTIONS
 from splitbrain.history.op import FINAL_READS, Op
 from splitbrain.history.operations import NEVER, OK, UNKNOWN_NODE
 from splitbrain.history.profile import list_leader_observations, read_shard_leaders
-from splitbrain.history.responses import MALFORMED
+from splitbrain.history.reasons import Reason, find_reason
 from splitbrain.history.servers import ProbeResult, ServerExit, Servers
 from splitbrain.history.upgrades import NodeUpgrade, find_upgrades
 from splitbrain.plan import Plan
@@ -112,9 +112,9 @@ class RecordedRun:
     def early_timeout_share(self) -> float:
         """The fraction of the operations before the first fault that timed out; 0 if only a few did."""
         end = self.faults[0].start_index if self.faults else len(self.history.events)
-        errors = [op.error for op in islice(self.history.events, end) if op.is_client() and op.type != "invoke"]
-        timeouts = errors.count("timeout")
-        return timeouts / len(errors) if timeouts >= EARLY_TIMEOUTS_MIN else 0.0
+        reasons = [op.reason for op in islice(self.history.events, end) if op.is_client() and op.type != "invoke"]
+        timeouts = reasons.count(Reason.TIMEOUT)
+        return timeouts / len(reasons) if timeouts >= EARLY_TIMEOUTS_MIN else 0.0
 
     @property
     def was_overloaded(self) -> bool:
@@ -207,7 +207,7 @@ class RecordedRun:
     @cached_property
     def malformed_answers(self) -> Counter[str]:
         """The errors that record malformed responses."""
-        return Counter({error: count for error, count in self.errors.items() if error.startswith(MALFORMED)})
+        return Counter({error: count for error, count in self.errors.items() if find_reason(error) is Reason.MALFORMED})
 
     def count_leaders(self, *sources: str) -> int:
         """Count the successive leaders by these keys of `profile.KNOWN_BY`. A re-elected node counts once."""

@@ -15,7 +15,6 @@ A recovery that came only after a declared limit is an anomaly too. `RECOVERED` 
 
 from __future__ import annotations
 
-import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Final, Literal
@@ -52,11 +51,11 @@ from splitbrain.history.final_responses import (
 )
 from splitbrain.history.op import FINAL_READS
 from splitbrain.history.operations import INFO, OK
+from splitbrain.history.reasons import Reason
 from splitbrain.history.servers import CLUSTER, END, LISTENS, READY, Limit, ProbeResult, find_unready
 from splitbrain.verdicts.result import CoverageGap
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
-TIMEOUT: Final = re.compile("timeout|timed out", re.IGNORECASE)
 ADVICE_LOOK_OR_WAIT: Final = "Look at the servers' logs, or raise --quiet-period."
 LIVENESS: Final = "liveness"
 """The guarantee that a cluster serves again once all faults are healed."""
@@ -366,12 +365,12 @@ def _find_unreachable_nodes(run: RecordedRun) -> list[str]:
     responsive = set()
     for row in np.flatnonzero(run.final & (operations.completion >= 0)).tolist():
         node = events[int(operations.invoke[row])].node
-        error = events[int(operations.completion[row])].error or ""
+        reason = events[int(operations.completion[row])].reason
         if node is None:
             continue
         # A read that timed out may be reported as `fail` or as `info`. A poll may fail because nothing happened.
         may_be_indeterminate = operations.status[row] == INFO or operations.fs[operations.f[row]] in HARMLESS_READS
-        if may_be_indeterminate and TIMEOUT.search(error):
+        if may_be_indeterminate and reason is Reason.TIMEOUT:
             timeouts[node] += 1
         else:
             responsive.add(node)

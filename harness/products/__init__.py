@@ -10,6 +10,7 @@ from splitbrain.harness.products.membership import Elastic
 from splitbrain.harness.products.recipes import apt, conda, go_module, maven, wheel
 from splitbrain.harness.products.sql import Sql
 from splitbrain.harness.products.tls import make_certificate, make_tls_context
+from splitbrain.history.reasons import Reason
 from splitbrain.interfaces.clients import LARGE_VALUE
 from splitbrain.interfaces.conditions import Condition, when_option
 from splitbrain.interfaces.lifecycle import Lifecycle
@@ -32,6 +33,7 @@ __all__ = [
     "Node",
     "Option",
     "Pauses",
+    "Reason",
     "Recipe",
     "Refused",
     "Sql",

@@ -28,6 +28,7 @@ import msgspec
 from splitbrain.base.blocking_calls import call
 from splitbrain.base.clock import sleep_s
 from splitbrain.history.op import Op, Version
+from splitbrain.history.reasons import Reason
 from splitbrain.history.scans import SCANS, WRITES, select_rows
 from splitbrain.interfaces.clients import SLOW_REQUEST
 from splitbrain.interfaces.product_protocol import Members
@@ -103,6 +104,10 @@ class KeyValue(System):
         """
         raise NotImplementedError
 
+    def classify_error(self, error: BaseException) -> Reason | None:
+        """Return the reason for a driver's exception, from its class or its code; None if no reason fits."""
+        return Reason.TIMEOUT if isinstance(error.__context__, TimeoutError) else None
+
     def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> KeyValueClient:
         return KeyValueClient(self, self.members_of(cluster), home, options)
 
@@ -143,13 +148,21 @@ class KeyValueClient:
                 completion: Op = await perform(op, store)
             return msgspec.structs.replace(completion, node=getattr(store, "served_by", node))
         except (Refused, ConnectionRefusedError) as error:
-            return op.fail(_describe(error), node=getattr(store, "served_by", node))
+            return op.fail(self._describe(error), node=getattr(store, "served_by", node))
         except Exception as error:  # whatever a client library raises
             self._drop_connections()
             served_by = getattr(store, "served_by", node)
             if self._is_writing:
-                return op.info(_describe(error), node=served_by)
-            return op.fail(_describe(error), node=served_by)
+                return op.info(self._describe(error), node=served_by)
+            return op.fail(self._describe(error), node=served_by)
+
+    def _describe(self, error: Exception) -> str:
+        if isinstance(error, TimeoutError):
+            return Reason.TIMEOUT
+        message = f"{type(error).__name__}: {error}"[:ERROR_MAX]
+        cause = error.__cause__ if isinstance(error, Refused) else None
+        reason = self._product.classify_error(cause or error)
+        return reason.with_message(message) if reason else message
 
     async def close(self) -> None:
         """Close every connection, without waiting for it."""
@@ -370,9 +383,3 @@ def parse_or_describe(text: str | None) -> Any:
         return _parse(text)
     except ValueError:
         return f"damaged: {text!r:.24}"
-
-
-def _describe(error: BaseException) -> str:
-    if isinstance(error, TimeoutError):
-        return "timeout"
-    return f"{type(error).__name__}: {error}"[:ERROR_MAX]

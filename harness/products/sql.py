@@ -21,6 +21,7 @@ from typing import Any, Final
 
 from splitbrain.harness.products.key_value import KeyValue, Pauses, Refused, reads_own_node
 from splitbrain.history.functions import OPENING_BALANCE
+from splitbrain.history.reasons import Reason
 from splitbrain.history.scans import COMPARISONS, SCANS, WRITES
 from splitbrain.interfaces.clients import LARGE_VALUE
 from splitbrain.interfaces.conditions import TRANSACTIONS
@@ -46,6 +47,7 @@ DUPLICATE: Final = "23"
 """The class of violated constraints. Our table has only its primary key to violate."""
 ROLLBACK: Final = "40"
 READ_ONLY: Final = "25006"
+NO_TABLE: Final = ("42P01", "42S02")
 UNKNOWN: Final = "40003"
 """The server does not know whether the statement happened. All other codes of class 40 are rollbacks."""
 
@@ -125,6 +127,9 @@ class Sql(KeyValue):
         statement = READ_KEYS.format(markers=", ".join(["%s"] * len(keys)))
         with contextlib.closing(self.open(node, options, READ_REPLICA_S, writable=False)) as connection:
             return dict(connection.execute(statement, keys).fetchall())
+
+    def classify_error(self, error: BaseException) -> Reason | None:
+        return Reason.NO_DATA if _sqlstate(error) in NO_TABLE else super().classify_error(error)
 
     def connect(self, node: Node, options: Mapping[str, Any], timeout_s: float) -> SqlStore:
         """Connections are opened when they are needed."""

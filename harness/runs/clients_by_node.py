@@ -25,7 +25,7 @@ class ClientsByNode:
             try:
                 self._clients[node] = self._open_client(node)
             except OSError as error:
-                return op.fail(f"no-client: {error}")  # nothing was sent
+                return op.fail(f"client: {error}")  # nothing was sent
         return await self._clients[node].invoke(op)
 
     async def close(self) -> None:

@@ -46,7 +46,7 @@ def _join_public_texts(plan: Plan) -> str:
 
 def register_ambient_secrets(test: Test, environment: Environment) -> None:
     """Register the target's credentials, and those in our own variables, which drivers and commands inherit."""
-    from splitbrain.harness.health import log_pattern, missing_data  # `run --help` must not wait for NumPy
+    from splitbrain.harness.health import log_pattern  # `run --help` must not wait for NumPy
 
     plan, system = test.plan, test.system
     if isinstance(test.clients, UrlClients):
@@ -54,6 +54,6 @@ def register_ambient_secrets(test: Test, environment: Environment) -> None:
     redaction.add_environment(os.environ)
     environment.register_secrets(plan.options)
     redaction.mark_public(_join_public_texts(plan))
-    # Checkers read logs and errors after redaction, so the words that they look for must stay.
-    patterns = [log_pattern.PATTERN, missing_data.DOES_NOT_EXIST.pattern, *system.events.values()]
+    # Checkers read logs after redaction, so the words that they look for must stay.
+    patterns = [log_pattern.PATTERN, *system.events.values()]
     redaction.mark_public(" ".join([*patterns, system.lifecycle.crash_log, system.lifecycle.harmless_log]))

@@ -30,10 +30,10 @@ from splitbrain.harness.health.recorded_service import RecordedService
 from splitbrain.harness.runs.recovery import InconclusiveProbeError, PermanentProbeError, Probe
 from splitbrain.history.functions import list_micro_ops
 from splitbrain.history.op import Op
-from splitbrain.history.responses import MALFORMED
+from splitbrain.history.reasons import Reason
 from splitbrain.history.servers import CLUSTER
 
-CLIENT_ERRORS: Final = ("exit:", "client:", "no-client:", "starting:", MALFORMED)
+CLIENT_ERRORS: Final = (Reason.CLIENT, Reason.MALFORMED)
 """Errors of a client program. They say nothing about the server."""
 REPEATED_MAX: Final = 50
 """How many of the latest operations are sent again, in turn."""

@@ -37,7 +37,7 @@ class UnrecordedClients:
             try:
                 self._clients[node] = (self._open_client(node, self._last_process), self._last_process)
             except (Exception, SystemExit) as error:
-                return op.fail(f"no-client: {error}")
+                return op.fail(f"client: {error}")
         client, process = self._clients[node]
         try:
             async with asyncio.timeout(self._timeout_s):

@@ -19,9 +19,10 @@ import numpy as np
 from splitbrain.base.errors import UsageError
 from splitbrain.history import Header
 from splitbrain.history.functions import list_micro_ops
-from splitbrain.history.op import MISMATCH, Op, encode_canonical
+from splitbrain.history.op import Op, encode_canonical
 from splitbrain.history.outcomes import TAKES, AmbiguousResultError, OutcomeReader
-from splitbrain.history.responses import MALFORMED, WRITING_MICRO_OPS, ResponseCheck
+from splitbrain.history.reasons import Reason, strip_code
+from splitbrain.history.responses import WRITING_MICRO_OPS, ResponseCheck
 from splitbrain.history.validate import MODELS, EventCheck, quote_value
 
 _STORES: Final = ("write", "put", "add", "append", "enqueue", "push")
@@ -62,7 +63,7 @@ class CallCheck:
         if not self._functions:  # the values of a plugin's model may mean anything
             return op
         if op.f == "cas" and op.value is False:
-            return invocation.fail(MISMATCH)
+            return invocation.fail(Reason.MISMATCH)
         try:
             completion = self._outcomes.complete(invocation, op)
             if completion.type == "ok":
@@ -73,7 +74,7 @@ class CallCheck:
 
     def _validate(self, invocation: Op, op: Op) -> None:
         if error := self._responses.sanitize(invocation, op).error:
-            raise AmbiguousResultError(f"but {error.removeprefix(MALFORMED)}")
+            raise AmbiguousResultError(f"but {strip_code(error)}")
         if op.f == "cas" and not isinstance(op.value, bool | list):
             raise AmbiguousResultError("but must return True or False")
         for value in self._list_read(op):

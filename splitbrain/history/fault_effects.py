@@ -23,8 +23,8 @@ import numpy as np
 import numpy.typing as npt
 
 from splitbrain.history.faults import FaultWindow, fault_windows
+from splitbrain.history.functions import is_served
 from splitbrain.history.history import History
-from splitbrain.history.op import MISMATCH
 from splitbrain.history.operations import FAIL, OK
 from splitbrain.history.servers import SERVER, ServerExit
 
@@ -34,7 +34,6 @@ SLOWDOWN_MIN_NS: Final = 10_000_000
 """A fault affected the clients if that percentile of their latencies grew by the factor, and by this much more."""
 DEVIATIONS_MIN: Final = 4
 """It also affected them if their errors exceed the usual number by this many standard deviations."""
-ORDINARY_REJECTIONS: Final = (MISMATCH, "empty")
 NO_VISIBLE_EFFECT: Final = "it affected only bystanders, and clients saw no errors or delays"
 
 
@@ -84,12 +83,11 @@ def _affected_clients(history: History, fault: FaultWindow, faults: Sequence[Fau
 
 
 def _select_failures(history: History) -> npt.NDArray[np.bool_]:
-    """Select the operations that failed, except for `ORDINARY_REJECTIONS`. The result has shape (operations,)."""
+    """Select the operations that failed, unless the data explains that. The result has shape (operations,)."""
     operations = history.operations
     failed: npt.NDArray[np.bool_] = operations.status == FAIL
     for row in np.flatnonzero(failed).tolist():
-        error = history.events[int(operations.completion[row])].error or ""
-        failed[row] = not error.startswith(ORDINARY_REJECTIONS)
+        failed[row] = not is_served(history.events[int(operations.completion[row])])
     return failed
 
 

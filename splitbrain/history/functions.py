@@ -1,25 +1,67 @@
-"""Which functions of the built-in models read, and which write. Add the `f` of a new operation here.
+"""Declares the functions of the built-in workloads and models. Add the `f` of a new operation to `FUNCTIONS`.
 
 The verifiers in `checkers/certificates/` keep their own lists, because they share nothing with the checkers.
 """
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Sequence
-from typing import Any, Final
+from collections.abc import Container, Iterable, Mapping, Sequence
+from typing import Any, Final, Literal, NamedTuple
 
 from splitbrain.history.op import NEMESIS, Op
+from splitbrain.history.reasons import Reason
 
-READS: Final = frozenset({"read", "read-at", "get", "contains", "dequeue", "pop", "drain", "poll", "events"})
-"""Functions that return stored data. Some also remove it."""
-WRITES: Final = frozenset(
-    {"write", "cas", "put", "delete", "append", "add", "remove", "increment", "transfer", "enqueue", "push", "send"}
-)
-"""Functions that store or change data."""
+Access = Literal["reads", "writes"]
+ACCESSES: Final[tuple[Access, ...]] = ("reads", "writes")
+
+
+class Function(NamedTuple):
+    """What an operation does.
+
+    Attributes:
+        access: What it shows to be available. None if a healthy system may reject it for any length of time.
+        reads: Whether it returns stored data. It may also remove it.
+        writes: Whether it stores or changes data.
+        is_read_only: Whether it changes no data, so that it can succeed without a leader.
+        stores_argument: Whether its argument becomes data, so that a server may reject a duplicate.
+        rejection: The failure that the stored data can explain.
+        undone_by: The function that releases what it has taken, given its result.
+    """
+
+    access: Access | None = None
+    reads: bool = False
+    writes: bool = False
+    is_read_only: bool = False
+    stores_argument: bool = False
+    rejection: Reason | None = None
+    undone_by: str = ""
+
+
+FUNCTIONS: Final[Mapping[str, Function]] = {
+    **dict.fromkeys(("read", "contains"), Function("reads", reads=True, is_read_only=True)),
+    **dict.fromkeys(("read-at", "get", "events"), Function(reads=True, is_read_only=True)),
+    **dict.fromkeys(("assign", "subscribe", "committed", "watch"), Function(is_read_only=True)),
+    **dict.fromkeys(("dequeue", "pop", "drain"), Function(reads=True, rejection=Reason.EMPTY)),
+    **dict.fromkeys(("delete", "remove"), Function("writes", writes=True)),
+    **dict.fromkeys(
+        ("put", "append", "add", "enqueue", "push", "send"),
+        Function("writes", writes=True, stores_argument=True, rejection=Reason.TOO_LARGE),
+    ),
+    "poll": Function(reads=True, is_read_only=True, rejection=Reason.EMPTY),
+    "write": Function("writes", writes=True, stores_argument=True, rejection=Reason.ABSENT),  # of null: a deletion
+    "cas": Function("writes", writes=True, rejection=Reason.MISMATCH),
+    "increment": Function("writes", writes=True, rejection=Reason.OVERFLOW),
+    "transfer": Function("writes", writes=True, rejection=Reason.INSUFFICIENT),
+    "txn": Function("writes", rejection=Reason.TOO_LARGE),
+    "generate": Function("writes"),
+    "acquire": Function("writes", rejection=Reason.HELD, undone_by="release"),
+    "release": Function(rejection=Reason.NOT_HOLDER),
+}
+READS: Final = frozenset(f for f, function in FUNCTIONS.items() if function.reads)
+WRITES: Final = frozenset(f for f, function in FUNCTIONS.items() if function.writes)
+READ_ONLY: Final = frozenset(f for f, function in FUNCTIONS.items() if function.is_read_only)
 CONSUMER_FUNCTIONS: Final = frozenset({"assign", "subscribe", "poll"})
 """Functions of a log's consumers. They can succeed without a server."""
-READ_ONLY: Final = CONSUMER_FUNCTIONS | {"read", "read-at", "get", "contains", "committed", "watch", "events"}
-"""Functions that change no data, so that they can succeed without a leader."""
 READING_MICRO_OPS: Final = ("r", "rr", "rp", "read", "poll", "rebalance")
 """The read-only micro-operations of a transaction."""
 
@@ -55,3 +97,18 @@ def is_read_only(op: Op) -> bool:
 def may_write(op: Op) -> bool:
     """Whether this event belongs to a client's operation that may change data. An unknown function counts as one."""
     return op.process != NEMESIS and not is_read_only(op)
+
+
+def find_access(op: Op) -> Access | None:
+    """Return whether an operation shows that reads are available, or writes; None for neither."""
+    if op.f == "txn" and is_read_only(op):
+        return "reads"
+    return FUNCTIONS[op.f].access if op.f in FUNCTIONS else None
+
+
+def is_served(completion: Op) -> bool:
+    """Whether a request succeeded, or was rejected because of the stored data."""
+    if completion.type != "fail":
+        return completion.type == "ok"
+    rejection = FUNCTIONS.get(completion.f, Function()).rejection
+    return rejection is not None and completion.reason is rejection

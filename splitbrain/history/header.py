@@ -7,6 +7,7 @@ from typing import Any, Final, Literal
 import msgspec
 
 from splitbrain.history.op import encode_canonical
+from splitbrain.history.reasons import Reason, find_reason
 from splitbrain.verdicts.fault_facts import FaultFacts
 
 FailedCas = Literal["drop", "mismatch", "returned"]
@@ -70,7 +71,7 @@ class Header(msgspec.Struct, frozen=True, omit_defaults=True):
         if self.fail_cas == "drop":
             return False
         if error:
-            return error.startswith("mismatch")
+            return find_reason(error) is Reason.MISMATCH if self.splitbrain else error.startswith(Reason.MISMATCH)
         return not self.splitbrain
 
     def returns_state(self, error: str | None) -> bool:

@@ -20,6 +20,8 @@ from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
+from splitbrain.history.reasons import Reason, find_reason
+
 OpType = Literal["invoke", "ok", "fail", "info"]
 Bounded = Annotated[int, msgspec.Meta(ge=-(1 << 63), le=(1 << 63) - 1)]
 """An integer that fits in an int64 column."""
@@ -28,8 +30,6 @@ Version = tuple[Bounded, Bounded]
 
 NEMESIS: Final = "nemesis"
 """The process of every fault event; clients are integers."""
-MISMATCH: Final = "mismatch"
-"""The error prefix of a compare-and-set that found another value."""
 INTERRUPTED: Final = "interrupted"
 """The `f` of the event that records that the user interrupted the main phase."""
 ENDED_EARLY: Final = "ended-early"
@@ -80,7 +80,7 @@ class Op(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
         node: On an invocation, the node to use (None lets the client choose). On a completion, the node that responded.
         session: The session to which session guarantees apply; None means the process.
         version: The version that the system reports for the read or write.
-        error: A short code and optional text, such as "timeout" or "not-leader: n2".
+        error: A code and an optional message, such as "timeout" or "not-leader: n2" (`reasons.py`).
         token: On a completion, the newest version that the session had seen.
         applied: On a completion, the newest version that the node had applied.
         final: Marks a read after the system had time to converge, on either of its events. Files call it "final?", as
@@ -149,8 +149,13 @@ class Op(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
             node or self.node,
             self.session,
             version,
-            error,
+            error and str(error),
         )
+
+    @property
+    def reason(self) -> Reason | None:
+        """Why this completion is no success; None if it is one, or its error is not classified."""
+        return find_reason(self.error)
 
     def is_client(self) -> bool:
         """Whether this event belongs to a client rather than to a fault."""

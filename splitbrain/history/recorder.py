@@ -25,6 +25,7 @@ from splitbrain.base.errors import StoreError
 from splitbrain.base.redaction import redact, redact_report
 from splitbrain.history.header import Header
 from splitbrain.history.op import NEMESIS, Op
+from splitbrain.history.reasons import find_reason
 
 FLUSH_NS: Final = 50_000_000
 FLUSH_LINES: Final = 4096
@@ -68,7 +69,7 @@ class Recorder:
             StoreError: The disk is full or gone.
         """
         now_ns = self._now_ns()
-        op_error = redact(op.error) if isinstance(op.error, str) else op.error
+        op_error = redact_error(op.error) if isinstance(op.error, str) else op.error
         # This runs once per event, and positional arguments are faster than keywords.
         recorded = Op(
             len(self.events),
@@ -154,3 +155,9 @@ def _make_encodable(op: Op, error: Exception) -> Op:
     if not isinstance(op.key, str | int | None):
         op = msgspec.structs.replace(op, key=repr(op.key))
     return msgspec.structs.replace(op, value=repr(op.value))
+
+
+def redact_error(error: str) -> str:
+    """Redact the message of an error. Its reason stays, even if a secret is spelled like it."""
+    code = find_reason(error) or ""
+    return code + redact(error.removeprefix(code))

@@ -5,7 +5,7 @@ Such a response says nothing about the system, and a checker could mistake it fo
 `harness.health.evidence` reports it as an error of the client.
 
     check = ResponseCheck(Header(1, "counter"))
-    check.sanitize(read, read.ok("nonsense"))   info, "malformed-answer: the value of a read that succeeded must be ..."
+    check.sanitize(read, read.ok("nonsense"))   info, "malformed-response: the value of a read ..."
 """
 
 from __future__ import annotations
@@ -16,12 +16,10 @@ import msgspec
 
 from splitbrain.history.header import Header
 from splitbrain.history.op import Op, Version, encode_canonical
+from splitbrain.history.reasons import Reason
 from splitbrain.history.shapes import fits
 from splitbrain.history.validate import MODELS, EventCheck, quote_value
 
-MALFORMED: Final = "malformed-answer: "
-UNEXPECTED: Final = "unexpected-response: "
-"""Begins the error of an HTTP response whose envelope is unknown."""
 WITH_MICRO_OPS: Final = ("txn", "send", "poll")
 WRITING_MICRO_OPS: Final = ("w", "write", "append", "put", "send")
 POLL: Final = encode_canonical(["poll"])
@@ -49,7 +47,7 @@ class ResponseCheck:
         except (TypeError, ValueError, OverflowError):
             problem = f"the response to {op.f} is not JSON"
         if problem:
-            return invocation.info(MALFORMED + problem, value=None, node=op.node)
+            return invocation.info(Reason.MALFORMED.with_message(problem), value=None, node=op.node)
         return op
 
     def _describe_misfit(self, invocation: Op, op: Op) -> str:

@@ -126,7 +126,7 @@ class ClientInvoker:
             try:
                 client = self._open_client(self._worker, op.process)
             except (OSError, SplitbrainError) as error:
-                return op.fail(f"no-client: {error}"[:MAX_ERROR_CHARACTERS])  # nothing was sent
+                return op.fail(f"client: {error}"[:MAX_ERROR_CHARACTERS])  # nothing was sent
             self._client = client
             self._process = op.process
         return await client.invoke(op)

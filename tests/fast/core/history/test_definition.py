@@ -9,7 +9,8 @@ from splitbrain.base.errors import HistoryError
 from splitbrain.history.header import Header
 from splitbrain.history.op import Op
 from splitbrain.history.reader import read_history
-from splitbrain.history.responses import MALFORMED, ResponseCheck
+from splitbrain.history.reasons import Reason
+from splitbrain.history.responses import ResponseCheck
 from splitbrain.history.validate import MODELS, EventCheck, quote_value
 
 
@@ -147,7 +148,7 @@ def test_a_response_for_another_range_is_recorded_as_malformed():
     check = ResponseCheck(Header(model="transactions"))
     scan = Op(f="txn", value=[("rr", ("a", "d"), None)])
     assert check.sanitize(scan, scan.ok(value=[["rr", ["a", "d"], {}]])).type == "ok"
-    assert check.sanitize(scan, scan.ok(value=[["rr", ["a", "b"], {}]])).error.startswith(MALFORMED)
+    assert check.sanitize(scan, scan.ok(value=[["rr", ["a", "b"], {}]])).error.startswith(Reason.MALFORMED)
 
 
 def test_values_in_messages_are_shortened_and_escaped():

@@ -190,8 +190,8 @@ def test_the_summary_quotes_each_type_of_failure(command: str, caplog: pytest.Lo
     assert [op.type for op in invoke_all(command, *ops)] == ["info"] * 2
     records = [record for record in caplog.records if record.name == "client program"]
     [summary] = [record.getMessage() for record in records if record.levelname == "ERROR"]
-    assert "1 like `exit: the client program ended with status 3" in summary
-    assert 'no newline`, 1 like `malformed-answer: "ok" to dequeue needs a value' in summary
+    assert "1 like `client: the client program ended with status 3" in summary
+    assert 'no newline`, 1 like `malformed-response: "ok" to dequeue needs a value' in summary
 
 
 @pytest.mark.parametrize(("hops", "homes"), [(False, ["n1", "n2", "n1"]), (True, ["n1", "n1", "n1"])])

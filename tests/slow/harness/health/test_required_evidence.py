@@ -20,7 +20,7 @@ from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.runs.read_back import read_and_check
 from splitbrain.history.op import FINAL_READS, NEMESIS
 from splitbrain.history.reader import read_history
-from splitbrain.history.responses import MALFORMED
+from splitbrain.history.reasons import Reason
 from splitbrain.history.servers import read_servers
 from splitbrain.verdicts.verdict import Verdict
 
@@ -140,7 +140,7 @@ def remove_the_kill(copy):
 
 
 def garble_an_answer(copy):
-    copy.answers()[-1].update(type="info", error=f"{MALFORMED}a list")
+    copy.answers()[-1].update(type="info", error=Reason.MALFORMED.with_message("a list"))
 
 
 def keep_only_a_partition_that_affects_no_traffic(copy):

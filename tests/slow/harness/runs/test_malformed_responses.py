@@ -8,7 +8,8 @@ from splitbrain.base import registry
 from splitbrain.harness.testing.plans import run_plan
 from splitbrain.history import Header
 from splitbrain.history.op import Op
-from splitbrain.history.responses import MALFORMED, ResponseCheck
+from splitbrain.history.reasons import Reason
+from splitbrain.history.responses import ResponseCheck
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
 
 
@@ -89,7 +90,7 @@ def test_a_response_must_have_the_micro_ops_and_keys_of_its_request(model, asked
     check = ResponseCheck(Header(1, model))
     assert check.sanitize(asked, asked.ok(fitting)).type == "ok"
     for misfit in misfits:
-        assert check.sanitize(asked, asked.ok(misfit)).error.startswith(MALFORMED), misfit
+        assert check.sanitize(asked, asked.ok(misfit)).error.startswith(Reason.MALFORMED), misfit
 
 
 def test_a_response_for_another_key_or_with_a_broken_version_does_not_fit():
@@ -97,7 +98,7 @@ def test_a_response_for_another_key_or_with_a_broken_version_does_not_fit():
     read = Op(f="read", key="a")
     recorded = check.sanitize(read, Op(f="read", key="b").ok(1))
     assert (recorded.type, recorded.key) == ("info", "a")
-    assert check.sanitize(read, read.ok(1, version="17")).error.startswith(MALFORMED)
+    assert check.sanitize(read, read.ok(1, version="17")).error.startswith(Reason.MALFORMED)
 
 
 def test_a_compare_and_set_that_returns_null_does_not_end_the_run():

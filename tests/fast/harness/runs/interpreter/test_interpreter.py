@@ -153,7 +153,7 @@ def test_a_client_that_cannot_be_opened_fails_the_operation(tmp_path):
         return await harness.run(clients(limit(2, repeat(READ))))
 
     events = idle_time.run(main())
-    assert [op.error for op in events if op.type == "fail"] == ["no-client: nobody there"] * 2
+    assert [op.error for op in events if op.type == "fail"] == ["client: nobody there"] * 2
 
 
 def test_a_client_that_never_responds_times_out_without_ending_the_run(tmp_path):
