@@ -98,12 +98,7 @@ def _choose_extra_checkers(run: RunFacts | None) -> list[Checker]:
     thresholds = run.plan.thresholds
     if not run.plan.nemesis and thresholds == Thresholds():
         return [*run.log_checkers, Statistics()]
-    availability = Availability(
-        ok_share_min=thresholds.success_share_min,
-        recovery_s_max=thresholds.recovery_s_max,
-        unavailable_s_max=thresholds.unavailable_s_max,
-        plan=run.plan,
-    )
+    availability = Availability(thresholds.success_share_min, thresholds.unavailable_s_max)
     return [*run.log_checkers, availability, Statistics()]
 
 

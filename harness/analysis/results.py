@@ -148,7 +148,7 @@ def _count_fault_targets(faults: Sequence[FaultWindow], planned_kinds: Sequence[
 
 def _combine_recovery_s(first_success_s: float | None, times: Sequence[FaultRecovery]) -> float | None:
     """Return when both reads and writes had recovered; None if one of them was still degraded when last seen."""
-    if first_success_s is None or any(not each.was_seen and each.proven_s > first_success_s for each in times):
+    if first_success_s is None or any(not each.is_complete and each.seconds > first_success_s for each in times):
         return None
     return max([first_success_s, *(each.seconds for each in times)])
 
@@ -164,7 +164,7 @@ def _list_fault_evidence(
     evidence = []
     for index, fault in enumerate(faults):
         measured = measures[index] if measures else {}
-        own_times = [each for each in recovery_times if each.fault.id == fault.id]
+        own_times = [each for each in recovery_times if each.fault == fault.id]
         fault_evidence = FaultEvidence(
             fault=fault.id,
             kind=fault.kind,

@@ -7,7 +7,6 @@ Measures, with the units in their names:
                                      least OUTAGE_S
     failover_s_p50, _max             from the injection of a fault to the first success of an operation begun after it
     recovery_s_p50, _max             from the healing of a fault to the first success of an operation begun after it
-    reads_recovery_s_max, writes_…   from the healing of a fault until these are back at their baseline (`baseline.py`)
 
 Periods are defined as in `statistics`. The certificate lists them, and for every fault:
 
@@ -16,13 +15,8 @@ Periods are defined as in `statistics`. The certificate lists them, and for ever
     read_dip, write_dip       the relative drop in throughput, compared with an equally long period (at least DIP_S)
                               before the fault; null if nothing succeeded in that period
 
-Nothing is violated unless a limit is given: `ok_share_min`, `recovery_s_max` or `unavailable_s_max`. A recovery is too
-slow if clients send operations without success for longer than the limit, while no other fault is active.
-The last two limits also apply to reads and to writes separately.
-
-    start-kill ... stop-kill at 3.0 s, read invoked 3.1 s → ok 3.2 s          recovery 0.2 s
-
-If nothing succeeds after a fault, the time that the run waited for the system to be ready again counts as well.
+Nothing is violated unless a limit is given: `ok_share_min` or `unavailable_s_max`. The second also applies to reads and
+to writes separately. `recovery.py` checks the limit for a recovery.
 
 Limitations: needs times. A fault that clients do not notice, such as one that affects a minority, recovers immediately.
 Simultaneous faults are measured independently.
@@ -31,7 +25,6 @@ Simultaneous faults are measured independently.
 from __future__ import annotations
 
 import dataclasses
-import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
@@ -43,16 +36,6 @@ from splitbrain.checkers.core.calls import iterate_calls
 from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.verdict_builders import record_anomaly
-from splitbrain.harness.health.exemptions import may_stay_down
-from splitbrain.harness.health.recovery_times import (
-    FaultRecovery,
-    collect_workload_series,
-    describe_longest,
-    find_longest,
-    find_next_fault_ns,
-    list_outages,
-    list_recovery_times,
-)
 from splitbrain.harness.health.statistics import (
     OUTAGE_S,
     Times,
@@ -65,17 +48,14 @@ from splitbrain.harness.health.statistics import (
 from splitbrain.history import History
 from splitbrain.history.access import find_reads
 from splitbrain.history.faults import FaultWindow, fault_windows
+from splitbrain.history.functions import ACCESSES, find_access, is_served
 from splitbrain.history.operations import NEVER, OK, Operations
-from splitbrain.history.servers import find_unready, read_servers
-from splitbrain.plan import Plan
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 LISTED_MAX: Final = 1000
 """The certificate lists at most this many outages, and this many faults."""
 DIP_S: Final = 1.0
 """The throughput during a fault is compared with at least this many seconds before it."""
-TIMELY: Final = "timely-recovery"
-"""The guarantee that a slow recovery breaks."""
 
 KINDS: Final = (
     AnomalyKind(
@@ -91,13 +71,6 @@ KINDS: Final = (
         one="outage was too long",
         many="outages were too long",
         severity=41,
-    ),
-    AnomalyKind(
-        name="slow-recovery",
-        headline="The system recovered too slowly",
-        one="recovery took too long",
-        many="recoveries took too long",
-        severity=40,
     ),
 )
 
@@ -117,15 +90,11 @@ class Availability:
 
     Attributes:
         ok_share_min: The minimum fraction of successful operations, or None.
-        recovery_s_max: The maximum time to recover from a fault, or None.
         unavailable_s_max: The maximum time without a success, or None.
-        plan: The run's plan. With it, failures that a recovered cluster also causes exceed no limit.
     """
 
     ok_share_min: float | None = None
-    recovery_s_max: float | None = None
     unavailable_s_max: float | None = None
-    plan: Plan | None = None
 
     @property
     def info(self) -> CheckerInfo:
@@ -135,7 +104,7 @@ class Availability:
         return _INFO
 
     def _count_limits(self) -> int:
-        return sum(limit is not None for limit in (self.ok_share_min, self.recovery_s_max, self.unavailable_s_max))
+        return sum(limit is not None for limit in (self.ok_share_min, self.unavailable_s_max))
 
     def check(self, history: History, budget: Budget) -> Verdict:
         if not len(history.operations):
@@ -159,19 +128,15 @@ class Availability:
             if times_s:
                 measures[f"{name}_p50"] = times_s[(len(times_s) - 1) // 2]
                 measures[f"{name}_max"] = times_s[-1]
-        servers = read_servers(history.fault_events)
-        times = list_recovery_times(history, windows, () if servers is None else servers.probes, self.plan)
-        measures |= {f"{each.access}_recovery_s_max": each.seconds for each in find_longest(times)}
 
         anomalies = [
             *self._check_success_share(history, measures["ok_share"]),
-            *(self._check_outages(unserved) or self._check_partial_outages(history)),
-            *(self._check_recoveries(history, windows, per_fault) or self._check_partial_recoveries(times, windows)),
+            *(self._check_outages(unserved, "nothing succeeded") or self._check_partial_outages(history)),
         ]
         verdict = Verdict(
             checker=self.info.name,
             answer="invalid" if anomalies else "valid",
-            summary=_summarize(measures, len(windows), times),
+            summary=_summarize(measures, len(windows)),
             counts={
                 "bounds": self._count_limits(),
                 "faults": len(windows),
@@ -193,7 +158,7 @@ class Availability:
         )
         return [record_anomaly("unavailable", "availability:share", [], culprit, sentence, least=self.ok_share_min)]
 
-    def _check_outages(self, unserved: Times) -> list[Anomaly]:
+    def _check_outages(self, unserved: Times, problem: str) -> list[Anomaly]:
         limit_s = self.unavailable_s_max
         if limit_s is None or not len(unserved):
             return []
@@ -203,7 +168,7 @@ class Availability:
         if length_s <= limit_s:
             return []
         sentence = (
-            f"From {start_ns / 1e9:.2f} s on nothing succeeded for {length_s:.2f} s, although clients sent requests; "
+            f"From {start_ns / 1e9:.2f} s on {problem} for {length_s:.2f} s, although clients sent requests; "
             f"at most {limit_s:g} s were guaranteed."
         )
         anomaly = Anomaly(
@@ -218,83 +183,16 @@ class Availability:
 
     def _check_partial_outages(self, history: History) -> list[Anomaly]:
         """Find the longest outage of only the reads, and of only the writes."""
-        limit_s = self.unavailable_s_max
-        if limit_s is None:
+        if self.unavailable_s_max is None:
             return []
-        busy_periods = find_busy_periods(history)
+        operations = history.operations
+        ends = [history.events[index] for index in np.maximum(operations.completion, operations.invoke).tolist()]
+        # A rejection is no outage. But it does not end one either, since a read-only node can report a CAS mismatch.
+        accesses = np.array([None if op.type == "fail" and is_served(op) else find_access(op) for op in ends])
         anomalies = []
-        for access, series in collect_workload_series(history).items():
-            outages = [
-                (_measure_busy_s(busy_periods, round(start_s * 1e9), end_s * 1e9), start_s, end_s)
-                for start_s, end_s in list_outages(series)
-                if end_s - start_s > limit_s
-            ]
-            length_s, start_s, end_s = max(outages, default=(0.0, 0.0, 0.0))
-            if length_s > limit_s:
-                sentence = f"From {start_s:.2f} s on, {access} were unavailable for {length_s:.2f} s"
-                sentence += f"; the limit is {limit_s:g} s."
-                anomalies.append(Anomaly("long-outage", "availability", sentence, proven_ns=round(end_s * 1e9)))
+        for access in ACCESSES:
+            anomalies += self._check_outages(find_unserved_periods(history, accesses == access), f"{access} failed")
         return anomalies
-
-    def _check_partial_recoveries(
-        self, times: Sequence[FaultRecovery], windows: Sequence[FaultWindow]
-    ) -> list[Anomaly]:
-        """Find where reads or writes returned to their baseline too late. Without all its nodes, no cluster has to."""
-        limit_s = self.recovery_s_max
-        if limit_s is None:
-            return []
-        losses_ns = [each.start_ns for each in windows if any(may_stay_down(node, [each]) for node in each.nodes)]
-        intact_until_ns = min(losses_ns, default=math.inf)
-        return [
-            Anomaly("slow-recovery", TIMELY, f"{each.describe()}; the limit is {limit_s:g} s.")
-            for each in times
-            if each.proven_s > limit_s and each.fault.healing_ns < intact_until_ns
-        ]
-
-    def _check_recoveries(
-        self, history: History, windows: Sequence[FaultWindow], per_fault: Sequence[dict[str, Any]]
-    ) -> list[Anomaly]:
-        limit_s = self.recovery_s_max
-        if limit_s is None:
-            return []
-        busy_periods = find_busy_periods(history)
-        gave_up_ns = _find_give_up_ns(history)
-        anomalies = []
-        for window, measured in zip(windows, per_fault, strict=False):
-            next_fault_ns = find_next_fault_ns(window, windows)
-            if window.stop_ns is None or next_fault_ns is None:
-                continue
-            recovery_s = measured["recovery_s"]
-            if recovery_s and recovery_s <= limit_s:
-                continue
-
-            # A slow recovery counts only if the system had more than the limit to show that it serves.
-            chance_s = _measure_busy_s(busy_periods, window.stop_ns, next_fault_ns)
-            if recovery_s is None:
-                chance_s = max(chance_s, (gave_up_ns - window.stop_ns) / 1e9)
-            if chance_s <= limit_s:
-                continue
-
-            when = f"never, in {chance_s:.2f} s" if recovery_s is None else f"only {recovery_s:.2f} s later"
-            sentence = (
-                f"After {window.id} was healed, the first operation was served {when}; "
-                f"at most {limit_s:g} s were guaranteed."
-            )
-            anomaly = Anomaly(
-                name="slow-recovery",
-                guarantee=TIMELY,
-                sentence=sentence,
-                rule="availability:recovery",
-                certificate={"fault": window.id, "most_s": limit_s},
-            )
-            anomalies.append(anomaly)
-        return anomalies
-
-
-def _find_give_up_ns(history: History) -> int:
-    """Find when the run gave up waiting for the system to recover; -1 if it recovered in time."""
-    unready = find_unready(history.fault_events)
-    return -1 if unready is None else unready.time or -1
 
 
 def _measure_success_shares(operations: Operations, windows: Sequence[FaultWindow]) -> dict[str, float]:
@@ -391,14 +289,12 @@ def _measure_dip(successes_ns: Times, start_ns: int, stop_ns: int) -> float | No
     return max(0.0, 1 - rate_during / rate_before)
 
 
-def _summarize(measures: dict[str, float], fault_count: int, times: Sequence[FaultRecovery]) -> str:
+def _summarize(measures: dict[str, float], fault_count: int) -> str:
     text = f"{100 * measures['ok_share']:.1f} % of operations succeeded"
     if "ok_share_in_faults" in measures:
         text += f", {100 * measures['ok_share_in_faults']:.1f} % during the {format_count(fault_count, 'fault')}"
     if "unavailable_s_max" in measures:
         text += f". Longest outage: {measures['unavailable_s_max']:.2f} s"
-    if times:
-        return f"{text}. {describe_longest(times)}"
     if "recovery_s_max" in measures:
-        text += f". Slowest recovery: {measures['recovery_s_max']:.2f} s"
+        text += f". Longest time from a heal to a success: {measures['recovery_s_max']:.2f} s"
     return text + "."

@@ -187,7 +187,8 @@ def _need_service(run: RecordedRun) -> Iterator[CoverageGap]:
     pauses_s = np.diff(pause_starts_ns, append=end_ns) / 1e9
     # A workload may rest between bursts, which is no outage.
     outages_s = pauses_s - _measure_idle_s(invokes_ns, responses_ns, pause_starts_ns)
-    is_outage = outages_s >= OUTAGE_S
+    latency_s = np.median((operations.response_ns - operations.invoke_ns)[run.served]) / 1e9
+    is_outage = outages_s >= OUTAGE_S + latency_s
     down_s = float(outages_s[is_outage].sum())
     outage_ends_s = (pause_starts_ns / 1e9 + pauses_s)[is_outage]
     outage_starts_s = outage_ends_s - outages_s[is_outage]

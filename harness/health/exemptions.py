@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from typing import Any, Final, Literal
 
 from splitbrain.base.words import join_words
-from splitbrain.harness.health.baseline import ACCESSES
 from splitbrain.history.faults import FaultWindow
+from splitbrain.history.functions import ACCESSES
 from splitbrain.history.servers import CLUSTER, ServerExit
 
 SERVER_EXIT: Final = "server-exit"

@@ -12,10 +12,15 @@ from typing import Final, NamedTuple
 import numpy as np
 import numpy.typing as npt
 
-from splitbrain.harness.health.baseline import Access, Series, collect_series
 from splitbrain.harness.health.coverage import count_errors
 from splitbrain.harness.health.exemptions import may_stay_down
-from splitbrain.harness.health.recovery_times import FaultRecovery, list_recovery_times
+from splitbrain.harness.health.recovery_times import (
+    FaultRecovery,
+    HealedPeriod,
+    list_healed_periods,
+    measure_recoveries,
+)
+from splitbrain.harness.health.traffic import Traffic, collect_traffic
 from splitbrain.history import History, Operations
 from splitbrain.history.access import find_functions
 from splitbrain.history.fault_effects import assess_faults
@@ -29,7 +34,7 @@ from splitbrain.history.op import FINAL_READS, Op
 from splitbrain.history.operations import NEVER, OK, UNKNOWN_NODE
 from splitbrain.history.profile import list_leader_observations, read_shard_leaders
 from splitbrain.history.reasons import Reason, find_reason
-from splitbrain.history.servers import ProbeResult, ServerExit, Servers
+from splitbrain.history.servers import ProbeResult, Series, ServerExit, Servers
 from splitbrain.history.upgrades import NodeUpgrade, find_upgrades
 from splitbrain.plan import Plan
 from splitbrain.verdicts.result import CoverageGap
@@ -80,14 +85,21 @@ class RecordedRun:
     def probes(self) -> Sequence[ProbeResult]:
         return () if self.servers is None else self.servers.probes
 
+    @property
+    def probe_series(self) -> Sequence[Series]:
+        return () if self.servers is None else self.servers.series
+
     @cached_property
-    def series(self) -> dict[Access, list[Series]]:
-        """With the final reads, which show a single node that is still absent. `recovery_times` leaves them out."""
-        return collect_series(self.history.events)
+    def traffic(self) -> list[Traffic]:
+        return collect_traffic(self.history.events)
+
+    @cached_property
+    def healed_periods(self) -> list[HealedPeriod]:
+        return list_healed_periods(self.history.fault_events)
 
     @cached_property
     def recovery_times(self) -> list[FaultRecovery]:
-        return list_recovery_times(self.history, self.faults, self.probes, self.plan)
+        return [time for each in self.traffic for time in measure_recoveries(each.series, self.healed_periods)]
 
     @property
     def only_leader_answers(self) -> bool:

@@ -10,22 +10,31 @@ One table, `_classify_probe`, applies to every required probe that never passed:
     one node of a product is still down long after our estimate        an anomaly
     otherwise                                                          a gap
 
-A recovery that came only after a declared limit is an anomaly too. `RECOVERED` also requires complete final reads.
+A declared limit applies after every heal. From then until the next fault, the recorded probes must have no outage
+(`outages.py`):
+
+    an outage                                                          an anomaly
+    one that follows a recovery, and is shorter than the limit         a gap: it may have a cause of its own
+    a suspected outage, also among the workload's operations           a gap
+
+`RECOVERED` also requires complete final reads.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
-from typing import Final, Literal
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import dropwhile
+from typing import Final, Literal, NamedTuple
 
 import numpy as np
+from msgspec.structs import replace
 
 from splitbrain.base.words import join_words
 from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.checkers.core.verdict_facts import with_checker_info
-from splitbrain.harness.health.baseline import ACCESSES
+from splitbrain.harness.health import outages
 from splitbrain.harness.health.exemptions import SERVER_NOT_BACK, Exemption, find_exit_exemption, find_probe_exemption
 from splitbrain.harness.health.exits import (
     AFTER_UPGRADE,
@@ -39,27 +48,32 @@ from splitbrain.harness.health.exits import (
 from splitbrain.harness.health.recorded_run import (
     ADVICE_RERUN,
     FINAL_READ_FUNCTIONS,
+    OUTAGE_S_MAX,
     CoverageRequirement,
     RecordedRun,
 )
-from splitbrain.harness.health.recovery_times import describe_longest, measure_absences
+from splitbrain.harness.health.recovery_times import HealedPeriod, describe_longest
 from splitbrain.history.exit_reasons import make_signature
 from splitbrain.history.final_responses import (
     HARMLESS_READS,
-    find_no_longer_serving,
     find_unproven,
 )
+from splitbrain.history.functions import ACCESSES
 from splitbrain.history.op import FINAL_READS
 from splitbrain.history.operations import INFO, OK
 from splitbrain.history.reasons import Reason
-from splitbrain.history.servers import CLUSTER, END, LISTENS, READY, Limit, ProbeResult, find_unready
+from splitbrain.history.servers import CLUSTER, END, LISTENS, READY, Limit, ProbeResult, Sample, Series, find_unready
 from splitbrain.verdicts.result import CoverageGap
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
+ADVICE_LOOK: Final = "Look at the servers' logs."
 ADVICE_LOOK_OR_WAIT: Final = "Look at the servers' logs, or raise --quiet-period."
 LIVENESS: Final = "liveness"
 """The guarantee that a cluster serves again once all faults are healed."""
-LONG_RECOVERY_S: Final = 5.0
+BURST_S: Final = 1.0
+"""The failures of concurrent clients are not independent, so an outage of the workload must last longer than this."""
+LAST_CALLS: Final = 3
+"""Without probes, a run is untested if it ends with this many failures after the recovery."""
 
 NOT_BACK: Final = AnomalyKind(
     name=SERVER_NOT_BACK,
@@ -154,23 +168,66 @@ def check_recovery(run: RecordedRun) -> Verdict | None:
 
 
 def _find_late_recoveries(run: RecordedRun, limit: Limit) -> Iterator[Anomaly]:
-    """Find what did recover from the last fault, but only after its declared limit."""
+    """Find what did recover, but only after its declared limit."""
+    for outage in _find_late_outages(run, run.probe_series, limit):
+        if outage.is_violation(limit):
+            anomaly = _report_overrun(NO_RECOVERY, outage.describe("probes"), limit, outage.series.node)
+            yield replace(anomaly, certificate={"fault": outage.period.fault})
     for result in run.probes:
-        if result.probe == READY and result.ending == "timed out" and not _find_exemption(READY, CLUSTER, run):
+        if result.probe in ACCESSES or _find_exemption(result.probe, result.node, run):
+            continue
+        if result.probe == READY and result.ending == "timed out":
             yield _report_overrun(TOO_SLOW, f"{result.problem}.", limit)
-            return
-    for each in run.recovery_times:
-        if not each.is_last or _find_exemption(each.access, CLUSTER, run):
-            continue
-        if each.proven_s > limit.seconds:
-            yield _report_overrun(NO_RECOVERY, f"{each.describe()}.", limit)
-            continue
-        assert each.fault.stop_ns is not None
-        healed_s = each.fault.stop_ns / 1e9
-        for node, seconds in measure_absences(run.series[each.access], each.access, healed_s, run.probes):
-            if seconds > limit.seconds:
-                sentence = f"{node} served no {each.access} for {seconds:.2f} s after {each.fault.id} was healed."
-                yield _report_overrun(NO_RECOVERY, sentence, limit, node)
+        elif result.is_required and result.failed_s and run.healed_periods:
+            late_s = result.failed_s - run.healed_periods[-1].start_s
+            if late_s > limit.seconds:
+                sentence = f"The probe {result.probe!r} still failed {late_s:.1f} s after the last fault."
+                yield _report_overrun(NO_RECOVERY, sentence, limit, result.node)
+
+
+class _Outage(NamedTuple):
+    """The consecutive `samples` of a series that are at least a suspected outage."""
+
+    series: Series
+    period: HealedPeriod
+    samples: Sequence[Sample]
+
+    @property
+    def length_s(self) -> float:
+        return self.samples[-1].sent_s - self.samples[0].sent_s
+
+    def is_violation(self, limit: Limit) -> bool:
+        expected = self.series.expected
+        earlier = outages.select(self.series.samples, self.period.start_s + limit.seconds, self.samples[0].sent_s)
+        is_brief_relapse = outages.score(earlier, expected) <= outages.RECOVERED and self.length_s <= limit.seconds
+        return outages.score(self.samples, expected) >= outages.PROVEN and not is_brief_relapse
+
+    def describe(self, noun: str) -> str:
+        first_s, last_s = (self.samples[end].sent_s - self.period.start_s for end in (0, -1))
+        failures = outages.describe_failures(self.series, self.samples, noun)
+        where = f" at {self.series.node}" if self.series.node else ""
+        return f"From {first_s:.1f} s to {last_s:.1f} s after {self.period.fault} ended, {failures}{where}."
+
+
+def _find_late_outages(run: RecordedRun, all_series: Iterable[Series], limit: Limit) -> Iterator[_Outage]:
+    """Yield the worst outage after the limit, for each series and each period in which it had to be served."""
+    for series in all_series:
+        for period in run.healed_periods:
+            samples = outages.select(series.samples, period.start_s + limit.seconds, period.end_s)
+            worst = outages.find_worst(samples, series.expected)
+            if outages.score(worst, series.expected) >= outages.SUSPECTED and not _is_exempt(series, period, run):
+                yield _Outage(series, period, worst)
+
+
+def _is_exempt(series: Series, period: HealedPeriod, run: RecordedRun) -> bool:
+    """Apply the exemptions as if the run had ended with this period."""
+    faults = [fault for fault in run.faults if fault.start_ns / 1e9 < period.end_s]
+    exits = [
+        replace(each, back_s=None) if (each.back_s or 0) >= period.end_s else each
+        for each in run.exits
+        if each.noticed_s < period.end_s
+    ]
+    return find_probe_exemption(series.access, series.node, run.plan.node_names(), faults, exits) is not None
 
 
 def _report_overrun(kind: AnomalyKind, sentence: str, limit: Limit, node: str = CLUSTER) -> Anomaly:
@@ -231,7 +288,7 @@ def _advise_on_probe(result: ProbeResult, run: RecordedRun) -> str:
     assert run.servers is not None
     limit = run.servers.recovery
     needs_a_limit = limit.kind != "set" and result in list_timed_out(run)
-    return advise_on_limit(limit) if needs_a_limit else "Look at the servers' logs."
+    return advise_on_limit(limit) if needs_a_limit else ADVICE_LOOK
 
 
 def _list_expected_failures(run: RecordedRun) -> Iterator[CoverageGap]:
@@ -259,11 +316,8 @@ def _need_responsive_nodes(run: RecordedRun) -> Iterator[CoverageGap]:
     late = list_late_readers(run)
     settled = {*late, *run.may_stay_down, *(result.node for result in run.probes if not result.has_passed)}
     silent = [node for node in _find_unreachable_nodes(run) if node not in settled]
-    lapsed = []
-    if run.final_read_results.serving:
-        lapsed = [
-            node for node in find_no_longer_serving(run.history.events, run.final_read_results) if node not in settled
-        ]
+    readers = {node for traffic in run.traffic if traffic.access == "reads" for node in traffic.serving_nodes}
+    lapsed = [node for node in run.final_read_results.rejections if node in readers - settled]
     unproven = []
     if run.faults:
         unproven = [node for node in find_unproven(run.history.events, run.final_read_results) if node not in settled]
@@ -272,7 +326,7 @@ def _need_responsive_nodes(run: RecordedRun) -> Iterator[CoverageGap]:
         yield CoverageGap(
             f"{', '.join(silent)} responded to none of the final reads, not even with an error.", ADVICE_LOOK_OR_WAIT
         )
-    elif lapsed:
+    elif lapsed and run.final_read_results.serving:
         detail = f"{', '.join(lapsed)} served reads before the faults, but none of the final reads."
         yield CoverageGap(detail, ADVICE_LOOK_OR_WAIT)
     elif unproven:
@@ -289,27 +343,82 @@ def _need_responsive_nodes(run: RecordedRun) -> Iterator[CoverageGap]:
             yield CoverageGap("The cluster did not recover.", ADVICE_LOOK_OR_WAIT)
 
 
-def _note_recovery_after_workload(run: RecordedRun) -> Iterator[CoverageGap]:
-    """Probes use new connections, so those of the workload may never have recovered."""
-    for each in run.recovery_times:
-        if each.is_last and not each.was_seen and each.seconds >= LONG_RECOVERY_S and _has_passed(each.access, run):
-            detail = f"{each.describe()}. They succeeded again only after the workload, on new connections."
-            yield CoverageGap(detail, is_tolerated=True, caveat=f"{each.access} recovered only after the workload")
+def _need_no_late_outage(run: RecordedRun) -> Iterator[CoverageGap]:
+    """A declared limit is not met if there is evidence against it, even too little for a violation."""
+    if run.servers is None or run.servers.recovery.kind != "set" or _select(run, "gap", "anomaly"):
+        return
+    limit = run.servers.recovery
+    workload = (series for traffic in run.traffic for series in (traffic.series, *traffic.split()))
+    details = [outage.describe("probes") for outage in _find_late_outages(run, run.probe_series, limit)] or [
+        f"{outage.describe('operations')} No probe confirms that."
+        for outage in _find_late_outages(run, workload, limit)
+        if outage.length_s > BURST_S
+    ]
+    if details:
+        yield CoverageGap(f"{details[0]} The limit for a recovery is {limit.seconds:g} s.", ADVICE_LOOK)
+
+
+def _need_recovered_workload(run: RecordedRun) -> Iterator[CoverageGap]:
+    """Probes use their own connections and keys, so they may pass although the workload never recovered."""
+    for access in ACCESSES:
+        if all(result.has_passed for result in run.probes if result.probe == access):
+            traffic = [each for each in run.traffic if each.access == access]
+            gaps = [_check_end(series, run) for each in traffic for series in (each.series, *each.split())]
+            yield from sorted(filter(None, gaps), key=lambda gap: gap.is_tolerated)[:1]
+
+
+def _check_end(series: Series, run: RecordedRun) -> CoverageGap | None:
+    """Return a gap if the workload's last requests outside the faults are an outage."""
+    marker = run.find_marker(FINAL_READS)
+    if run.servers is None or marker is None or all(each.is_served for each in series.samples):
+        return None
+    probes = [result for result in run.probes if result.probe == series.access]
+    by_period = [outages.select(series.samples, period.start_s, period.end_s) for period in run.healed_periods]
+    outage = outages.find_worst_suffix([each for samples in by_period for each in samples], series.expected)
+    if not outage or (not by_period[-1] and (series.key or series.node)):
+        return None
+    parts = [outages.select(samples, outage[0].sent_s) for samples in by_period]
+    length_s = sum(part[-1].sent_s - part[0].sent_s for part in parts if part)
+    is_suspected = outages.score(outage, series.expected) >= outages.SUSPECTED
+    where = f" at {series.node}" if series.node else ""
+    detail = f"At the end of the workload, {outages.describe_failures(series, outage, 'operations')}{where}."
+
+    if not _find_exemption(series.access, series.node, run):
+        if not probes and _has_failed_since(series, (run.history.events[marker].time or 0) / 1e9):
+            return CoverageGap(detail, f"The test must show successful {series.access} after `recover()`.")
+        has_seen_recovery = any(result.failed_s for result in run.probes if result.is_required)
+        if is_suspected and length_s > max(OUTAGE_S_MAX, run.servers.recovery.seconds) and not has_seen_recovery:
+            return CoverageGap(f"{detail} That lasted {length_s:.0f} s without faults.", ADVICE_LOOK)
+    if is_suspected and length_s > 2 * BURST_S and not (series.key or series.node):
+        caveat = "recovered only after the workload" if probes else "had not recovered when the workload ended"
+        return CoverageGap(detail, is_tolerated=True, caveat=f"{series.access} {caveat}")
+    return None
+
+
+def _has_failed_since(series: Series, start_s: float) -> bool:
+    """Whether a test's last calls failed. It may retry until its first success."""
+    calls = outages.select(series.samples, start_s)
+    outage = outages.find_worst_suffix(list(dropwhile(lambda call: not call.is_served, calls)), series.expected)
+    have_last_failed = len(calls) >= LAST_CALLS and not any(call.is_served for call in calls[-LAST_CALLS:])
+    return have_last_failed or outages.score(outage, series.expected) >= outages.SUSPECTED
 
 
 def _note_untested_limit(run: RecordedRun) -> Iterator[CoverageGap]:
-    """A declared limit can expire while clients wait for lost requests, or after the main phase, when writes stop."""
-    if run.servers is None or run.servers.recovery.kind != "set" or not run.faults:
+    """Some workloads cannot be probed while they run, and a test with the fixture needs callbacks."""
+    if run.servers is None or run.servers.recovery.kind != "set" or not run.healed_periods:
         return
     limit_s = run.servers.recovery.seconds
-    for access in ACCESSES:
-        last_times = [each for each in run.recovery_times if each.is_last and each.access == access]
-        if not _has_passed(access, run) or any(each.proven_s > limit_s for each in last_times):
-            continue
-        was_unused = access == "writes" and not any(each.was_seen for each in last_times)
-        was_probed_late = any(each.probe == access and each.waited_s > limit_s for each in run.probes)
-        if (was_unused and was_probed_late) or any(each.seconds > limit_s for each in last_times):
-            detail = f"The clients' operations do not show whether {access} recovered within {limit_s:g} s."
+    healed_s = run.healed_periods[-1].start_s
+    for access in sorted({traffic.access for traffic in run.traffic}):
+        own = [series for series in run.probe_series if series.access == access]
+        sent_s = [each.sent_s for series in own for each in series.samples]
+        is_too_coarse = any(
+            outages.measure_resolution_s(series) > max(limit_s, run.plan.time_limit_s) for series in own
+        )
+        if is_too_coarse or not any(
+            healed_s <= time_s <= healed_s + limit_s + run.plan.op_timeout_s for time_s in sent_s
+        ):
+            detail = f"No probe shows whether {access} recovered within {limit_s:g} s."
             yield CoverageGap(detail, is_tolerated=True, caveat=f"the recovery limit was not tested for {access}")
 
 
@@ -385,6 +494,8 @@ def _describe_recovery(run: RecordedRun) -> str:
         sentence = f"The cluster served at the end, but not at {', '.join(rejecting)}."
     elif run.faults and not _has_passed("writes", run):
         sentence = "The cluster served at the end; the recovery of writes was not tested."
+    elif resolutions_s := [outages.measure_resolution_s(each) for each in run.probe_series if each.spacing_s]:
+        sentence += f" It met the recovery limit, at a resolution of {max(resolutions_s):.1f} s."
     return " ".join(filter(None, [sentence, describe_longest(run.recovery_times)]))
 
 
@@ -394,7 +505,8 @@ RECOVERED: Final = CoverageRequirement(
         _need_the_whole_history,
         _need_final_reads,
         _need_responsive_nodes,
-        _note_recovery_after_workload,
+        _need_no_late_outage,
+        _need_recovered_workload,
         _note_untested_limit,
     ),
     describe=_describe_recovery,

@@ -61,7 +61,6 @@ CONDITIONS: Final[dict[str, Sequence[Condition]]] = {
     "rate": [Condition(GENERATED.needs, _uses_rate)],
     "check": [Condition("the name of a guarantee", lambda run: bool(run.plan.check))],
     **{f"options.{name}": [GENERATED] for name in ("keys", "ops-per-key", "reads", "steps", "write-once")},
-    "thresholds.recovery_s_max": [FAULTS],
     "world.pct_depth": [PCT],
     "world.pct_steps": [PCT],
 }

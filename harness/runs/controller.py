@@ -93,11 +93,14 @@ class Controller:
             self._provision() as cluster,
             deadlines.first_success(self.service_limit_s) as note_event,
             self._set_up(cluster) as run,
+            AsyncExitStack() as monitoring,
         ):
             if run is None:
                 return
             run.recorder.listeners.append(note_event)
             monitors = [monitor(run) for monitor in self.monitors]
+            for monitor in monitors:
+                await monitoring.enter_async_context(monitor.during_run())
             await self._run_main_phase(run, monitors)
             await self._heal(run)
 

@@ -14,6 +14,7 @@ from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.interpreter import Interpreter
 from splitbrain.harness.runs.run_clients import RunClients
 from splitbrain.harness.runs.server_watch import ServerWatch
+from splitbrain.history.functions import Access
 from splitbrain.history.op import Op
 from splitbrain.history.recorder import Recorder
 from splitbrain.interfaces.protocols import Cluster
@@ -33,6 +34,7 @@ class Controls:
         stop: Set when the main phase is to end early.
         stop_reason: Why a monitor has set it; "" if none has.
         listeners: Each is called with every event that is announced.
+        probe_callbacks: How the user's code probes a node, if the run `is_driven`. Each returns an error, or "".
         file_operations: The servers' file system calls in the main phase, rarest first, if the plan traces files.
     """
 
@@ -51,6 +53,7 @@ class Controls:
     stop: asyncio.Event
     stop_reason: str = ""
     listeners: list[Callable[[Op], None]] = field(default_factory=list)
+    probe_callbacks: dict[Access, Callable[[str], str]] = field(default_factory=dict)
     file_operations: list[FileOperation] = field(default_factory=list)
 
     def now_s(self) -> float:

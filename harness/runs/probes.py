@@ -9,11 +9,9 @@ from typing import Final
 from msgspec.structs import replace
 
 from splitbrain.base.errors import InfrastructureError
-from splitbrain.harness.health.baseline import is_served
 from splitbrain.harness.runs.recovery import PermanentProbeError, Probe
-from splitbrain.harness.runs.service_probes import CLIENT_ERRORS, Reads, Writes
 from splitbrain.history.final_responses import any_final_read_succeeded
-from splitbrain.history.servers import CAUGHT_UP, CLUSTER, LISTENS, READY, RUNNING, RUNS, find_unready
+from splitbrain.history.servers import CLUSTER, LISTENS, READY, RUNNING, RUNS, find_unready
 
 QUIET_SHARE_MIN: Final = 1 / 3
 """The fraction of the quiet period that passes in any cluster. It gives a restarted node time to start an election."""
@@ -46,7 +44,7 @@ class Ready(Probe):
 class CaughtUp(Probe):
     """Every node that responds has the latest write. If the workload names none, the whole quiet period passes."""
 
-    name = CAUGHT_UP
+    name = "caught up"
     phase = "quiet"
 
     def begin(self) -> None:
@@ -72,7 +70,6 @@ class CaughtUp(Probe):
         reads = [run.clients.unrecorded.send(name, replace(latest.op, node=name)) for name in nodes]
         completions = await asyncio.gather(*reads)
         values = [completion.value for completion in completions if completion.type == "ok"]
-        self.saw_outage = not any(is_served(op) or (op.error or "").startswith(CLIENT_ERRORS) for op in completions)
         self._is_silent = not values
         self._awaits_only_copy = 0 < len(values) < len(nodes) and latest.expected not in values
         if not values:
@@ -145,5 +142,5 @@ class ComponentsWork(Probe):
         return await self.run.test.system.find_stalled(self.run.cluster)
 
 
-PROBES: Final[Sequence[type[Probe]]] = (Ready, CaughtUp, Runs, Listens, Reads, Writes, ComponentsWork)
+PROBES: Final[Sequence[type[Probe]]] = (Ready, CaughtUp, Runs, Listens, ComponentsWork)
 """Within a phase, they are polled in this order."""

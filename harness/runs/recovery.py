@@ -58,13 +58,10 @@ class Probe:
         name: Its name in the history and the reports.
         phase: When it is polled. A probe of "confirm" comes after the final reads, and must pass for the run to be
             valid. Those of "recover" and "quiet" delay the final reads, and are evaluated by their own rules.
-        saw_outage: Whether its latest failure shows that requests were not served, and not just that a replica lags.
-            Only a probe of the CLUSTER may change it, since nodes are probed concurrently.
     """
 
     name: str
     phase: Phase = "confirm"
-    saw_outage: bool = True
 
     def __init__(self, run: Controls) -> None:
         self.run = run
@@ -165,7 +162,7 @@ class Recovery:
             if not problem:
                 ending = "passed"
                 break
-            if has_responded and probe.saw_outage:
+            if has_responded:
                 failed_s = attempted_s
             is_within_limit = run.now_s() < deadline_s or attempts < ATTEMPTS_MIN
             has_time = probe.has_time(is_within_limit=is_within_limit)

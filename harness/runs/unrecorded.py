@@ -1,15 +1,19 @@
-"""Sends the operations of probes and audits, which are not part of the history."""
+"""Sends the operations of probes and audits, which no consistency checker sees."""
 
 from __future__ import annotations
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
+from itertools import count
 from typing import Final
 
 from msgspec.structs import replace
 
+from splitbrain.history.functions import is_served
 from splitbrain.history.op import Op
+from splitbrain.history.reasons import Reason
 from splitbrain.interfaces.protocols import Client
 
 FIRST_PROCESS: Final = 1_000_000
@@ -17,7 +21,7 @@ FIRST_PROCESS: Final = 1_000_000
 
 
 class UnrecordedClients:
-    """Keeps one client for each node. Send only one operation to a node at a time.
+    """Keeps clients for each node: as many as there are concurrent operations.
 
     Args:
         open_client: Opens a client at a node, for a process.
@@ -27,37 +31,43 @@ class UnrecordedClients:
     def __init__(self, open_client: Callable[[str, int], Client], timeout_s: float) -> None:
         self._open_client = open_client
         self._timeout_s = timeout_s
-        self._clients: dict[str, tuple[Client, int]] = {}  # by node, with their processes
-        self._last_process = FIRST_PROCESS
+        self._idle: dict[str, list[tuple[Client, int]]] = defaultdict(list)  # by node, with their processes
+        self._processes = count(FIRST_PROCESS + 1)
 
     async def send(self, node: str, op: Op) -> Op:
-        """Return the completion. Whatever a client raises becomes its error."""
-        if node not in self._clients:
-            self._last_process += 1
+        """Return the completion. It uses the client that was served last. Whatever that raises becomes its error."""
+        if self._idle[node]:
+            client, process = self._idle[node].pop()
+        else:
+            process = next(self._processes)
             try:
-                self._clients[node] = (self._open_client(node, self._last_process), self._last_process)
+                client = self._open_client(node, process)
             except (Exception, SystemExit) as error:
-                return op.fail(f"client: {error}")
-        client, process = self._clients[node]
+                return op.fail(Reason.CLIENT.with_message(error))
+        completion = op.info(Reason.TIMEOUT)
         try:
-            async with asyncio.timeout(self._timeout_s):
-                completion = await client.invoke(replace(op, process=process))
-            if completion.type == "ok":
-                return completion
-        except TimeoutError:
-            completion = op.info("timeout")
-        except (Exception, SystemExit) as error:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(self._timeout_s):
+                    completion = await client.invoke(replace(op, process=process))
+        except OSError as error:
             completion = op.info(f"{type(error).__name__}: {error}")
-        await self._close(node)  # its response may still arrive
+        except (Exception, SystemExit) as error:
+            completion = op.info(Reason.CLIENT.with_message(f"{type(error).__name__}: {error}"))
+        finally:
+            if is_served(completion):
+                self._idle[node].append((client, process))
+            else:
+                await self._close(client)  # its response may still arrive
         return completion
 
     async def close(self) -> None:
-        """Close all clients. The next operation opens a new one."""
-        for node in list(self._clients):
-            await self._close(node)
+        """Close the idle clients. The next operation opens a new one."""
+        for clients in list(self._idle.values()):
+            while clients:
+                client, _ = clients.pop()
+                await self._close(client)
 
-    async def _close(self, node: str) -> None:
+    async def _close(self, client: Client) -> None:
         with suppress(Exception, SystemExit):
-            client, _ = self._clients.pop(node)
             async with asyncio.timeout(self._timeout_s):
                 await client.close()

@@ -47,8 +47,9 @@ from splitbrain.harness.runs.plan_secrets import register_secrets
 from splitbrain.harness.runs.preparation import prepare_test, require_available
 from splitbrain.harness.testing.values import CallCheck, to_json
 from splitbrain.history import Header
-from splitbrain.history.functions import READS, is_read_only
+from splitbrain.history.functions import ACCESSES, READS, Access, is_read_only
 from splitbrain.history.op import FINAL_READS, NEMESIS, OBSERVATIONS, Op
+from splitbrain.history.reasons import Reason
 from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import FAULT_ALIASES, Fields
@@ -189,6 +190,29 @@ class DrivenCluster:
             call.outcome = completion.type
             call.error = completion.error or ""
             self._run.end_call(completion, session)
+
+    def probe(self, access: Access, request: Callable[[str], object]) -> None:
+        """Let the run probe the recovery of "reads" or "writes". Call this before the first fault.
+
+        Args:
+            request: Sends one request to the given node, and raises if it is not served. It is called from several
+                threads, also after the test has ended, and must not write to a key that the test records.
+
+        Raises:
+            UsageError: `access` is neither, or `request` is not a plain function.
+        """
+        if access not in ACCESSES or asyncio.iscoroutinefunction(request):
+            raise UsageError('`cluster.probe` takes "reads" or "writes", and a function that is not async.')
+
+        def find_error(node: str) -> str:
+            try:
+                request(node)
+            except Exception as error:
+                message = f"{type(error).__name__}: {error}"
+                return Reason.CLIENT.with_message(message) if isinstance(error, PROGRAMMING_ERRORS) else message
+            return ""
+
+        self._run.controls.probe_callbacks[access] = find_error
 
     def recover(self) -> None:
         """Wait for recovery and the quiet period. Later calls are the run's final reads."""

@@ -1,11 +1,4 @@
-"""Finds the nodes that should have responded to the final reads, and did not.
-
-A rejected read alone proves nothing: many followers never serve reads, and a former leader is a follower. It counts
-only where the history shows that the node served reads concurrently with others, before the first fault.
-
-    read at n1, n2, n1, n2, n1 → ok     kill n2, start n2     final reads at n2 → fail      n2 has not returned
-    read at n1, n1, n1, n2, n2 → ok     kill n2, start n2     final reads at n2 → fail      n2 may be a follower now
-"""
+"""Which nodes served the final reads. A rejected read alone proves nothing, since many followers never serve reads."""
 
 from __future__ import annotations
 
@@ -19,8 +12,6 @@ HARMLESS_READS: Final = ("read", "txn", "contains")
 """The functions of final reads that change nothing, and that a serving node does not reject."""
 REPEATED_TURNS_MIN: Final = 3
 """How often the responses must return to an earlier node. A leader change can cause one or two such turns."""
-SERVED_SHARE_MIN: Final = 0.8
-"""The fraction of reads that must have succeeded. Where followers reject them, about half or more fail."""
 
 
 class Rejection(NamedTuple):
@@ -64,23 +55,6 @@ def find_final_responses(events: Sequence[Op]) -> FinalResponses:
             rejections.setdefault(node, []).append(Rejection(read, op.error or ""))
     rejecting_nodes = sorted(rejections.keys() - serving)
     return FinalResponses(serving=serving, rejections={node: rejections[node] for node in rejecting_nodes})
-
-
-def find_no_longer_serving(events: Sequence[Op], answers: FinalResponses) -> list[str]:
-    """Find the nodes that served reads alongside others before the first fault, but none of the final reads."""
-    if not answers.rejections:
-        return []
-    functions = {rejection.read.f for rejections in answers.rejections.values() for rejection in rejections}
-    completions = [op for op in _before_faults(events) if op.type != "invoke" and op.process != NEMESIS]
-    successes = [op for op in completions if op.type == "ok" and op.node]
-    if not served_concurrently(successes):
-        return []
-    # Followers may pass writes on, and yet reject reads.
-    reads = [op for op in completions if op.f in functions]
-    readers = [op.node for op in successes if op.f in functions]
-    if len(set(readers)) < 2 or len(readers) < SERVED_SHARE_MIN * len(reads):
-        return []
-    return [node for node in answers.rejections if node in readers]
 
 
 def find_unproven(events: Sequence[Op], answers: FinalResponses) -> list[str]:

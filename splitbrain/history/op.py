@@ -49,7 +49,7 @@ itself reports that all nodes are leaders.
 """
 CPU_LOAD: Final = "cpu-load"
 """The `f` of the event that records for which fraction of the main phase the CPUs of this machine were busy."""
-OBSERVATIONS: Final = frozenset({"server-exit", "overrun", "audit", "probe", "end", CPU_LOAD})
+OBSERVATIONS: Final = frozenset({"server-exit", "overrun", "audit", "probe", "series", "end", CPU_LOAD})
 """The `f` of the events that record observations, mostly of servers (`servers.py`). They affect no operation."""
 
 _encode_sorted: Final = msgspec.json.Encoder(order="deterministic").encode

@@ -3,6 +3,7 @@
     f             value         recorded
     audit         Audit         when the audit ends
     probe         ProbeResult   when the wait for the probe ends
+    series        Series        when the last probe has ended
     server-exit   ServerExit    at the end of the run, with its own times: only then is its restart known
     overrun       Overrun       likewise
     end           Servers       last, without the fields that the other events fill
@@ -13,11 +14,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Any, Final, Literal
+from typing import Annotated, Any, Final, Literal, NamedTuple
 
 import msgspec
 
 from splitbrain.history.audits import Audit, Seconds
+from splitbrain.history.functions import Access
 from splitbrain.history.log_notes import EXIT_NOTE
 from splitbrain.history.op import NEMESIS, Op
 
@@ -29,7 +31,6 @@ RUNNING: Final = "running"
 CLUSTER: Final = ""
 """Takes the place of a node's name where the whole cluster is meant."""
 READY: Final = "ready"
-CAUGHT_UP: Final = "caught up"
 RUNS: Final = "runs"
 LISTENS: Final = "listens"
 AGREES: Final = "agrees"
@@ -126,7 +127,7 @@ class ProbeResult(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True)
         is_required: Whether it must pass for the run to be valid.
         problem: Why it last failed, as a clause; "" if it passed.
         waited_s: From the end of the last fault, or else of the main phase, until the wait ended.
-        failed_s: When it last saw an outage, on the history's clock; None if that never happened.
+        failed_s: When it last failed, on the history's clock; None if that never happened.
         last_lines: The end of the node's log, if it did not pass.
     """
 
@@ -144,6 +145,38 @@ class ProbeResult(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True)
         return self.ending == "passed"
 
 
+class Sample(NamedTuple):
+    """One request. Its times are on the history's clock."""
+
+    sent_s: Seconds
+    completed_s: Seconds
+    is_served: bool
+    error: str = ""
+
+    @property
+    def latency_s(self) -> float:
+        return self.completed_s - self.sent_s
+
+
+class Series(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """Requests of one function to one node, or to the CLUSTER.
+
+    Attributes:
+        key: The workload's key, if the series is about only that one.
+        expected: A lower bound of their success rate before the first fault.
+        spacing_s: For probes: the longest time from one to the next while they are due, even if they get no response.
+        samples: In the order in which they were sent.
+    """
+
+    access: Access
+    f: str
+    node: str = CLUSTER
+    key: str = ""
+    expected: Annotated[float, msgspec.Meta(ge=0.001, le=0.999)]
+    spacing_s: Seconds = 0.0
+    samples: list[Sample]
+
+
 class Servers(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     """The servers of one run.
 
@@ -152,6 +185,7 @@ class Servers(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         recovery: The limit for a recovery.
         overruns: The first start and the stops, where they took too long.
         probes: In the order in which they were polled.
+        series: The requests of the probes `reads` and `writes`.
         are_nodes_assumed: Whether the client never reported the responding node, so that the history names the
             requested one.
         leaders: The observed leaders, in order. The harness queries them at each fault and at the end.
@@ -164,6 +198,7 @@ class Servers(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     recovery: Limit
     overruns: tuple[Overrun, ...] = ()
     probes: tuple[ProbeResult, ...] = ()
+    series: tuple[Series, ...] = ()
     are_nodes_assumed: bool = False
     leaders: tuple[str, ...] = ()
     only_leader_answers: bool = False
@@ -185,12 +220,19 @@ _FUNCTIONS: Final[Mapping[type, str]] = {
     Overrun: "overrun",
     Audit: "audit",
     ProbeResult: "probe",
+    Series: "series",
     Servers: END,
 }
-_FIELDS: Final = {"server-exit": "exits", "overrun": "overruns", "audit": "audits", "probe": "probes"}
+_FIELDS: Final = {
+    "server-exit": "exits",
+    "overrun": "overruns",
+    "audit": "audits",
+    "probe": "probes",
+    "series": "series",
+}
 
 
-def to_event(observation: ServerExit | Overrun | Audit | ProbeResult | Servers) -> Op:
+def to_event(observation: ServerExit | Overrun | Audit | ProbeResult | Series | Servers) -> Op:
     """Return the event that records an observation."""
     value = msgspec.json.decode(msgspec.json.encode(observation))
     return Op(process=NEMESIS, type="info", f=_FUNCTIONS[type(observation)], value=value)

@@ -54,7 +54,7 @@ NORMAL_EXITS: Final = Option(
 )
 OPTIONS: Final = (
     _build_time_option("start_limit", "time limit for a new cluster to become ready"),
-    _build_time_option("recovery_limit", "time limit for reads and writes to recover after the last fault"),
+    _build_time_option("recovery_limit", "time limit for reads and writes to recover after each fault"),
     _build_time_option("stop_limit", "time limit for a graceful shutdown", CAN_STOP_SERVERS),
     _build_time_option("election_time", "time that faults wait for a new leader", FAULTS),
     Option("elects", True, "false if there is no automatic failover", applies=FAULTS),
@@ -74,7 +74,7 @@ class Lifecycle:
 
     Attributes:
         start_s: The limit from the start of all nodes until the cluster is ready; None if none is set.
-        recover_s: The limit from the end of the last fault until the whole cluster is ready again.
+        recover_s: The limit from a heal until reads and writes work. After the last, the cluster must be ready too.
         stop_s: The limit from the stop signal until a server has exited. Then it is killed.
         are_estimates: Whether the limits are guesses, which a busy machine may exceed, and not what the system
             guarantees. Then only an outage far longer than both `recover_s` and `start_s` is a violation.

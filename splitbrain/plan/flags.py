@@ -29,7 +29,6 @@ FLAGS: Final = {
 
 
 THRESHOLDS: Final = {
-    "recovery_s_max": ("--recovery-max", "maximum time for reads and writes to recover after a fault"),
     "unavailable_s_max": (
         "--unavailable-max",
         "maximum time without a successful read or write under load",

@@ -45,12 +45,10 @@ class Thresholds(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_onl
     """The availability that a run must reach from the main phase on. None means no requirement.
 
     Attributes:
-        recovery_s_max: The longest time from healing a fault until reads, and writes, are back at their success rate.
         unavailable_s_max: The longest time without a successful read, or write, while clients were sending them.
         success_share_min: The minimum fraction of operations that must succeed.
     """
 
-    recovery_s_max: float | None = None
     unavailable_s_max: float | None = None
     success_share_min: float | None = None
 

@@ -33,7 +33,6 @@ class BugSetting:
     Attributes:
         options: Options of the store and the workload, as (name, value).
         world: Settings of the simulation, as (name, value).
-        recovery_s_max: The time limit for recovery from a fault; None if there is no limit.
     """
 
     workload: str = "register"
@@ -42,7 +41,7 @@ class BugSetting:
     target: str = "random"
     partition: str = "auto"
     combine: bool = False
-    options: tuple[tuple[str, str | int | bool], ...] = ()
+    options: tuple[tuple[str, str | float | bool], ...] = ()
     world: tuple[tuple[str, str | int | float | bool], ...] = ()
     interval_s: float = 0.2
     duration_s: float = 0.35
@@ -51,7 +50,6 @@ class BugSetting:
     rate: float = 120.0
     concurrency: int = 6
     check_timeout_s: float = 20.0
-    recovery_s_max: float | None = None
 
     def as_fields(self, bug: str, seed: int) -> dict[str, Any]:
         """Return the fields of the plan of one run. `bug` is "" for the correct store."""
@@ -59,7 +57,6 @@ class BugSetting:
         fields["seed"] = seed
         fields["options"] = {**dict(self.options), "bug": bug}
         fields["world"] = dict(self.world)
-        fields["thresholds"] = {"recovery_s_max": fields.pop("recovery_s_max")}
         if not self.nemesis:
             for name in ("target", "partition", "interval_s", "duration_s", "combine"):
                 del fields[name]
@@ -76,7 +73,7 @@ _CONTESTED = (("heartbeat_ms", 15), ("election_timeout_ms", 60), ("wait_ms", 300
 """Makes nodes that start together become candidates within milliseconds of each other."""
 
 
-def _rapid_faults(*, options: tuple[tuple[str, str | int | bool], ...] = (), **fields: Any) -> BugSetting:
+def _rapid_faults(*, options: tuple[tuple[str, str | float | bool], ...] = (), **fields: Any) -> BugSetting:
     """Build a setting with short faults in quick succession, by default on the leader, and fast failover."""
     fields.setdefault("target", "leader")
     return BugSetting(options=(*_FAST_FAILOVER, *options), **fields)
@@ -157,7 +154,7 @@ SETTINGS: dict[str, BugSetting] = {
     "leader isolated occasionally, one client": _rapid_faults(
         workload="register",
         nemesis=("partition",),
-        recovery_s_max=1.5,
+        options=(("recovery_limit", 1.5),),
         concurrency=1,
         interval_s=2.0,
         duration_s=0.1,

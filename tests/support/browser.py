@@ -174,7 +174,7 @@ def two_anomalies(history: History, invocations: list[int]) -> list[Anomaly]:
     invocations_of_k3 = [op.index for op in history.events if op.type == "invoke" and op.key == "k3"]
     delayed = invocations_of_k3[40:43]
     slow_recovery = Anomaly(
-        name="slow-recovery",
+        name="long-outage",
         guarantee="availability",
         sentence="It took 3 s until k3 was served again.",
         key="k3",

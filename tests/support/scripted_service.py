@@ -34,7 +34,7 @@ def now_s():
 
 @dataclass
 class Service(System):
-    """Its times count from the end of the only fault, and are negative until then.
+    """Its times count from the end of the latest fault, and are negative before the first.
 
     Attributes:
         error: Gets an operation, its node and the time. Returns the error, HANGS, or something false to serve it.
@@ -54,6 +54,7 @@ class Service(System):
     crashed: tuple[str, ...] = ()
     lags_s: Mapping[str, float] = field(default_factory=dict)
     stalls_s: float = 0
+    latency_s: float = 0.002
     first_start_s: float = 0
     only_leader_answers: bool = False
 
@@ -102,7 +103,7 @@ class _Client:
     async def invoke(self, op):
         service = self.service
         node = self.node
-        await asyncio.sleep(0.002)
+        await asyncio.sleep(service.latency_s)
         if node in self.cluster.killed or not service.is_up(node):
             return op.fail("refused", node=node)
         if error := service.error(op, node, service.seconds):
@@ -211,12 +212,12 @@ def build_test(plan, service, workload=WORKLOAD):
     return _Test(plan, service, service, workload, environment_traits("sim"), tuple(workload.checkers(plan)))
 
 
-def build_plan(*, after_s=4.0, workload=WORKLOAD, **fields):
-    """Kill n3 from 4 s to 5 s, and continue for `after_s`."""
+def build_plan(*, after_s=4.0, kills_s=(4.0,), workload=WORKLOAD, **fields):
+    """Kill n3 for a second at each of `kills_s`, and continue for `after_s`."""
     return Plan(
         **{"nodes": 3, "concurrency": 3, "rate": 30.0, "quiet_s": 3.0, "seed": 1, "op_timeout_s": 2.0} | fields,
-        time_limit_s=5 + after_s,
+        time_limit_s=kills_s[-1] + 1 + after_s,
         nemesis=("kill",),
-        faults=(PlannedFault(kind="kill", target="n3", at_s=4.0, duration_s=1.0),),
+        faults=tuple(PlannedFault(kind="kill", target="n3", at_s=at_s, duration_s=1.0) for at_s in kills_s),
         options={option.name: option.default for option in workload.options},
     )

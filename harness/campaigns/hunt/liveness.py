@@ -20,6 +20,7 @@ from msgspec.structs import replace
 from splitbrain.base.errors import SplitbrainError
 from splitbrain.base.words import format_count, join_words
 from splitbrain.harness.campaigns.planned_runs import WorkerContext
+from splitbrain.harness.health.exemptions import leaves_no_majority
 from splitbrain.harness.health.log_pattern import LOG_PATTERN
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.health.recovery import LIVENESS, list_timed_out
@@ -296,7 +297,7 @@ def _can_restart(test: Test) -> bool:
 def _have_targeted_half(faults: Iterable[FaultWindow], plan: Plan) -> bool:
     """The faults need not overlap, since a node may not have rejoined before the next one."""
     nodes = {node for fault in faults for node in fault.nodes or plan.node_names()}
-    return 2 * len(nodes) >= plan.nodes
+    return leaves_no_majority(nodes, plan.node_names())
 
 
 def _is_durable(test: Test, run: RecordedRun) -> bool:

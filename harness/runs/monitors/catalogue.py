@@ -11,6 +11,7 @@ from splitbrain.harness.runs.monitors.early_stop import StopAtViolation
 from splitbrain.harness.runs.monitors.leaders import LeaderMonitor
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.monitors.readiness import ReadinessMonitor
+from splitbrain.harness.runs.monitors.service import ServiceMonitor
 from splitbrain.harness.runs.monitors.triggers import TriggerMonitor
 from splitbrain.harness.runs.monitors.upgrades import UpgradeMonitor
 from splitbrain.plan import Plan
@@ -23,6 +24,7 @@ MONITORS: Final[Sequence[type[Monitor]]] = (
     AuditMonitor,
     ReadinessMonitor,
     CpuLoadMonitor,
+    ServiceMonitor,
 )
 """They start in this order, and end in the reverse order."""
 

@@ -30,6 +30,10 @@ class Monitor:
         """Whether runs of this plan get the monitor."""
         return True
 
+    def during_run(self) -> AbstractAsyncContextManager[object]:
+        """Return a context that is entered before the first operation, and left after the last probe."""
+        return nullcontext()
+
     def during_main(self) -> AbstractAsyncContextManager[object]:
         """Return a context that is entered before the first operation, and left before the last faults are healed."""
         return nullcontext()

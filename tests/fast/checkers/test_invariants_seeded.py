@@ -1,5 +1,7 @@
 """Seeded violations of each simple invariant are found, named and verified; valid histories pass."""
 
+import math
+
 import msgspec
 import pytest
 
@@ -13,11 +15,11 @@ from splitbrain.checkers.transactions.comments import Comments
 from splitbrain.checkers.transactions.long_fork import LongFork
 from splitbrain.harness.health.availability import Availability, measure_faults
 from splitbrain.harness.health.log_pattern import LogPattern, is_line_in_log
+from splitbrain.harness.health.recovery_times import list_healed_periods
 from splitbrain.history import Header, History
 from splitbrain.history.faults import fault_windows
 from splitbrain.history.op import NEMESIS, Op
 from tests.support.oracle.verification import verify
-from tests.support.synthetic_servers import NOT_READY
 
 OPEN = object()
 
@@ -244,18 +246,13 @@ def test_outages_failover_and_recovery_are_measured():
 
 
 def test_availability_is_checked_against_the_guaranteed_bounds():
-    verdict = Availability(ok_share_min=0.9, recovery_s_max=0.5).check(OUTAGE, Budget(10))
+    verdict = Availability(ok_share_min=0.9).check(OUTAGE, Budget(10))
     assert verdict.answer == "invalid"
-    assert [anomaly.name for anomaly in verdict.anomalies] == ["unavailable", "slow-recovery"]
-    assert Availability(ok_share_min=0.75, recovery_s_max=0.75).check(OUTAGE, Budget(10)).answer == "valid"
+    assert [anomaly.name for anomaly in verdict.anomalies] == ["unavailable"]
+    assert Availability(ok_share_min=0.75).check(OUTAGE, Budget(10)).answer == "valid"
 
 
 def test_each_bound_has_its_guarantee_and_a_message_with_both_figures():
-    slow = Availability(recovery_s_max=0.5).check(OUTAGE, Budget(10)).anomalies[0]
-    assert slow.guarantee == "timely-recovery"
-    assert slow.sentence == (
-        "After kill-1 was healed, the first operation was served only 0.75 s later; at most 0.5 s were guaranteed."
-    )
     outage = Availability(unavailable_s_max=2.9).check(OUTAGE, Budget(10)).anomalies[0]
     assert outage.name == "long-outage"
     assert outage.guarantee == "availability"
@@ -299,24 +296,6 @@ def test_idle_time_does_not_count_as_slow_recovery():
         (9.25, 0, "ok", "read", 1),
     )
     assert measure_each_fault(idle, "recovery_s") == [0.25]
-    assert Availability(recovery_s_max=0.5).check(idle, Budget(10)).answer == "valid"
-
-
-def test_a_recovery_that_never_comes_is_too_slow_once_clients_tried_for_longer():
-    unanswered = timed_history(*UNTIL_THE_KILL_ENDS, (4.1, 0, "invoke", "read", None), (4.9, 0, "info", "read", None))
-    [slow] = Availability(recovery_s_max=0.5).check(unanswered, Budget(10)).anomalies
-    assert "was served never, in 0.90 s" in slow.sentence
-    assert Availability(recovery_s_max=1.0).check(unanswered, Budget(10)).answer == "valid"
-
-
-def test_a_system_that_was_not_ready_in_time_recovered_too_slowly_even_with_few_requests():
-    gave_up = (14.0, NEMESIS, "info", NOT_READY.f, NOT_READY.value)
-    silent = [*UNTIL_THE_KILL_ENDS, (4.0, 1, "info", "read", None), gave_up]
-    dead = timed_history(*silent, (16.0, 0, "invoke", "read", None), (16.1, 0, "fail", "read", None))
-    [slow] = Availability(recovery_s_max=5.0).check(dead, Budget(10)).anomalies
-    assert "was served never, in 10.00 s" in slow.sentence
-    back = timed_history(*silent, (16.0, 0, "invoke", "read", None), (16.1, 0, "ok", "read", 1))
-    assert Availability(recovery_s_max=5.0).check(back, Budget(10)).answer == "valid"
 
 
 def test_a_recovery_is_not_checked_while_another_fault_is_active():
@@ -333,11 +312,9 @@ def test_a_recovery_is_not_checked_while_another_fault_is_active():
     ]
     both = timed_history(*rows)
     assert measure_each_fault(both, "recovery_s") == [4.0, 1.0]
-    [slow] = Availability(recovery_s_max=0.9).check(both, Budget(10)).anomalies
-    assert "After pause-2 was healed" in slow.sentence
-    assert Availability(recovery_s_max=1.0).check(both, Budget(10)).answer == "valid"
+    assert list_healed_periods(both.fault_events) == [(6, math.inf, "pause-2")]
     soon = timed_history(*rows[:5], (6.5, NEMESIS, "ok", "start-kill", {"fault": "kill-3", "kind": "kill"}), *rows[5:])
-    assert Availability(recovery_s_max=0.9).check(soon, Budget(10)).answer == "valid"
+    assert list_healed_periods(soon.fault_events) == [(6, 6.5, "pause-2"), (math.inf, math.inf, "kill-3")]
 
 
 def test_a_history_without_times_has_only_success_rates():

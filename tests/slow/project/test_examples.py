@@ -53,7 +53,7 @@ def test_the_plan_of_all_faults_combines_them_and_limits_recovery_time() -> None
     plan = read_plan(ROOT / "examples" / "all-faults.toml")
     assert len(plan.nemesis) >= 4
     assert plan.combine
-    assert plan.thresholds.recovery_s_max
+    assert plan.options["recovery_limit"]
     assert (plan.options["replication"], plan.options["fsync"]) == ("quorum", "always")
 
 

@@ -235,9 +235,9 @@ def test_there_is_no_advice_where_nothing_works():
 
 def test_thresholds_come_from_the_plan_and_flags_override_them(tmp_path):
     file = tmp_path / "plan.toml"
-    file.write_text("seed = 1\n[thresholds]\nrecovery_s_max = 5\nsuccess_share_min = 0.5\n")
-    plan = parse_plan(str(file), "--recovery-max", "7.5", "--unavailable-max", "4")
-    assert plan.thresholds == Thresholds(recovery_s_max=7.5, unavailable_s_max=4.0, success_share_min=0.5)
+    file.write_text("seed = 1\n[thresholds]\nunavailable_s_max = 5\nsuccess_share_min = 0.5\n")
+    plan = parse_plan(str(file), "--unavailable-max", "4")
+    assert plan.thresholds == Thresholds(unavailable_s_max=4.0, success_share_min=0.5)
     words = repeat_command(plan)
     assert parse_plan(*shlex.split(words)[2:]).thresholds == plan.thresholds
 
@@ -245,9 +245,9 @@ def test_thresholds_come_from_the_plan_and_flags_override_them(tmp_path):
 @pytest.mark.parametrize(
     ("toml", "complaint"),
     [
-        ("recovery_max = 5", "no field 'recovery_max'. Did you mean 'recovery_s_max'?"),
-        ("recovery_s_max = 'soon'", "'thresholds.recovery_s_max' must be float | null, not str"),
-        ("recovery_s_max = -1", "threshold recovery_s_max cannot be -1"),
+        ("unavailable_max = 5", "no field 'unavailable_max'. Did you mean 'unavailable_s_max'?"),
+        ("unavailable_s_max = 'soon'", "'thresholds.unavailable_s_max' must be float | null, not str"),
+        ("unavailable_s_max = -1", "threshold unavailable_s_max cannot be -1"),
         ("success_share_min = 1.5", "threshold success_share_min cannot be 1.5"),
     ],
 )

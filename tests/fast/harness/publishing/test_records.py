@@ -46,7 +46,7 @@ def test_the_system_says_whether_it_guarantees_the_violated_property(replication
 
 def test_plans_that_can_find_different_things_are_different_configurations() -> None:
     plans = [Plan(), Plan(nodes=3), Plan(target="leader"), Plan(partition="bridge"), Plan(combine=True)]
-    plans += [Plan(check=("durability",)), Plan(thresholds=Thresholds(recovery_s_max=1.0))]
+    plans += [Plan(check=("durability",)), Plan(thresholds=Thresholds(unavailable_s_max=1.0))]
     assert len({configuration_of(plan).key for plan in plans}) == len(plans)
 
 

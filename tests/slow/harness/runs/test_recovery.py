@@ -14,6 +14,7 @@ from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.probes import SILENCE_S
 from splitbrain.harness.runs.recovery import Probe
 from splitbrain.harness.runs.server_watch import CRASH_LOOP_S
+from splitbrain.harness.runs.unrecorded import FIRST_PROCESS
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.plan import Thresholds
@@ -55,7 +56,7 @@ def test_a_healthy_service_is_valid_immediately(tmp_path, after_s):
     finished = run_service(Service(), tmp_path, after_s=after_s)
     assert finished.result.outcome == "valid"
     assert recovery_claim(finished).shown.startswith("The cluster was healthy at the end.")
-    assert waited_s(finished) < after_s + 3
+    assert waited_s(finished) < after_s + 4
 
 
 @pytest.mark.parametrize(
@@ -76,7 +77,7 @@ def test_a_healthy_service_is_valid_immediately(tmp_path, after_s):
         ({"functions": WRITES, "error": "conflict: lock held"}, 0),
         ({"functions": WRITES, "error": "conflict: lock held"}, 4),
         ({"functions": WRITES, "error": "http-409: locked", "from_s": 2}, 6),
-        ({"functions": WRITES, "error": "deserialization failed", "share": 0.7}, 4),
+        ({"functions": WRITES, "error": "aborted: connection closed by server", "share": 0.8}, 4),
         ({"functions": ["read"], "share": 0.7}, 4),
         ({}, 4),
     ],
@@ -92,17 +93,16 @@ def test_a_service_below_its_baseline_is_never_valid(tmp_path, habit, after_s, l
 
 
 @pytest.mark.parametrize("seed", range(3))
-@pytest.mark.parametrize("habit", ["always flaky", "a few errors", "aborts", "another leader"])
+@pytest.mark.parametrize("habit", ["always flaky", "a few errors", "another leader"])
 def test_errors_without_a_large_throughput_drop_exceed_no_limit(tmp_path, habit, seed):
     dice = random.Random(seed)
     errors = {
         "always flaky": lambda op, node, seconds: op.f in WRITES and dice.random() < 0.4 and "busy",
         "a few errors": failing(WRITES, share=0.05, seed=seed),
-        "aborts": failing(WRITES, share=0.9, error="aborted", seed=seed),
         "another leader": lambda op, node, seconds: node != ("n1" if seconds < 0 else "n2") and "not-leader",
     }
     service = Service(errors[habit], Lifecycle(recover_s=2))
-    limits = Thresholds(recovery_s_max=2, unavailable_s_max=2)
+    limits = Thresholds(unavailable_s_max=2)
     run_service(service, tmp_path, seed=seed, concurrency=4, thresholds=limits).assert_valid()
 
 
@@ -110,10 +110,9 @@ def test_errors_without_a_large_throughput_drop_exceed_no_limit(tmp_path, habit,
 @pytest.mark.parametrize(
     ("limits", "recover_s", "after_s", "expected"),
     [
-        ({"recovery_s_max": 2}, None, 11, {"slow-recovery"}),
         ({"unavailable_s_max": 6}, None, 11, {"long-outage"}),
         ({}, 6, 11, {"no-recovery"}),
-        ({"recovery_s_max": 9, "unavailable_s_max": 9}, 9, 11, set()),
+        ({"unavailable_s_max": 9}, 9, 11, set()),
     ],
     ids=str,
 )
@@ -124,14 +123,13 @@ def test_limits_apply_to_reads_and_writes_separately(tmp_path, functions, limits
 
 
 def test_probes_continue_the_measurement_that_the_time_limit_interrupted(tmp_path):
-    service = Service(failing(WRITES, until_s=8))
-    finished = run_service(service, tmp_path, after_s=1, thresholds=Thresholds(recovery_s_max=6))
-    assert blamed(finished) == [("slow-recovery", "")]
+    service = Service(failing(WRITES, until_s=8), Lifecycle(recover_s=6))
+    assert ("no-recovery", "n1") in blamed(run_service(service, tmp_path, after_s=1))
 
 
 def test_an_outage_of_all_nodes_after_the_workload_exceeds_a_limit(tmp_path):
     finished = run_service(Service(failing(until_s=12), Lifecycle(recover_s=5)), tmp_path, after_s=0, quiet_s=1)
-    assert blamed(finished) == [("no-recovery", "")]
+    assert set(blamed(finished)) == {("no-recovery", node) for node in NODES}
 
 
 @pytest.mark.parametrize("concurrency", [1, 3])
@@ -139,7 +137,7 @@ def test_waiting_for_a_lost_request_exceeds_no_limit(tmp_path, concurrency):
     service = Service(failing(until_s=0.5, error=HANGS), Lifecycle(recover_s=5))
     finished = run_service(service, tmp_path, after_s=17, concurrency=concurrency, op_timeout_s=10.0)
     finished.assert_valid()
-    assert "The recovery limit was not tested" in finished.result.headline
+    assert "It met the recovery limit" in recovery_claim(finished).shown
 
 
 @pytest.mark.parametrize(("from_s", "concurrency", "outcome"), [(0, 2, "untested"), (-NEVER, 3, "valid")])
@@ -202,8 +200,7 @@ def test_a_partial_outage_that_ends_late_exceeds_a_limit(tmp_path, habit):
     assert {name for name, _ in blamed(finished)} == {"no-recovery"}
 
 
-@pytest.mark.parametrize("thresholds", [Thresholds(), Thresholds(recovery_s_max=2)])
-def test_one_reconnect_of_each_client_exceeds_no_limit(tmp_path, thresholds):
+def test_one_reconnect_of_each_client_exceeds_no_limit(tmp_path):
     reconnected = set()
 
     def find_error(op, node, seconds):
@@ -213,7 +210,7 @@ def test_one_reconnect_of_each_client_exceeds_no_limit(tmp_path, thresholds):
         return "connection reset"
 
     service = Service(find_error, Lifecycle(recover_s=2))
-    assert not blamed(run_service(service, tmp_path, after_s=15, concurrency=20, rate=8.0, thresholds=thresholds))
+    assert not blamed(run_service(service, tmp_path, after_s=15, concurrency=20, rate=8.0))
 
 
 @pytest.mark.parametrize("error", ["unavailable", "conflict: the row is locked"])
@@ -224,7 +221,7 @@ def test_every_key_must_recover(tmp_path, until_s, outcome, error):
 
     finished = run_service(Service(find_error), tmp_path, after_s=8)
     assert finished.result.outcome == outcome
-    assert ("operations on the key k1 failed" in finished.result.reason) == (outcome == "untested")
+    assert ("probes on the key k1 failed" in finished.result.reason) == (outcome == "untested")
 
 
 def test_a_fault_has_no_recovery_time_if_only_reads_recovered(tmp_path):
@@ -241,7 +238,7 @@ def test_the_first_interrupt_ends_the_wait_for_a_probe(tmp_path, monkeypatch):
             return "not yet"
 
     monkeypatch.setattr(controller, "PROBES", [Interrupted])
-    [result] = run_service(Service(lifecycle=DECLARED), tmp_path).servers.probes
+    result, *_ = run_service(Service(lifecycle=DECLARED), tmp_path).servers.probes
     assert result.ending == "abandoned"
     assert result.waited_s < 10
 
@@ -249,9 +246,7 @@ def test_the_first_interrupt_ends_the_wait_for_a_probe(tmp_path, monkeypatch):
 def test_the_result_gives_both_times_to_recover(tmp_path):
     finished = run_service(Service(failing(WRITES, share=0.8, until_s=5)), tmp_path, after_s=10)
     finished.assert_valid()
-    [measures] = [verdict.measures for verdict in finished.result.verdicts if verdict.checker == "availability"]
-    assert measures["writes_recovery_s_max"] == pytest.approx(4.75, abs=0.3)
-    assert finished.result.faults[0].recovery_s == measures["writes_recovery_s_max"]
+    assert finished.result.faults[0].recovery_s == pytest.approx(4.75, abs=0.3)
     assert "Time to recover: reads 0.00 s, writes 4." in recovery_claim(finished).shown
 
 
@@ -292,10 +287,10 @@ def test_mismatches_alone_do_not_pass_the_probe(tmp_path):
         ("-" * 30 + "+++", None, "valid"),
         ("", None, "valid"),
         pytest.param("---" + "+" * 30, 0.5, "valid", id="idle connections broke"),
-        ("-" * 120 + "+" * 30, 0.5, "violation"),
+        ("-" * 120 + "+" * 30, 0.5, "untested"),
     ],
 )
-def test_the_calls_of_a_driver_decide_alone(tmp_path, writes, recover_s, outcome):
+def test_without_probes_the_calls_of_a_driver_can_only_make_a_run_untested(tmp_path, writes, recover_s, outcome):
     class Calls:
         value = 0
 
@@ -382,7 +377,7 @@ def test_a_server_that_misses_its_dead_peers_is_neither_waited_for_nor_flagged(t
         Service(lifecycle=ESTIMATED, crashed=("n1", "n2"), ready_s={"n3": NEVER}), tmp_path, quiet_s=0
     )
     assert blamed(finished) == [("server-exit", "n1"), ("server-exit", "n2")]
-    assert waited_s(finished) < 4 + 6  # the main phase lasts 4 s longer than the fault
+    assert waited_s(finished) < 4 + 7  # the main phase lasts 4 s longer than the fault
 
 
 @pytest.mark.parametrize("lifecycle", [Lifecycle(start_s=120, recover_s=90, are_estimates=True), DEFAULT])
@@ -479,8 +474,53 @@ def test_a_declared_limit_applies_to_each_node(tmp_path, until_s, error, expecte
     assert set(blamed(run_service(service, tmp_path, after_s=10, concurrency=5))) == expected
 
 
-@pytest.mark.parametrize(("after_s", "is_tested"), [(0, False), (2, True)])
-def test_the_headline_says_if_a_limit_expired_while_no_client_wrote(tmp_path, after_s, is_tested):
-    finished = run_service(Service(lifecycle=Lifecycle(recover_s=3)), tmp_path, after_s=after_s, quiet_s=20)
+@pytest.mark.parametrize("can_probe", [False, True])
+def test_the_headline_says_if_a_limit_expired_without_probes(tmp_path, monkeypatch, can_probe):
+    monkeypatch.setattr(type(WORKLOAD), "allows_further_writes", can_probe)
+    finished = run_service(Service(lifecycle=Lifecycle(recover_s=3)), tmp_path, after_s=0, quiet_s=20)
     finished.assert_valid()
-    assert ("was not tested for writes" not in finished.result.headline) == is_tested
+    assert ("was not tested for writes" not in finished.result.headline) == can_probe
+
+
+def for_the_workload(find_error):
+    return lambda op, node, seconds: op.process < FIRST_PROCESS and find_error(op, node, seconds)
+
+
+@pytest.mark.parametrize(
+    ("fields", "outcome"),
+    [
+        pytest.param({"latency_s": 1.2}, "valid", id="always slower than the limit"),
+        pytest.param({"error": failing(nodes=["n2"], until_s=6)}, "violation", id="one node"),
+        pytest.param({"error": failing(nodes=["n2"], until_s=8, share=0.6)}, "violation", id="one node, partly"),
+        pytest.param({"error": failing(from_s=3, until_s=12)}, "violation", id="a relapse"),
+        pytest.param({"error": failing(from_s=5, until_s=5.9)}, "untested", id="a brief relapse"),
+        pytest.param({"error": failing(until_s=9, error="throttled")}, "untested", id="throttled"),
+        pytest.param({"error": for_the_workload(failing(WRITES, share=0.8))}, "untested", id="only probes pass"),
+        pytest.param({"error": lambda op, node, s: op.key == "k1" and 0 <= s < 9 and "no"}, "untested", id="one key"),
+        pytest.param({"stalls_s": 18}, "violation", id="a component"),
+    ],
+)
+def test_only_probes_show_that_a_limit_was_exceeded(tmp_path, fields, outcome):
+    finished = run_service(Service(lifecycle=Lifecycle(recover_s=1), **fields), tmp_path, after_s=14, concurrency=9)
+    assert finished.result.outcome == outcome
+
+
+@pytest.mark.parametrize(("second_kill_s", "outcome"), [(7.0, "valid"), (12.0, "violation")])
+def test_a_limit_applies_after_each_heal_that_leaves_enough_time(tmp_path, second_kill_s, outcome):
+    def find_error(op, node, seconds):
+        return op.f in WRITES and service.healed_s < 6 and "standby"
+
+    service = Service(find_error, Lifecycle(recover_s=3))
+    assert run_service(service, tmp_path, kills_s=(4.0, second_kill_s), after_s=8).result.outcome == outcome
+
+
+@pytest.mark.parametrize(("error", "is_lost"), [("no-data", True), ("http-503: database credentials not found", False)])
+def test_only_a_classified_error_shows_that_all_data_is_lost(tmp_path, error, is_lost):
+    assert (("lost-data", "") in blamed(run_service(Service(failing(error=error)), tmp_path))) == is_lost
+
+
+def test_probes_release_their_locks(tmp_path):
+    service = Service(lifecycle=Lifecycle(recover_s=2))
+    finished = run_service(service, tmp_path, workload=LOCKS)
+    assert finished.servers.series
+    assert service.values.keys() <= {op.key for op in finished.history.events}

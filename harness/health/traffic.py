@@ -1,0 +1,166 @@
+"""The workload's reads and writes, as series of requests.
+
+They give the probes a baseline, and reports a time to recover. They prove no violation, because clients also fail for
+reasons of their own: they are idle, keep broken connections, and conflict with each other.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from statistics import median
+from typing import NamedTuple
+
+from splitbrain.harness.health import outages
+from splitbrain.history.faults import fault_windows
+from splitbrain.history.final_responses import served_concurrently
+from splitbrain.history.functions import FUNCTIONS, Access, find_access, is_served
+from splitbrain.history.op import FINAL_READS, NEMESIS, Op
+from splitbrain.history.reasons import Reason
+from splitbrain.history.servers import CLUSTER, Sample, Series
+
+
+class Attempt(NamedTuple):
+    """A read or a write that has completed."""
+
+    sample: Sample
+    invocation: Op
+    completion: Op
+
+    @classmethod
+    def of(cls, invocation: Op, completion: Op, sent_s: float, completed_s: float) -> Attempt:
+        served = is_served(completion)
+        return cls(
+            Sample(sent_s, completed_s, served, "" if served else completion.error or ""), invocation, completion
+        )
+
+    @property
+    def node(self) -> str | None:
+        """The node that was contacted, or else the one that responded. A timeout may name neither."""
+        return self.invocation.node or self.completion.node
+
+
+@dataclass(frozen=True)
+class Traffic:
+    """The attempts of one function, in the order of their invocations.
+
+    Attributes:
+        baseline: Those that completed before the first fault; in a run without faults, the first quarter.
+    """
+
+    access: Access
+    f: str
+    attempts: Sequence[Attempt]
+    baseline: Sequence[Attempt]
+
+    @cached_property
+    def serving_nodes(self) -> list[str]:
+        """The nodes that served the same keys concurrently in the baseline; [] if only leaders served."""
+        # A follower may accept a request now and then, as for a key of its own shard.
+        rate_min = max(outages.EXPECTED_MIN, self.estimate_rate(CLUSTER) / 2)
+        nodes = [node for node in self._nodes if outages.cap_rate(1.0, self.select_baseline(node)) > rate_min]
+        successes = [each.completion for each in self.baseline if each.completion.type == "ok" and each.node in nodes]
+        return nodes if served_concurrently([op for op in successes if op.node]) else []
+
+    @cached_property
+    def _nodes(self) -> list[str]:
+        return sorted({attempt.node for attempt in self.baseline if attempt.node})
+
+    def select_baseline(self, node: str) -> list[Sample]:
+        """Select the requests of the baseline that went to a node, or may have."""
+        return [attempt.sample for attempt in self.baseline if attempt.node in (node, None)]
+
+    def estimate_rate(self, node: str) -> float:
+        """Return the expected success rate at a node. For the CLUSTER, it is that of the best node."""
+        overall = outages.estimate_rate(_list_samples(self.baseline))
+        if node == CLUSTER:
+            return max([overall, *map(self.estimate_rate, self._nodes)])
+        own = self.select_baseline(node)
+        # The other nodes' requests are evidence too, as far as this node seems to be like them.
+        return max(outages.estimate_rate(own), min(overall, outages.estimate_rate(own, standard_errors=1)))
+
+    @cached_property
+    def series(self) -> Series:
+        """Its attempts at all nodes that should serve."""
+        expected = outages.estimate_rate(_list_samples(self._skip_followers(self.baseline)))
+        samples = _list_samples(self._skip_followers(self.attempts))
+        return Series(access=self.access, f=self.f, expected=expected, samples=samples)
+
+    def _skip_followers(self, attempts: Sequence[Attempt]) -> Sequence[Attempt]:
+        """Where only leaders serve, keep only the attempts at the node that served last."""
+        if self.serving_nodes or len(self._nodes) < 2:
+            return attempts
+        kept = []
+        leader = None
+        for attempt in attempts:
+            leader = attempt.node if attempt.sample.is_served else leader
+            if attempt.node in (leader, None):
+                kept.append(attempt)
+        return kept
+
+    def split(self) -> Iterator[Series]:
+        """Yield a series for each serving node, and one for each key. One of many hardly changes the overall rate."""
+        for node in self.serving_nodes:
+            expected = outages.cap_rate(self.series.expected, self.select_baseline(node))
+            samples = [attempt.sample for attempt in self.attempts if attempt.node == node]
+            yield Series(access=self.access, f=self.f, node=node, expected=expected, samples=samples)
+        baselines = group_by_key(self._skip_followers(self.baseline))
+        for key, attempts in group_by_key(self._skip_followers(self.attempts)).items():
+            expected = outages.cap_rate(self.series.expected, _list_samples(baselines[key]))
+            yield Series(access=self.access, f=self.f, key=key, expected=expected, samples=_list_samples(attempts))
+
+
+def collect_traffic(events: Sequence[Op]) -> list[Traffic]:
+    """Group the reads and the writes of a history by function. One that was never served is left out."""
+    groups: dict[tuple[Access, str], list[Attempt]] = defaultdict(list)
+    invocations: dict[int | str, Op] = {}
+    fault_events = []
+    is_final = False
+    for op in events:
+        if op.process == NEMESIS:
+            fault_events.append(op)
+            is_final = is_final or op.f == FINAL_READS
+        elif op.type == "invoke":
+            invocations[op.process] = op
+        elif (invocation := invocations.pop(op.process, None)) and (access := find_access(invocation)):
+            if is_final and invocation.node and (access == "reads" or FUNCTIONS[invocation.f].undone_by):
+                continue  # the final reads also visit followers that never serve
+            attempt = Attempt.of(invocation, op, (invocation.time or 0) / 1e9, (op.time or 0) / 1e9)
+            groups[access, invocation.f].append(attempt)
+
+    first_fault = min((fault.start_index for fault in fault_windows(fault_events)), default=None)
+    traffic = []
+    for (access, f), attempts in sorted(groups.items()):
+        latencies_s = [each.sample.latency_s for each in attempts if each.sample.is_served]
+        if not latencies_s:
+            continue
+        # Some clients give up early on purpose. That is no failure of a service which is always slower.
+        usual_s = median(latencies_s)
+        attempts = [
+            each
+            for each in attempts
+            if each.sample.latency_s >= usual_s or each.completion.reason is not Reason.TIMEOUT
+        ]
+        attempts.sort(key=lambda attempt: attempt.sample.sent_s)
+        if first_fault is None:
+            baseline = attempts[: math.ceil(len(attempts) / 4)]
+        else:
+            baseline = [attempt for attempt in attempts if attempt.completion.index < first_fault]
+        traffic.append(Traffic(access, f, attempts, baseline))
+    return traffic
+
+
+def group_by_key(attempts: Sequence[Attempt]) -> defaultdict[str, list[Attempt]]:
+    """Group the attempts that name one key."""
+    groups = defaultdict(list)
+    for attempt in attempts:
+        if attempt.invocation.key is not None:
+            groups[str(attempt.invocation.key)].append(attempt)
+    return groups
+
+
+def _list_samples(attempts: Sequence[Attempt]) -> list[Sample]:
+    return [attempt.sample for attempt in attempts]

@@ -1,0 +1,231 @@
+"""Decides when reads and writes are probed. `harness/health/recovery.py` checks what the probes recorded.
+
+    baseline ── fault ── limit ── probes ── fault ── limit ── probes ── final reads ── confirm
+
+Until the final reads, probes run only if a recovery limit is declared: one read and one write per node. Afterwards,
+every run confirms that each function of its workload has recovered, and writes once to the keys that may be stuck.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections import Counter
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import asynccontextmanager
+from functools import cached_property
+from itertools import count, takewhile
+from typing import Final, NamedTuple
+
+from splitbrain.harness.health import outages
+from splitbrain.harness.health.recovery_times import list_healed_periods
+from splitbrain.harness.health.traffic import Traffic, collect_traffic, group_by_key
+from splitbrain.harness.runs.background import run_in_background
+from splitbrain.harness.runs.controls import Controls
+from splitbrain.harness.runs.monitors.monitor import Monitor
+from splitbrain.harness.runs.prober import Prober
+from splitbrain.harness.runs.recovery import InconclusiveProbeError, Probe
+from splitbrain.history.functions import ACCESSES, Access, find_access
+from splitbrain.history.op import NEMESIS, Op
+from splitbrain.history.servers import CLUSTER, Series, to_event
+
+INTERVAL_S_MIN: Final = 0.1
+INTERVAL_S_MAX: Final = 0.25
+"""Within these bounds, the probes of a limit have the workload's rate."""
+TRIAL_S: Final = 30.0
+"""If the probes of a confirmation are still undecided after this time, the sign of their score counts."""
+KEYS_MAX: Final = 20
+
+
+class ServiceMonitor(Monitor):
+    """Probes reads and writes whenever they have to work, and records the probes."""
+
+    def __init__(self, run: Controls) -> None:
+        super().__init__(run)
+        self.prober = Prober(run)
+        self.interval_s = min(1.0, len(run.cluster.client_facing_nodes) / run.test.plan.rate)
+        self._limit = run.test.system.lifecycle.recovery
+        self._fault_events: list[Op] = []
+        self._healed_s: float | None = None  # None before the first fault, and infinite during one
+        self._invocations: dict[int | str, Op] = {}
+        self._examples: dict[Access, Op] = {}
+        self._is_confirming = False
+
+    @asynccontextmanager
+    async def during_run(self) -> AsyncIterator[None]:
+        plan = self.run.test.plan
+        if self._limit.kind == "set" and (plan.nemesis or plan.upgrade_options):
+            self.run.recorder.listeners.append(self._on_event)
+            async with run_in_background(self._monitor("reads")), run_in_background(self._monitor("writes")):
+                yield
+            await self.run.clients.unrecorded.close()
+        else:
+            yield
+        for series in self.prober.series:
+            if series.samples:
+                self.run.recorder.record(to_event(series))
+
+    def list_probes(self) -> Sequence[Probe]:
+        return [_Confirmation(self, access) for access in ACCESSES]
+
+    @cached_property
+    def final_traffic(self) -> list[Traffic]:
+        """The whole workload. The first use hands over from the monitoring to the confirmation."""
+        self._is_confirming = True
+        traffic = collect_traffic(self.run.recorder.events)
+        written = [attempt.invocation.value for each in traffic for attempt in each.attempts]
+        self.prober.values = count(_find_largest_number(written) + 1)  # a server may reject much larger numbers
+        return traffic
+
+    def _on_event(self, event: Op) -> None:
+        if event.process == NEMESIS:
+            self._fault_events.append(event)
+            periods = list_healed_periods(self._fault_events)
+            self._healed_s = periods[-1].start_s if periods else None
+        elif event.type == "invoke":
+            self._invocations[event.process] = event
+        elif event.type == "ok" and (access := find_access(event)):
+            invocation = self._invocations[event.process]
+            self._examples[access] = min(self._examples.get(access, invocation), invocation, key=_rank_example)
+
+    def _is_intact(self) -> bool:
+        return self._healed_s is None and not self._is_confirming
+
+    def _is_due(self) -> bool:
+        return self.run.now_s() >= (self._healed_s or math.inf) + self._limit.seconds and not self._is_confirming
+
+    async def _monitor(self, access: Access) -> None:
+        prober = self.prober
+        interval_s = min(INTERVAL_S_MAX, max(INTERVAL_S_MIN, self.interval_s))
+        # With a limit that can only expire after the workload, as in a hunt's rerun, the workload stays undisturbed.
+        needs_baseline = self._limit.seconds < self.run.test.plan.time_limit_s
+        while not (access in self._examples and prober.can_send(access) and (needs_baseline or self._is_due())):  # noqa: ASYNC110
+            await asyncio.sleep(INTERVAL_S_MIN)
+        if access == "writes" and not await prober.has_own_keys():
+            return
+
+        async def measure_baseline(node: str) -> None:
+            while self._is_intact():
+                probe = prober.extend_baseline(access, self._examples[access], node, self._is_intact)
+                await asyncio.gather(probe, asyncio.sleep(interval_s))
+
+        await asyncio.gather(*map(measure_baseline, self.run.cluster.client_facing_nodes))
+        example = self._examples[access]
+        traffic = {(each.access, each.f): each for each in collect_traffic(self.run.recorder.events)}[access, example.f]
+
+        async def follow(target: str) -> None:
+            series = prober.begin_series(traffic, target, interval_s=interval_s)
+            while not self._is_confirming:
+                if self._is_due():
+                    await prober.extend(series, traffic, example, interval_s, self._is_due)
+                await asyncio.sleep(INTERVAL_S_MIN)
+
+        await asyncio.gather(*map(follow, prober.list_targets(traffic)))
+
+
+class _Trial(NamedTuple):
+    traffic: Traffic
+    example: Op
+    series: Series
+
+
+class _Confirmation(Probe):
+    """The reads, or the writes, succeed about as often as before the first fault."""
+
+    name: Access
+
+    def __init__(self, monitor: ServiceMonitor, access: Access) -> None:
+        super().__init__(monitor.run)
+        self.name = access
+        self._monitor = monitor
+        self._prober = monitor.prober
+        self._pending: dict[str, list[_Trial]] = {}  # by node
+
+    def begin(self) -> None:
+        traffic = [each for each in self._monitor.final_traffic if each.access == self.name]
+        if not self._prober.can_send(self.name):
+            return
+        trials = sorted(self._plan_trials(traffic), key=lambda trial: _rank_example(trial.example))
+        if self.name == "writes" and not self.run.is_driven:
+            trials += self._plan_key_trials(traffic)
+        for trial in trials:
+            self._pending.setdefault(trial.series.node, []).append(trial)
+
+    def _plan_trials(self, all_traffic: Sequence[Traffic]) -> Iterator[_Trial]:
+        for traffic in all_traffic:
+            served = [attempt.invocation for attempt in traffic.attempts if attempt.sample.is_served]
+            example = min(reversed(served), key=_rank_example)
+            for target in self._prober.list_targets(traffic):
+                yield _Trial(traffic, example, self._prober.begin_series(traffic, target))
+
+    def _plan_key_trials(self, all_traffic: Sequence[Traffic]) -> list[_Trial]:
+        """Choose keys that should accept a write, but have not since the last fault. Those that failed come first."""
+        periods = list_healed_periods([op for op in self.run.recorder.events if op.process == NEMESIS])
+        if not periods or not all_traffic:
+            return []
+        traffic = max(all_traffic, key=lambda each: sum(attempt.completion.type == "ok" for attempt in each.attempts))
+        by_key = group_by_key(traffic.attempts)
+        served = Counter(str(attempt.invocation.key) for attempt in traffic.attempts if attempt.sample.is_served)
+        if max(served.values()) == 1:
+            return []  # the service may not allow a second write
+        never_writable = group_by_key(traffic.baseline).keys() - served.keys()
+        failures = Counter[str]()
+        for key, attempts in reversed(by_key.items()):
+            last = attempts[-1].sample
+            if key not in never_writable and not (last.is_served and last.sent_s >= periods[-1].start_s):
+                failures[key] = sum(1 for _ in takewhile(lambda each: not each.sample.is_served, reversed(attempts)))
+        return [
+            _Trial(traffic, by_key[key][-1].invocation, self._prober.begin_series(traffic, CLUSTER, key=key))
+            for key, _ in failures.most_common(KEYS_MAX)
+        ]
+
+    def list_nodes(self) -> Sequence[str]:
+        return list(self._pending)
+
+    async def check(self, node: str) -> str:
+        pending = self._pending[node]
+        while pending:
+            if problem := await self._run_trial(pending[0]):
+                return problem
+            del pending[0]
+        return ""
+
+    async def _run_trial(self, trial: _Trial) -> str:
+        """Probe until the score shows a recovery or an outage. For a key, one success is enough."""
+        run = self.run
+        series = trial.series
+        first = len(series.samples)
+        began_s = run.now_s()
+        # Each further trial is another chance to pass by luck, so it needs more evidence.
+        needed = -outages.PROVEN if first else outages.RECOVERED
+
+        def score() -> float:
+            if series.key and any(sample.is_served for sample in series.samples):
+                return needed
+            return outages.score(series.samples[first:], series.expected)
+
+        def is_undecided() -> bool:
+            limit_s = run.test.plan.op_timeout_s if run.stop.is_set() or run.servers.dead else TRIAL_S
+            return needed < score() < outages.PROVEN and run.now_s() < began_s + limit_s
+
+        await self._prober.extend(series, trial.traffic, trial.example, self._monitor.interval_s, is_undecided)
+        if score() < 0:
+            return ""
+        if len(series.samples) == first:
+            raise InconclusiveProbeError(f'the probes got no usable response ("{self._prober.ignored_error}")')
+        outage = outages.find_worst_suffix(series.samples, series.expected) or series.samples[first:]
+        problem = outages.describe_failures(series, outage, "probes")
+        if outages.score(outage, series.expected) < outages.PROVEN:
+            raise InconclusiveProbeError(problem)
+        return problem
+
+
+def _rank_example(invocation: Op) -> tuple[bool, bool]:
+    """Prefer a request whose effect does not depend on the stored data."""
+    return invocation.f in ("cas", "delete", "remove"), invocation.value is None
+
+
+def _find_largest_number(value: object) -> int:
+    if isinstance(value, list | tuple):
+        return max(map(_find_largest_number, value), default=0)
+    return value if isinstance(value, int) else 0

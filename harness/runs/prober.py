@@ -1,0 +1,180 @@
+"""Sends the requests of the probes `reads` and `writes`, and collects them for the history.
+
+A probe repeats a request that succeeded in the workload. A write gets a new value, and a key that nobody else is
+using, so a healthy system has no reason to reject it. Nodes that served concurrently before the first fault are probed
+separately. Otherwise a probe of the CLUSTER tries one node after another.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+from bisect import insort
+from collections import defaultdict, deque
+from collections.abc import Callable, Sequence
+from itertools import count
+from typing import Final
+
+from msgspec.structs import replace
+
+from splitbrain.base.blocking_calls import call
+from splitbrain.harness.health import outages
+from splitbrain.harness.health.traffic import Attempt, Traffic
+from splitbrain.harness.runs.controls import Controls
+from splitbrain.history.functions import FUNCTIONS, READING_MICRO_OPS, Access, is_served, list_micro_ops
+from splitbrain.history.op import Op
+from splitbrain.history.reasons import Reason
+from splitbrain.history.recorder import redact_error
+from splitbrain.history.servers import CLUSTER, Series
+
+NO_EVIDENCE: Final = (Reason.CLIENT, Reason.MALFORMED, Reason.THROTTLED, Reason.UNSUPPORTED)
+"""A probe that fails for one of these reasons does not count."""
+FIRST_KEY: Final = 2_000_000_000
+"""Keys look like those of the workload, in case a client parses them."""
+IN_FLIGHT_MAX: Final = 8
+"""How many probes of one series are sent within the timeout of an operation, if none gets a response."""
+
+
+class Prober:
+    """The probes of one run.
+
+    Attributes:
+        series: Every series that was begun.
+        values: The numbers that writes store. A server may reject those that it has already.
+        ignored_error: The error of the latest probe that did not count.
+    """
+
+    def __init__(self, run: Controls) -> None:
+        self.series: list[Series] = []
+        self.values = count(1_000_000_000)
+        self.ignored_error = ""
+        self._run = run
+        self._nodes = list(run.cluster.client_facing_nodes)  # the one that served last comes first
+        self._key_numbers = count(FIRST_KEY)
+        self._free_keys = deque([self._name_key()])
+        self._baselines: dict[tuple[Access, str], list[Attempt]] = defaultdict(list)
+
+    def can_send(self, access: Access) -> bool:
+        """Whether there is a way to probe the reads, or the writes."""
+        if self._run.is_driven:
+            return access in self._run.probe_callbacks
+        return access == "reads" or self._run.test.workload.allows_further_writes
+
+    async def has_own_keys(self) -> bool:
+        """Whether the probes' writes would stay invisible to the workload. A client may ignore keys."""
+        run = self._run
+        if run.is_driven:
+            return True
+        if run.test.workload.compares_replicas and "read" in run.test.workload.operations:
+            read = Op(f="read", key=self._free_keys[0])
+            completions = await asyncio.gather(*(run.clients.unrecorded.send(node, read) for node in self._nodes))
+            return not any(completion.type == "ok" and completion.value for completion in completions)
+        return not run.test.workload.reads_ranges
+
+    async def extend_baseline(self, access: Access, example: Op, node: str, is_intact: Callable[[], bool]) -> None:
+        """Send one probe. It belongs to the baseline if the cluster `is_intact` afterwards."""
+        attempt = await self._probe(access, example, node)
+        if attempt and is_intact():
+            self._baselines[access, example.f].append(attempt)
+
+    def list_targets(self, traffic: Traffic) -> list[str]:
+        """List the nodes that must each serve a function; [CLUSTER] if one suffices."""
+        return [node for node in self._pool(traffic).serving_nodes if node in self._nodes] or [CLUSTER]
+
+    def begin_series(self, traffic: Traffic, node: str, *, key: str = "", interval_s: float = 0.0) -> Series:
+        """Return an empty series. With `interval_s`, it is one that monitors a limit."""
+        own = dataclasses.replace(traffic, baseline=self._baselines[traffic.access, traffic.f])
+        expected = max(self._pool(traffic).estimate_rate(node), own.estimate_rate(node) if own.baseline else 0.0)
+        expected = max(outages.cap_rate(expected, own.select_baseline(each)) for each in self._resolve(node))
+        spacing_s = max(interval_s, self._choose_patience_s(traffic)) if interval_s else 0.0
+        series = Series(
+            access=traffic.access, f=traffic.f, node=node, key=key, expected=expected, spacing_s=spacing_s, samples=[]
+        )
+        self.series.append(series)
+        return series
+
+    async def extend(
+        self, series: Series, traffic: Traffic, example: Op, interval_s: float, is_due: Callable[[], bool]
+    ) -> None:
+        """Send a probe every `interval_s` while that `is_due`. Probes overlap only if a response is overdue."""
+
+        async def probe() -> None:
+            if attempt := await self._probe(series.access, example, series.node, keeps_key=bool(series.key)):
+                insort(series.samples, attempt.sample)
+
+        patience_s = self._choose_patience_s(traffic)
+        async with asyncio.TaskGroup() as probes:
+            while is_due():
+                next_s = self._run.now_s() + interval_s
+                await asyncio.wait([probes.create_task(probe())], timeout=patience_s)
+                await asyncio.sleep(next_s - self._run.now_s())
+
+    def _pool(self, traffic: Traffic) -> Traffic:
+        return dataclasses.replace(traffic, baseline=[*traffic.baseline, *self._baselines[traffic.access, traffic.f]])
+
+    def _choose_patience_s(self, traffic: Traffic) -> float:
+        """Return how long a probe may hold up the next. Overlapping requests must not overload a slow service."""
+        samples = [attempt.sample for attempt in self._pool(traffic).baseline or traffic.attempts]
+        latency_s = max((each.latency_s for each in samples if each.is_served), default=0.0)
+        return max(self._run.test.plan.op_timeout_s / IN_FLIGHT_MAX, 2 * latency_s)
+
+    def _resolve(self, target: str) -> Sequence[str]:
+        return [target] if target != CLUSTER else list(self._nodes)
+
+    def _name_key(self) -> str:
+        return f"k{next(self._key_numbers)}"
+
+    async def _probe(self, access: Access, example: Op, target: str, *, keeps_key: bool = False) -> Attempt | None:
+        """Return None if the outcome says nothing about the servers."""
+        run = self._run
+        sent_s = run.now_s()
+        # With one key to spare, the keys move between the nodes. That shows whether they are replicas or shards.
+        key = self._free_keys.popleft()
+        if not self._free_keys:
+            self._free_keys.append(self._name_key())
+        completions = []
+        for node in self._resolve(target):
+            op = Op(f=example.f, key=example.key, value=example.value)
+            if access == "writes":
+                op = self._renew(op, op.key if keeps_key else key)
+            completion = await (self._call_back(access, op, node) if run.is_driven else self._send(op, node))
+            completions.append(replace(completion, node=completion.node or node))
+            if is_served(completion):
+                run.servers.note_served(node)
+                self._nodes.remove(node)
+                self._nodes.insert(0, node)
+                completions = completions[-1:]
+                break
+        self._free_keys.append(key)
+        if ignored := next((each for each in completions if each.reason in NO_EVIDENCE), None):
+            self.ignored_error = ignored.error or ""
+            return None
+        completion = replace(completions[0], error=redact_error(completions[0].error or ""))
+        return Attempt.of(op, completion, round(sent_s, 3), round(run.now_s(), 3))
+
+    def _renew(self, write: Op, key: object) -> Op:
+        """Give a write another key, and a new value. A transaction keeps only its first write."""
+        if write.f == "txn":
+            steps = [step for step in list_micro_ops(write.value) if step[0] not in READING_MICRO_OPS]
+            return replace(write, value=[[step[0], key, next(self.values)] for step in steps[:1]])
+        is_number = FUNCTIONS[write.f].stores_argument and isinstance(write.value, int)
+        return replace(write, key=key, value=next(self.values) if is_number else write.value)
+
+    async def _send(self, op: Op, node: str) -> Op:
+        clients = self._run.clients.unrecorded
+        if op.f == "cas":  # with its old value it would mismatch, which even a read-only node can report
+            read = await clients.send(node, Op(f="read", key=op.key))
+            if read.type == "ok" and isinstance(read.value, int):
+                op = replace(op, value=[read.value, next(self.values)])
+        completion = await clients.send(node, op)
+        if completion.type == "ok" and (release := FUNCTIONS[op.f].undone_by):
+            await clients.send(node, Op(f=release, key=op.key, value=completion.value))
+        return completion
+
+    async def _call_back(self, access: Access, op: Op, node: str) -> Op:
+        try:
+            async with asyncio.timeout(self._run.test.plan.op_timeout_s):
+                error = await call(self._run.probe_callbacks[access], node)
+        except TimeoutError:
+            error = Reason.TIMEOUT
+        return op.info(error) if error else op.ok()
