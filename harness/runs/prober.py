@@ -17,7 +17,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from splitbrain.base.blocking_calls import call
+from splitbrain.base.blocking_calls import call_detached
 from splitbrain.harness.health import outages
 from splitbrain.harness.health.traffic import Attempt, Traffic
 from splitbrain.harness.runs.controls import Controls
@@ -174,7 +174,7 @@ class Prober:
     async def _call_back(self, access: Access, op: Op, node: str) -> Op:
         try:
             async with asyncio.timeout(self._run.test.plan.op_timeout_s):
-                error = await call(self._run.probe_callbacks[access], node)
+                error = await call_detached(self._run.probe_callbacks[access], node)
         except TimeoutError:
             error = Reason.TIMEOUT
         return op.info(error) if error else op.ok()
