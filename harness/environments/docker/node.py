@@ -25,6 +25,7 @@ from typing import Any, Final
 import docker.errors
 from docker import DockerClient
 
+from splitbrain.base.blocking_calls import call_detached
 from splitbrain.base.errors import InfrastructureError, RemoteError, SetupError
 from splitbrain.harness.environments import server
 from splitbrain.harness.environments.docker import boot
@@ -56,6 +57,8 @@ SERVER_SCRIPT: Final = Path(server.__file__)
 TRIAL_S: Final = 60
 PAUSE_TRIES: Final = 20
 SET_AT_EXEC: Final = frozenset({"HOME", "HOSTNAME", "PWD"})
+WITH_TIMEOUT: Final = '"$0" timeout -s KILL "$@"; status=$?; [ $status != 137 ] || kill -KILL -$$; exit $status'
+"""Takes BusyBox, seconds and a command. It also kills the command's children, which would keep its output open."""
 EXEC_POLL_S: Final = 0.005
 FIND_PROCESSES: Final = """
 for group in $(grep -ls "$1" /proc/[0-9]*/cgroup); do
@@ -166,7 +169,7 @@ class DockerNode(SupervisedNode):
     async def run_in_container(self, command: Sequence[str], timeout_s: float) -> CompletedProcess[bytes]:
         """Implements `HasContainer`."""
         # The engine cannot end an exec, so it limits itself.
-        limited = [boot.BUSYBOX, "timeout", "-s", "KILL", str(int(timeout_s) + 1), *command]
+        limited = [boot.BUSYBOX, "sh", "-c", WITH_TIMEOUT, boot.BUSYBOX, str(int(timeout_s) + 1), *command]
 
         async def execute() -> CompletedProcess[bytes]:
             try:
@@ -522,7 +525,7 @@ class DockerNode(SupervisedNode):
                     created = await self._on_thread(create)
                     exec_id = created["Id"]
                     # The teardown must not wait for this call. It may never end if the program is killed meanwhile.
-                    running = asyncio.get_running_loop().run_in_executor(self._context.threads.pool, execute, exec_id)
+                    running = call_detached(execute, exec_id)
                     while not running.done() and not await has_started(exec_id):  # noqa: ASYNC110 (polls the engine)
                         await asyncio.sleep(EXEC_POLL_S)
                 return await running

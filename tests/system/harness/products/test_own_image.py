@@ -79,6 +79,10 @@ def test_a_scratch_image_keeps_its_settings_and_its_files_across_a_restart(volum
             await cluster.clocks.set_offset_ns("n1", 60 * 10**9)
             assert await cluster.clocks.offset_ns("n1") == pytest.approx(60e9, abs=1e9)
 
+            assert (await node.run_in_container(["sh", "-c", "sleep 999; echo late"], 0.5)).returncode < 0
+            await asyncio.sleep(2)
+            assert "sleep 999" not in await node.run("ps")
+
             mistyped = resolve({"options": {**options, "leader_command": "db-cli role | head -1"}})
             with pytest.raises(SetupError, match="db-cli: not found"):
                 await mistyped.system.explain_not_ready(cluster)
