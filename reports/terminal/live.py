@@ -193,9 +193,9 @@ class LivePanel:
     def warn(self, text: str) -> None:
         """Print a warning above the panel. Safe to call from any thread.
 
-        Without a panel it is left to the log, unless it comes while provisioning: it then concerns what is tested.
+        Without a panel it is left to the log, unless it precedes the workload: it then concerns what is tested.
         """
-        if self._live is not None or self._phase == "provision":
+        if self._live is not None or self._phase in ("provision", "set up"):
             self._print(sanitize(text, NOTE_LIMIT), "yellow")
 
     def say(self, text: str) -> None:

@@ -7,6 +7,8 @@ returns MOVED or ASK and does nothing, so the client may resend the command to t
 
 from __future__ import annotations
 
+import logging
+import socket
 from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from typing import Any
@@ -109,14 +111,20 @@ def _is_primary(connection: Any) -> bool:
         raise
 
 
-def _require_synchronized(node: sb.Node) -> None:
+def _reject_protected_mode(node: sb.Node) -> None:
+    """Such a server sends its error unasked and disconnects, so the driver reports only a broken connection."""
+    greeting = b""
+    with suppress(OSError), socket.create_connection((node.host, node.ports["client"]), STATUS_S) as connection:
+        greeting = connection.recv(100)
+    if greeting.startswith(b"-DENIED"):
+        raise PermissionError(f"{node.name} is in protected mode: give it --protected-mode no, or a password")
+
+
+def _require_synchronized(node: sb.Node, replica: Any) -> None:
     """Raise OSError if a replica has not finished its initial synchronization. Faults would test no replication."""
-    with dial(node, "client", CALL_S) as server:
-        if _is_primary(server):
-            return
-        match server.role():
-            case ["slave", host, port, state, *_] if state != "connected":
-                raise OSError(f"the replica {node.name} has not synchronized with {host}:{port}; see its log")
+    match replica.role():
+        case ["slave", host, port, state, *_] if state != "connected":
+            raise OSError(f"the replica {node.name} has not synchronized with {host}:{port}; see its log")
 
 
 class ShardedStore(PrefixedRedisStore):
@@ -225,13 +233,23 @@ class RedisByUrl(UrlClients, sb.KeyValue):
         # With this declaration, followers need not listen.
         tolerated = [redis.ConnectionError] if options.get("only_leader_answers") else []
         with suppress(*tolerated):
-            self.announced = _fetch_announced_addresses(cluster)
+            try:
+                self.announced = _fetch_announced_addresses(cluster)
+            except redis.ConnectionError:
+                _reject_protected_mode(cluster.nodes[0])
+                raise
         self.used_keys = set()
         with closing(self.connect(cluster.nodes[0], {WAIT_REPLICAS.name: 0}, CALL_S)) as store:
             store.put("ready", "true")
+        primaries = set()
         for node in cluster.nodes:
-            with suppress(*tolerated):
-                _require_synchronized(node)
+            with suppress(*tolerated), dial(node, "client", CALL_S) as server:
+                if _is_primary(server):
+                    primaries.add((node.host, node.ports["client"]))
+                else:
+                    _require_synchronized(node, server)
+        if len(primaries) > 1 and not self.announced:
+            logging.getLogger("set up").warning("%d nodes are primaries. Is --replicaof missing?", len(primaries))
 
     def status(self, node: sb.Node) -> sb.Status:
         with dial(node, "client", STATUS_S) as server:
