@@ -126,7 +126,12 @@ class WrittenConfiguration:
 
 def resolve_configurations(configurations: Sequence[WrittenConfiguration], runs: int) -> list[NightlyConfiguration]:
     """Resolve each configuration, and keep apart those that would share their findings."""
-    resolved = [written.resolve(runs) for written in configurations]
+    resolved = []
+    for written in configurations:
+        try:
+            resolved.append(written.resolve(runs))
+        except PlanError as error:
+            raise PlanError(f"Configuration {written.fields['name']!r}: {error}") from error
     counts = Counter(each.planned_run.combination for each in resolved)
     return [
         replace(each, planned_run=replace(each.planned_run, is_variant=counts[each.planned_run.combination] > 1))
@@ -204,7 +209,8 @@ def list_configurations(
                 raise PlanError(f"Configuration {number} of this nightly run is invalid: {error}.") from error
             name = changes.get("name") or _choose_name(converted.masked(), file, _list_unusual(changes, all_changes))
             if (name, name_faults(converted.nemesis)) in taken:
-                name += f" #{number}"
+                suffix = f" #{number}"
+                name = name[: NAME_MAX - len(suffix)] + suffix
             taken.add((name, name_faults(converted.nemesis)))
             configurations.append(WrittenConfiguration({**variant, "name": name}, expect, tuple(finds), Spec(variant)))
     return configurations
