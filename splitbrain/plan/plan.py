@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import re
+import shlex
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Annotated, Any, Final
@@ -237,6 +238,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
             if not isinstance(value, str) or not value:
                 continue
             option_passwords = [value] if _is_password_option(name) else passwords.find_passwords(value)
+            option_passwords += _find_unquoted_passwords(name, value)
             if option_passwords:
                 passwords_by_option[name] = option_passwords
         return passwords_by_option
@@ -248,7 +250,10 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
             if _is_password_option(name):
                 masked_options[name] = passwords.MASK
             else:
-                masked_options[name] = passwords.mask(str(self.options[name]))
+                text = str(self.options[name])
+                for password in _find_unquoted_passwords(name, text):
+                    text = text.replace(password, passwords.MASK)
+                masked_options[name] = passwords.mask(text)
         plan = self
         if masked_options:
             plan = msgspec.structs.replace(plan, options=self.options | masked_options)
@@ -270,6 +275,18 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
 
 def _is_password_option(option: str) -> bool:
     return option.endswith(("password", "passphrase", "secret"))
+
+
+def _find_unquoted_passwords(option: str, text: str) -> list[str]:
+    """No shell reads these options, so characters such as & and ; do not end a password."""
+    if option not in ("server_args", "server_env"):
+        return []
+    try:
+        parts = [word.split("=", 1) for word in shlex.split(text)]
+    except ValueError:
+        return []
+    quoted = " ".join("=".join(map(shlex.quote, part)) for part in parts)
+    return [password for password in passwords.find_passwords(quoted) if re.search(r"[\s&;|]", password)]
 
 
 def build_plan(fields: Fields) -> Plan:

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from splitbrain.base import registry
 from splitbrain.base.errors import UsageError
+from splitbrain.base.memory import read_bounded
 from splitbrain.harness.cli.init.databases import recognize_database
 from splitbrain.harness.cli.init.plans import HTTP_PORTS, RUN, Draft, Starter
 
@@ -30,24 +31,34 @@ def format_build(dockerfile: Path, image: str) -> str:
 def draft_for_dockerfile(file: Path, image: str, starter: Starter | None) -> Draft:
     """Return a plan for the last stage of a Dockerfile, to be built as `image`. Raises UsageError if there is none."""
     try:
-        text = file.read_text(encoding="utf-8", errors="replace").replace("\\\n", " ")
+        text = read_bounded(file).decode("utf-8-sig", errors="replace")
     except OSError as error:
         raise UsageError(f"{file} cannot be read: {error.strerror}.") from error
-    parts = re.split(r"(?im)^\s*FROM\s+(?:--\S+\s+)*(\S+)", text)
-    if len(parts) == 1:
+    base = ""
+    ports: list[int] = []
+    stages: dict[str, tuple[str, list[int]]] = {}  # by name, with their base images and ports
+    for line in re.sub(r"\\\r?\n", " ", text).lower().splitlines():
+        match [word.removesuffix("/tcp") for word in line.split() if not word.startswith("--")]:
+            case ["from", parent, *alias] if alias[:1] in ([], ["as"]):
+                base, inherited = stages.get(parent, (parent, []))
+                ports = list(inherited)
+                stages["".join(alias[1:])] = (base, ports)
+            case ["expose", *words]:
+                ports += [int(word) for word in words if re.fullmatch(r"\d{1,5}", word)]
+    if not base:
         raise UsageError(f"{file} has no FROM instruction.")
-    base, stage = parts[-2:]
-    exposed = " ".join(re.findall(r"(?im)^\s*EXPOSE\s(.*)", stage)).replace("/tcp", "").split()
-    draft = _draft(image, base, [int(port) for port in exposed if port.isdecimal()], starter)
+    draft = _draft(image, base, ports, starter)
     return replace(draft, commands=(format_build(file, image), RUN))
 
 
 def draft_for_image(name: str, starter: Starter | None) -> Draft:
     """Return a plan for an image, which is pulled if necessary. Raises InfrastructureError if that fails."""
     from splitbrain.harness.environments.docker.engine import connect  # the SDK is slow to import
-    from splitbrain.harness.environments.docker.product_images import ProductImages
+    from splitbrain.harness.environments.docker.product_images import IMAGE_NAME, ProductImages
     from splitbrain.interfaces.progress import ignore_progress
 
+    if not IMAGE_NAME.fullmatch(name):
+        raise UsageError(f"{name!r} is not the name of an image.")
     with connect() as client:
         image = ProductImages(client, None, lambda: False, ignore_progress).obtain_named(name)
     return _draft(name, name, image.ports, starter)

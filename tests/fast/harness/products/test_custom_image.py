@@ -112,3 +112,18 @@ def test_init_writes_a_plan_for_the_last_stage_of_a_dockerfile(tmp_path, monkeyp
     assert "docker build -t my-server .\n" in capsys.readouterr().out
     options = parse(["plan.toml"])[1].plan.options
     assert (options["image"], options["server_port"], options["client"]) == ("my-server", 8080, "http://{host}:{port}")
+
+
+def test_init_follows_a_stage_to_its_base_image(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("Dockerfile").write_text(
+        "\ufeffFROM redis AS first\nFROM first\nRUN python3 <<END\nfrom os import path\nEND\n"
+    )
+    assert cli.main(["init"]) == 0
+    assert 'client = "redis://' in Path("plan.toml").read_text()
+
+
+@pytest.mark.parametrize("text", ["DB_PASSWORD=a&hunter", '"DB_PASSWORD=a hunter"', "--requirepass a;hunter"])
+@pytest.mark.parametrize("option", ["server_env", "server_args"])
+def test_the_characters_of_a_shell_do_not_end_a_password(option, text):
+    assert b"hunter" not in Plan(options={option: text}).to_json()
