@@ -403,7 +403,7 @@ def _has_failed_since(series: Series, start_s: float) -> bool:
     return have_last_failed or outages.score(outage, series.expected) >= outages.SUSPECTED
 
 
-def _note_untested_limit(run: RecordedRun) -> Iterator[CoverageGap]:
+def _need_tested_limit(run: RecordedRun) -> Iterator[CoverageGap]:
     """Some workloads cannot be probed while they run, and a test with the fixture needs callbacks."""
     if run.servers is None or run.servers.recovery.kind != "set" or not run.healed_periods:
         return
@@ -419,6 +419,12 @@ def _note_untested_limit(run: RecordedRun) -> Iterator[CoverageGap]:
             healed_s <= time_s <= healed_s + limit_s + run.plan.op_timeout_s for time_s in sent_s
         ):
             detail = f"No probe shows whether {access} recovered within {limit_s:g} s."
+            late = [each for series in own for each in outages.select(series.samples, healed_s + limit_s)]
+            if is_too_coarse and not all(each.is_served for each in late):
+                yield CoverageGap(
+                    detail, "Some failed, and the baseline is too short to compare them: raise --interval."
+                )
+                continue
             yield CoverageGap(detail, is_tolerated=True, caveat=f"the recovery limit was not tested for {access}")
 
 
@@ -507,7 +513,7 @@ RECOVERED: Final = CoverageRequirement(
         _need_responsive_nodes,
         _need_no_late_outage,
         _need_recovered_workload,
-        _note_untested_limit,
+        _need_tested_limit,
     ),
     describe=_describe_recovery,
 )

@@ -134,7 +134,7 @@ class Prober:
             self._free_keys.append(self._name_key())
         completions = []
         for node in self._resolve(target):
-            op = Op(f=example.f, key=example.key, value=example.value)
+            op = Op(time=run.recorder.elapsed_ns(), f=example.f, key=example.key, value=example.value)
             if access == "writes":
                 op = self._renew(op, op.key if keeps_key else key)
             completion = await (self._call_back(access, op, node) if run.is_driven else self._send(op, node))

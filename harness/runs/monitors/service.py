@@ -99,7 +99,11 @@ class ServiceMonitor(Monitor):
         interval_s = min(INTERVAL_S_MAX, max(INTERVAL_S_MIN, self.interval_s))
         # With a limit that can only expire after the workload, as in a hunt's rerun, the workload stays undisturbed.
         needs_baseline = self._limit.seconds < self.run.test.plan.time_limit_s
-        while not (access in self._examples and prober.can_send(access) and (needs_baseline or self._is_due())):  # noqa: ASYNC110
+
+        def can_begin() -> bool:
+            return access in self._examples and prober.can_send(access) and (needs_baseline or self._is_due())
+
+        while not can_begin():  # noqa: ASYNC110 - one condition is a time
             await asyncio.sleep(INTERVAL_S_MIN)
         if access == "writes" and not await prober.has_own_keys():
             return

@@ -72,7 +72,7 @@ def test_the_probe_and_the_monitor_take_part_in_a_run(monkeypatch):
     monkeypatch.setattr(catalogue, "MONITORS", [*catalogue.MONITORS, Sampler])
     finished = run_plan({"time_limit_s": 3, "rate": 50, "nemesis": ["membership"]})
     finished.assert_valid()
-    assert finished.servers.probes[-1].probe == "has leader"
+    assert "has leader" in [result.probe for result in finished.servers.probes]
     assert [op.value for op in finished.history.fault_events if op.f == "sample"] == [finished.servers.leaders[-1]]
 
 

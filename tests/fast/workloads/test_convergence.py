@@ -54,7 +54,7 @@ def run_lagging(request, monkeypatch):
         finished = run_plan(PLAN | {"workload": request.param, "options": options})
         events = finished.history.events
         began_ns = next(op.time for op in events if op.f == FINAL_READS)
-        return finished.result, (events[-1].time - began_ns) / 1e9
+        return finished.result, (max(op.time for op in events if op.is_client()) - began_ns) / 1e9
 
     return run
 

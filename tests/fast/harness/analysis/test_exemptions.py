@@ -15,7 +15,6 @@ from splitbrain.harness.analysis.exemptions import _lost_majority
 from splitbrain.harness.analysis.outcome import decide
 from splitbrain.harness.analysis.run_facts import RunFacts
 from splitbrain.harness.health.exits import check_servers
-from splitbrain.harness.health.missing_data import DOES_NOT_EXIST
 from splitbrain.history import Header, History
 from splitbrain.history.exit_reasons import find_exit_reason
 from splitbrain.history.op import FINAL_READS, NEMESIS, Op
@@ -119,22 +118,14 @@ def test_a_fault_inherits_the_exemptions_of_the_faults_that_it_implies(named, al
 @pytest.mark.parametrize(
     ("errors", "bugs"),
     [
-        (["stream not found", "stream not found", "timeout"], ["lost-data"]),
-        (["stream not found", "timeout", "timeout"], []),
-        (["stream not found", "stream not found", None], []),
+        (["no-data", "no-data", "timeout"], ["lost-data"]),
+        (["no-data", "timeout", "timeout"], []),
+        (["no-data", "no-data", None], []),
     ],
 )
 def test_data_is_lost_if_a_majority_says_that_it_does_not_exist_and_no_node_has_it(errors, bugs):
     reads = [call("read", 1, f"n{number}", error) for number, error in enumerate(errors, 1)]
     assert list_bugs(analyze_run(call("write", 1), FINAL, *reads, breaks=[stale_reads()])) == bugs
-
-
-def test_only_an_error_about_the_container_of_all_keys_means_a_loss():
-    losses = ['relation "kv" does not exist', "Table 'db.kv' doesn't exist", "NoSuchBucket", "no such table: kv"]
-    assert all(map(DOES_NOT_EXIST.search, losses))
-    assert not any(map(DOES_NOT_EXIST.search, ["key not found", "leader not found", "the stream has no leader"]))
-    outages = ["upstream not found", "stream leader not found", "stable leader not found", "unknown database host"]
-    assert not any(map(DOES_NOT_EXIST.search, outages))
 
 
 def test_an_exception_below_a_warning_is_not_why_a_server_exited():

@@ -64,6 +64,7 @@ def test_a_setting_is_a_plan_that_the_store_starts_with(name):
     plan = build_plan(name, "", seed=1)
     workload = registry.load("workloads", plan.workload)
     known = {option.name for option in [*SYSTEM.options, *workload.options] if not option.is_implicit}
+    known |= {"recovery_limit"} & dict(setting.options).keys()
     assert set(plan.options) == known
     assert set(dict(setting.options)) <= known
     assert workload.operations <= SYSTEM.operations
