@@ -81,7 +81,7 @@ def test_a_scratch_image_keeps_its_settings_and_its_files_across_a_restart(volum
 
             assert (await node.run_in_container(["sh", "-c", "sleep 999; echo late"], 0.5)).returncode < 0
             await asyncio.sleep(2)
-            assert "sleep 999" not in await node.run("ps")
+            assert "sleep 999" not in await node.run("/busybox", "ps")
 
             mistyped = resolve({"options": {**options, "leader_command": "db-cli role | head -1"}})
             with pytest.raises(SetupError, match="db-cli: not found"):
