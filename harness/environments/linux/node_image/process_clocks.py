@@ -67,6 +67,8 @@ TRIES = 100
 PAUSE_S = 0.005
 POLL_S = 0.05
 GENERATIONS_MAX = 3
+EXECS_MAX = 4
+"""How often one process is tried. Each exec moves its vDSO."""
 WAIT_S = 2.0
 TOLERANCE_NS = 10_000_000
 SAMPLES = 20
@@ -170,7 +172,10 @@ class Vdso:
         """Read the vDSO from the process's memory."""
         with (PROC / str(self._pid) / "mem").open("rb", buffering=0) as memory:
             memory.seek(self._start)
-            return memory.read(self._end - self._start)
+            image = memory.read(self._end - self._start)
+        if not image.startswith(b"\x7fELF"):
+            raise ClockError(f"process {self._pid} has replaced its memory")
+        return image
 
     def _would_resume_in_jump(self, thread: int, entries: Iterable[int]) -> bool:
         """Whether a stopped thread would resume inside the bytes that the jumps overwrite."""
@@ -384,15 +389,19 @@ def apply(
             code.
     """
     for pid in visit_processes(processes):
-        try:
-            vdso = Vdso(pid)
-            if only_unpatched and find_our_code(vdso.image()) is not None:
-                continue
-            vdso.patch(code, is_paused=is_paused)
-            vdso.write(settings)
-        except (ClockError, OSError):
-            if not only_unpatched and pid in processes():
-                raise
+        for tries_left in reversed(range(EXECS_MAX)):
+            try:
+                vdso = Vdso(pid)
+                if not only_unpatched or find_our_code(vdso.image()) is None:
+                    vdso.patch(code, is_paused=is_paused)
+                    vdso.write(settings)
+                break
+            except (ClockError, OSError):
+                if only_unpatched or pid not in processes():
+                    break
+                if not tries_left:
+                    raise
+                time.sleep(PAUSE_S)
 
 
 def measure_offset_ns(settings: Settings, clock: str, processes: ListProcesses) -> int:

@@ -9,6 +9,7 @@ import struct
 import subprocess
 import sys
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -91,3 +92,10 @@ def test_a_process_is_stopped_although_one_of_its_threads_has_just_ended(monkeyp
                 assert os.WIFSTOPPED(status)
         finally:
             process.kill()
+
+
+def test_a_process_that_execs_meanwhile_is_patched_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    vdso = Mock(patch=Mock(side_effect=[OSError("the old mapping is gone"), None]))
+    monkeypatch.setattr(process_clocks, "Vdso", lambda pid: vdso)
+    process_clocks.apply({}, b"", lambda: [7])
+    vdso.write.assert_called_once()
