@@ -112,7 +112,7 @@ def _is_primary(connection: Any) -> bool:
 
 
 def _reject_protected_mode(node: sb.Node) -> None:
-    """Such a server sends its error unasked and disconnects, so the driver reports only a broken connection."""
+    """Such a server sends its error at once and disconnects, so the driver reports only a broken connection."""
     greeting = b""
     with suppress(OSError), socket.create_connection((node.host, node.ports["client"]), STATUS_S) as connection:
         greeting = connection.recv(100)

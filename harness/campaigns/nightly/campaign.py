@@ -17,7 +17,7 @@ import msgspec
 from splitbrain.archive import index
 from splitbrain.archive.jobs import list_directories, read_job
 from splitbrain.archive.manifests import is_manifest_directory
-from splitbrain.archive.record import Expect, Record, RunConfiguration, format_settings, name_faults, name_nightly
+from splitbrain.archive.record import Expect, Record, RunConfiguration, name_faults, name_nightly
 from splitbrain.base import clock
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.planned_runs import PlannedRun, WorkerContext, WorkerResult
@@ -30,7 +30,7 @@ from splitbrain.harness.campaigns.tally import (
     pick_most_urgent,
 )
 from splitbrain.harness.clients.choices import sample_choices
-from splitbrain.harness.publishing.records import configuration_of, variant_of
+from splitbrain.harness.publishing.records import configuration_of
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.plan import Plan
 from splitbrain.verdicts.result import Result
@@ -48,7 +48,7 @@ class ConfigurationRun(PlannedRun[None]):
         finds: With "shows": anomaly types, of which it should show one.
         configuration: The index of its configuration in the nightly run, from 0.
         is_variant: Whether another configuration differs only in what `configuration_of` leaves out, such as the
-            load. Those settings and `expect` then identify its findings too.
+            load or the listed faults. Its name then identifies its findings too.
     """
 
     expect: Expect = "may break"
@@ -91,10 +91,7 @@ class ConfigurationRun(PlannedRun[None]):
         return msgspec.structs.replace(record, configuration=configuration, expect=self.expect, finds=self.finds)
 
     def _distinguish(self, configuration: RunConfiguration) -> RunConfiguration:
-        if not self.is_variant:
-            return configuration
-        expectation = " ".join([self.expect, *self.finds])
-        return configuration.with_setting("variant", format_settings({**variant_of(self.plan), "expect": expectation}))
+        return configuration.with_setting("name", self.plan.name or "") if self.is_variant else configuration
 
 
 @dataclass(frozen=True)

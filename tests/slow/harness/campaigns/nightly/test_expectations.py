@@ -8,7 +8,12 @@ import pytest
 
 from splitbrain.archive import index
 from splitbrain.checkers.durability.checker import Durability
-from splitbrain.harness.campaigns.nightly.file import WrittenConfiguration
+from splitbrain.harness.campaigns.nightly.file import (
+    NightlyFile,
+    WrittenConfiguration,
+    list_configurations,
+    resolve_configurations,
+)
 from splitbrain.harness.cli import main
 from splitbrain.harness.planning.spec import Spec
 from splitbrain.verdicts.verdict import Verdict
@@ -89,3 +94,9 @@ def test_an_allowed_anomaly_does_not_hide_a_checker_that_fails(how, monkeypatch)
     checkers = 'check = ["read-your-writes", "durability"]'
     monkeypatch.setattr(Durability, "check", check)
     assert run_nightly(WEAK, checkers) == 2
+
+
+def test_configurations_that_differ_only_in_their_listed_faults_are_kept_apart():
+    written = tuple({"faults": [{"kind": "kill", "at_s": 1, "target": target}]} for target in ("leader", "all"))
+    first, second = resolve_configurations(list_configurations(NightlyFile(written), 1, lambda name: {}), runs=1)
+    assert first.planned_run.combination != second.planned_run.combination
