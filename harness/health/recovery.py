@@ -412,19 +412,15 @@ def _need_tested_limit(run: RecordedRun) -> Iterator[CoverageGap]:
     for access in sorted({traffic.access for traffic in run.traffic}):
         own = [series for series in run.probe_series if series.access == access]
         sent_s = [each.sent_s for series in own for each in series.samples]
-        is_too_coarse = any(
-            outages.measure_resolution_s(series) > max(limit_s, run.plan.time_limit_s) for series in own
-        )
-        if is_too_coarse or not any(
-            healed_s <= time_s <= healed_s + limit_s + run.plan.op_timeout_s for time_s in sent_s
+        coarse = [
+            series for series in own if outages.measure_resolution_s(series) > max(limit_s, run.plan.time_limit_s)
+        ]
+        detail = f"No probe shows whether {access} recovered within {limit_s:g} s."
+        if any(
+            outages.cap_rate(1, outages.select(each.samples, healed_s + limit_s)) < each.expected for each in coarse
         ):
-            detail = f"No probe shows whether {access} recovered within {limit_s:g} s."
-            late = [each for series in own for each in outages.select(series.samples, healed_s + limit_s)]
-            if is_too_coarse and not all(each.is_served for each in late):
-                yield CoverageGap(
-                    detail, "Some failed, and the baseline is too short to compare them: raise --interval."
-                )
-                continue
+            yield CoverageGap(detail, "Many failed, but the baseline is too short for a comparison: raise --interval.")
+        elif coarse or not any(healed_s <= time_s <= healed_s + limit_s + run.plan.op_timeout_s for time_s in sent_s):
             yield CoverageGap(detail, is_tolerated=True, caveat=f"the recovery limit was not tested for {access}")
 
 

@@ -121,7 +121,7 @@ def test_the_drain_empties_a_queue_that_often_looks_empty(monkeypatch):
     queues = ShyQueues()
     monkeypatch.setattr(type(SYSTEM), "client", lambda *_: queues)
     assert run_plan(PLAN | {"time_limit_s": 3}).result.outcome == "valid"
-    assert not any(queues.queues.values())
+    assert queues.queues["k0"] == queues.queues["k1"] == []
 
 
 class ForgetfulQueues(ShyQueues):
