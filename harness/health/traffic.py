@@ -59,11 +59,8 @@ class Traffic:
     @cached_property
     def serving_nodes(self) -> list[str]:
         """The nodes that served the same keys concurrently in the baseline; [] if only leaders served."""
-        # A follower may accept a request now and then, as for a key of its own shard.
-        rate_min = max(outages.EXPECTED_MIN, self.estimate_rate(CLUSTER) / 2)
-        nodes = [node for node in self._nodes if outages.cap_rate(1.0, self.select_baseline(node)) > rate_min]
-        successes = [each.completion for each in self.baseline if each.completion.type == "ok" and each.node in nodes]
-        return nodes if served_concurrently([op for op in successes if op.node]) else []
+        successes = [each.completion for each in self.baseline if each.completion.type == "ok" and each.completion.node]
+        return sorted({str(op.node) for op in successes}) if served_concurrently(successes) else []
 
     @cached_property
     def _nodes(self) -> list[str]:
