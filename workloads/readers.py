@@ -177,10 +177,10 @@ class WithReaders(msgspec.Struct, frozen=True):
         written = self.written
         if event.type in ("invoke", "fail"):
             return self
-        if event.f.startswith("start-"):
+        if event.starts:
             before_faults = _downsample(written.before_faults + written.recent[-LAST_WRITES:])
             return replace(self, written=replace(written, before_faults=before_faults))
-        if not event.f.startswith("stop-"):
+        if not event.stops:
             return self
 
         # A fault was healed, so a read-back begins.

@@ -159,13 +159,13 @@ class CrashPoints:
             self._resting_until_ns = min(self._resting_until_ns, self._ns_from_now(self._rest_s))
         if op.process != NEMESIS:
             return
-        if op.f.startswith(("start-", "stop-")):
+        if op.starts or op.stops:
             self._busy_since_ns = self._now_ns() if op.type == "invoke" else None
-        if op.f.startswith("stop-"):
+        if op.stops:
             self._note_healing(op)
-        if not op.f.startswith("start-"):
+        if not op.starts:
             return
-        if op.type == "ok" and op.value and find_facts(op.f.removeprefix("start-")).crashes:
+        if op.type == "ok" and op.value and find_facts(op.starts).crashes:
             self._crashed[op.value["planned"]] = op.value.get("nodes", ())
         if op.type == "invoke":
             self._note_injection_begun(op.value["planned"])

@@ -180,10 +180,10 @@ class Leaders:
                 self._owners.note_write(op)
         elif op.process == NEMESIS and isinstance(op.value, dict):
             self._fault_changes += 1
-            if op.f.startswith("start-"):
+            if op.starts:
                 self._expects_leader = True
                 self._targets_by_fault[op.value.get("fault", "")] = set(op.value.get("nodes", ()))
-                if find_facts(op.f.removeprefix("start-")).effect not in ("degrades", "shifts clocks"):
+                if find_facts(op.starts).effect not in ("degrades", "shifts clocks"):
                     self._threatened[op.value.get("fault", "")] = set(op.value.get("nodes", ()))
             else:
                 self._targets_by_fault.pop(op.value.get("fault", ""), None)
@@ -193,7 +193,7 @@ class Leaders:
             self._samples.clear()
             self._acknowledgers.clear()
             self._owners = KeyOwners()
-            if op.f.startswith("start-") and find_facts(op.f.removeprefix("start-")).silences:
+            if op.starts and find_facts(op.starts).silences:
                 self._silenced[op.value["fault"]] = set(op.value["nodes"])
             else:
                 self._silenced.pop(op.value.get("fault", ""), None)

@@ -27,7 +27,7 @@ from splitbrain.harness.faults.targets import NO_ROLES, SPARED, VOTER, ClusterVi
 from splitbrain.history.circumstances import LEADER, LEASE_HOLDER, OLD_LEADER, ClusterStatus, Shard
 from splitbrain.history.faults import NOTHING_TO_HEAL
 from splitbrain.history.holders import LOCK_HOLDER
-from splitbrain.history.op import NEMESIS, Op
+from splitbrain.history.op import Op, build_fault_op
 from splitbrain.interfaces.protocols import Cluster, RunsPrograms, TearsWrites
 from splitbrain.plan import Plan
 from splitbrain.plan.script import SAME_NODE, PlannedFault, split_target
@@ -111,7 +111,7 @@ class FaultNemesis:
         for index, node in injected:
             if index not in self._runners:
                 kind = self._faults[index].kind
-                ops.append(Op(process=NEMESIS, f=f"start-{kind}", value={"planned": index, "node": node}))
+                ops.append(build_fault_op("start", kind, {"planned": index, "node": node}))
         return ops
 
     def healing_ops(self) -> list[Op]:
@@ -122,7 +122,7 @@ class FaultNemesis:
         ops = []
         for index in indexes:
             kind = self._faults[index].kind
-            ops.append(Op(process=NEMESIS, f=f"stop-{kind}", value={"planned": index}))
+            ops.append(build_fault_op("stop", kind, {"planned": index}))
         return ops
 
     async def heal(self) -> None:
@@ -149,7 +149,7 @@ class FaultNemesis:
 
     async def _start_or_stop(self, op: Op) -> Op:
         index = op.value["planned"]
-        is_start = op.f.startswith("start-")
+        is_start = bool(op.starts)
         if "missed" in op.value:
             return op.fail(f"no-target: {op.value['missed']}")
         if is_start:

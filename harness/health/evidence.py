@@ -327,7 +327,7 @@ def _find_ineffective_kinds(run: RecordedRun, kinds: Sequence[str]) -> Iterator[
         same_kind = [fault for fault in run.faults if fault.kind == kind]
         missed = [fault for fault in same_kind if fault.reached is False]
         if not same_kind:
-            errors = [op.error for op in run.history.fault_events if op.f == f"start-{kind}" and op.error]
+            errors = [op.error for op in run.history.fault_events if op.starts == kind and op.error]
             why = f" ({errors[-1]})" if errors else ""
             advice = "Raise --time-limit, or try another --target."
             triggers = [fault.after for fault in run.plan.faults or () if fault.kind == kind and fault.after]
@@ -494,7 +494,7 @@ def _note_skipped_faults(run: RecordedRun) -> Iterator[CoverageGap]:
 
 
 def _find_planned_faults_not_run(run: RecordedRun) -> Iterator[CoverageGap]:
-    start_events = [op for op in run.history.fault_events if op.f.startswith("start-")]
+    start_events = [op for op in run.history.fault_events if op.starts]
     successful_starts = {fault.start_index for fault in run.faults}
 
     # Faults are identified by their position in the plan. More scenarios are sampled than fit into a run, so the faults
@@ -505,7 +505,7 @@ def _find_planned_faults_not_run(run: RecordedRun) -> Iterator[CoverageGap]:
     for op in start_events:
         position = op.value.get("planned") if isinstance(op.value, dict) else None
         if op.type == "invoke" and isinstance(position, int):
-            planned_kinds[position] = op.f.removeprefix("start-")
+            planned_kinds[position] = op.starts
             if op.index in successful_starts:
                 injected.add(position)
     skipped = Counter(kind for position, kind in planned_kinds.items() if position not in injected)

@@ -250,11 +250,11 @@ class Auditor:
             self._changes.on_event(event)
             return
         self._fault_events.append(event)
-        if event.f.startswith("start-") and event.type == "invoke":
+        if event.starts and event.type == "invoke":
             self._wake_up.clear()
             if self._auditing is not None:
                 self._auditing.cancel()
-        elif event.f.startswith("stop-") and event.type != "invoke":
+        elif event.stops and event.type != "invoke":
             facts = [fault.facts for fault in self._list_faults() if fault.stop_index is None]
             if not any(each.effect == "cuts" or each.interrupts for each in facts):
                 self._wake_up.set()

@@ -84,7 +84,7 @@ def find_suspects(plan: Plan, events: Sequence[Op]) -> list[Suspect]:
     faults = plan.faults or ()
     positions = {}  # of each fault in the plan, by its id in the history
     for op in events:
-        if op.f.startswith("start-") and isinstance(op.value, dict) and "planned" in op.value:
+        if op.starts and isinstance(op.value, dict) and "planned" in op.value:
             positions[op.value.get("fault")] = op.value["planned"]
     suspects = []
     for window in fault_windows(events):

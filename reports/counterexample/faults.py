@@ -26,7 +26,7 @@ def backdate_fault_ends(faults: Iterable[FaultEvidence], events: Iterable[Op]) -
     for op in events:
         if op.type == "invoke":
             last_invocation_ns[op.f] = op.time
-        elif op.f.startswith("stop-") and isinstance(op.value, dict):
+        elif op.stops and isinstance(op.value, dict):
             healing_ns[op.value.get("fault")] = last_invocation_ns.get(op.f)
     backdated = []
     for fault in faults:
@@ -41,7 +41,7 @@ def find_injections_ns(events: Iterable[Op]) -> dict[str, int]:
     """Map the id of each fault to the time when its injection was complete."""
     injected_ns = {}
     for op in events:
-        if op.type != "invoke" and op.f.startswith("start-") and isinstance(op.value, dict):
+        if op.type != "invoke" and op.starts and isinstance(op.value, dict):
             injected_ns[str(op.value.get("fault"))] = op.time or 0
     return injected_ns
 

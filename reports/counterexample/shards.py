@@ -68,7 +68,7 @@ def _list_elections(events: Sequence[LogEvent]) -> list[LogEvent]:
 def _find_follower_responses(elections: Sequence[LogEvent], history: History) -> Iterator[Op]:
     """Yield the successes before the first fault whose node did not lead."""
     for op in history.events:
-        if op.process == NEMESIS and op.f.startswith("start-"):
+        if op.starts:
             return
         leaders = {election.node for election in elections if election.time_ns <= (op.time or 0)}
         if op.type == "ok" and op.node and op.node not in leaders:

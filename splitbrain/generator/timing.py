@@ -17,7 +17,7 @@ import msgspec
 
 from splitbrain.generator.lift import Next, Wrapper, apply_event, copy_op, next_op
 from splitbrain.generator.protocol import BUSY, Context, Generator, Pending
-from splitbrain.history.op import NEMESIS, Op
+from splitbrain.history.op import Op
 
 SECOND_NS: Final = 1_000_000_000
 RUSH_NS_MAX: Final = 200_000_000
@@ -121,7 +121,7 @@ class Rush(Wrapper, frozen=True):
     def update(self, ctx: Context, event: Op) -> Generator:
         own_ns = self._to_own_ns(ctx.time_ns)
         rest = apply_event(self.generator, ctx.at(own_ns), event)
-        if event.process == NEMESIS and event.f.startswith("start-"):
+        if event.starts:
             # The invocation of a fault begins a rush, and its completion ends it.
             rush_ns = RUSH_NS_MAX if event.type == "invoke" else 0
             return Rush(rest, since_ns=ctx.time_ns, ahead_ns=own_ns - ctx.time_ns, rush_ns=rush_ns)

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby, takewhile
 from typing import Final, NamedTuple
 
-from splitbrain.history.op import FINAL_READS, NEMESIS, Op, encode_canonical
+from splitbrain.history.op import FINAL_READS, Op, encode_canonical
 
 HARMLESS_READS: Final = ("read", "txn", "contains")
 """The functions of final reads that change nothing, and that a serving node does not reject."""
@@ -86,7 +86,7 @@ def served_concurrently(successes: Sequence[Op]) -> bool:
 
 def _before_faults(events: Sequence[Op]) -> Iterator[Op]:
     for op in events:
-        if op.process == NEMESIS and (op.f.startswith("start-") or op.f == FINAL_READS):
+        if op.starts or op.f == FINAL_READS:
             return
         yield op
 

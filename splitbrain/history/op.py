@@ -157,9 +157,24 @@ class Op(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
         """Why this completion is no success; None if it is one, or its error is not classified."""
         return find_reason(self.error)
 
+    @property
+    def starts(self) -> str:
+        """The type of the fault that this event injects; "" for any other event."""
+        return self.f.removeprefix("start-") if self.process == NEMESIS and self.f.startswith("start-") else ""
+
+    @property
+    def stops(self) -> str:
+        """The type of the fault that this event heals; "" for any other event."""
+        return self.f.removeprefix("stop-") if self.process == NEMESIS and self.f.startswith("stop-") else ""
+
     def is_client(self) -> bool:
         """Whether this event belongs to a client rather than to a fault."""
         return self.process != NEMESIS
+
+
+def build_fault_op(verb: Literal["start", "stop"], kind: str, value: Any, time_ns: int | None = None) -> Op:
+    """Return the invocation that injects or heals a fault of this type."""
+    return Op(process=NEMESIS, time=time_ns, f=f"{verb}-{kind}", value=value)
 
 
 def process_name(process: int | str) -> str:

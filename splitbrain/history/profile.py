@@ -173,7 +173,7 @@ def _measure_recoveries(events: Iterable[Op]) -> list[float]:
         if op.f == FINAL_READS:
             break
         if op.process == NEMESIS and op.type == "ok" and isinstance(op.value, dict):
-            if op.f.startswith("start-"):
+            if op.starts:
                 in_force.add(str(op.value.get("fault")))
             else:
                 in_force.discard(str(op.value.get("fault")))

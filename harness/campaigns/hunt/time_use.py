@@ -61,7 +61,7 @@ class Stopwatch(Observer):
         if not self._is_main_phase:
             return
         if op.process == NEMESIS:
-            if op.f.startswith(("start-", "stop-")):
+            if op.starts or op.stops:
                 self._follow_fault(op)
         elif self._part == AWAITING_SERVICE and may_write(op):
             if op.type == "invoke":
@@ -75,7 +75,7 @@ class Stopwatch(Observer):
             self._begin(CHANGING)
             return
         if op.type == "ok":
-            self._faults_in_force += 1 if op.f.startswith("start-") else -1
+            self._faults_in_force += 1 if op.starts else -1
             self._has_served = False
             self._writers.clear()
         if self._faults_in_force > 0:

@@ -79,11 +79,11 @@ class WithOvertime(msgspec.Struct, frozen=True):
                 self.awaits_injection and (event.time or 0) > LATE_SHARE * self.limited.length_ns
             )
             if not is_late and event.type == "invoke":
-                missing = missing - {event.f.removeprefix("start-")}
+                missing = missing - {event.starts}
             elif is_late and event.type != "invoke":
-                missing = missing - {event.f.removeprefix("stop-")}
+                missing = missing - {event.stops}
         is_injecting = self.is_injecting
-        if self.awaits_injection and event.process == NEMESIS and event.f.startswith("start-"):
+        if self.awaits_injection and event.starts:
             is_injecting = event.type == "invoke"
         limited = self.limited.update(ctx, event)
         if self.before_follow_ups and _starts_fault_of_scenario(event):
@@ -95,7 +95,7 @@ class WithOvertime(msgspec.Struct, frozen=True):
 
 
 def _starts_fault_of_scenario(event: Op) -> bool:
-    is_start = event.process == NEMESIS and event.f.startswith("start-") and event.type == "ok"
+    is_start = bool(event.starts) and event.type == "ok"
     return is_start and "scenario" in event.value
 
 

@@ -64,7 +64,7 @@ def _list_faults(faults: Sequence[PlannedFault], events: Sequence[Op]) -> tuple[
     """
     hits: dict[int, str] = {}  # by the index of each fault that was tried
     for op in events:
-        if op.process == NEMESIS and op.f.startswith("start-") and isinstance(op.value, dict):
+        if op.starts and isinstance(op.value, dict):
             index = op.value.get("planned")
             if isinstance(index, int):
                 hits[index] = str(op.value.get("detail", ""))

@@ -38,7 +38,7 @@ from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.schedule.pacing import HIDDEN_ELECTION_SHARE, USUAL_OUTAGE_NS, Pace, to_ns
 from splitbrain.history.faults import NOTHING_TO_HEAL
 from splitbrain.history.functions import may_write
-from splitbrain.history.op import AUDITING, LEADER_SEEN, NEMESIS, Op
+from splitbrain.history.op import AUDITING, LEADER_SEEN, NEMESIS, Op, build_fault_op
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.plan.script import PlannedFault
 
@@ -219,11 +219,11 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         state = self.states[index]
         kind = self.faults[index].kind
         if state.stage == "waiting":
-            op = Op(process=NEMESIS, time=at_ns, f=f"start-{kind}", value=self._build_start_value(index))
+            op = build_fault_op("start", kind, self._build_start_value(index), at_ns)
             tried_ns = at_ns if state.tried_ns is None else state.tried_ns
             state = replace(state, stage="starting", tried_ns=tried_ns)
         else:
-            op = Op(process=NEMESIS, time=at_ns, f=f"stop-{kind}", value={"planned": index})
+            op = build_fault_op("stop", kind, {"planned": index}, at_ns)
             state = replace(state, stage="stopping")
         return op, self._with_state(index, state)
 

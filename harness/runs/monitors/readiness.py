@@ -36,7 +36,7 @@ class ReadinessMonitor(Monitor):
             yield
 
     def _on_event(self, op: Op) -> None:
-        if op.process == NEMESIS and op.f.startswith(("start-", "stop-")):
+        if op.starts or op.stops:
             self._is_recovering = op.type != "invoke" and not self.run.nemesis.healing_ops()
             self._has_written.clear()
         elif self._is_recovering and op.type == "ok" and may_write(op):
