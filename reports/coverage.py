@@ -13,7 +13,7 @@ from splitbrain.history.circumstances import ELECTING, FOLLOWER, LEADER
 from splitbrain.plan.plan import Service
 from splitbrain.reports.text import LABEL_LIMIT, NOTE_LIMIT, SENTENCE_LIMIT, sanitize
 from splitbrain.verdicts.fault_facts import FaultFacts, find_facts, name_fault
-from splitbrain.verdicts.result import CoverageGap, GuaranteeRow, RequirementResult, Result
+from splitbrain.verdicts.result import UNCHANGED_LEADER, GuaranteeRow, Result
 
 FAMILIES: Final[Mapping[str, Callable[[FaultFacts], bool]]] = {
     "partition": lambda facts: facts.effect == "cuts",
@@ -59,7 +59,7 @@ def list_untested(result: Result) -> list[str]:
 
 def summarize_untested(result: Result) -> str:
     """List what the faults did not test, as in "failover; kill, pause; faults during an election"."""
-    has_no_failover = any(_is_plain_missing_failover(claim, gap) for claim in result.claims for gap in claim.gaps)
+    has_no_failover = any(gap.rule == UNCHANGED_LEADER for gap in result.gaps)
     items = ["failover (none observed)"] if has_no_failover else []
     return "; ".join(items + [omission.item for omission in _list_omissions(result)])
 
@@ -69,18 +69,12 @@ def list_coverage_notes(result: Result) -> list[str]:
     notes = []
     for claim in result.claims:
         for gap in claim.gaps:
-            is_shown_elsewhere = gap.is_warning or _is_plain_missing_failover(claim, gap)
+            is_shown_elsewhere = gap.is_warning or gap.rule == UNCHANGED_LEADER
             if gap.is_tolerated and not is_shown_elsewhere:
                 notes.append(sanitize(gap.detail, limit=800))
-        if claim.name == "servers" and "exited" in claim.shown:  # allowed, but worth knowing
+        if claim.name == "servers" and claim.shown and result.exit_count:  # allowed, but worth knowing
             notes.append(sanitize(claim.shown, limit=800))
-    # Operations that the client does not support. The environment's other limits are implied by the absent faults.
-    return notes + [sentence for sentence in list_undetectable_bugs(result) if " was sent" in sentence]
-
-
-def _is_plain_missing_failover(claim: RequirementResult, gap: CoverageGap) -> bool:
-    """Whether a gap reports only that no failover was observed. One that suggests an option is printed in full."""
-    return claim.name == "leader" and "--" not in gap.detail
+    return notes + [sanitize(sentence, NOTE_LIMIT) for sentence in result.omitted]
 
 
 def list_advice(result: Result) -> list[str]:
@@ -91,7 +85,7 @@ def list_advice(result: Result) -> list[str]:
 
 def list_undetectable_bugs(result: Result) -> list[str]:
     """Return a sentence for each class of bugs that the run's environment cannot detect."""
-    return [sanitize(sentence, NOTE_LIMIT) for sentence in result.blind_spots]
+    return [sanitize(sentence, NOTE_LIMIT) for sentence in (*result.blind_spots, *result.omitted)]
 
 
 def _list_omissions(result: Result) -> Iterator[_Omission]:

@@ -146,6 +146,8 @@ def _build_run_result(
         plan=msgspec.to_builtins(plan.masked()),
         repeat=run.repeat,
         claims=requirements,
+        exit_count=len(recorded.exits),
+        omitted=run.omitted,
         blind_spots=run.not_tested,
         errors=errors if decision.outcome == "untested" else (),
     )

@@ -45,6 +45,7 @@ class RunFacts:
         compares_by_reading: See `ClientFactory.compares_by_reading`.
         repeat: The command that reproduces the run.
         unchecked: Guarantees that the workload is usually checked by, and this run is not.
+        omitted: As in `Result`.
         not_tested: The classes of bugs that were not tested because the environment cannot trigger them, as sentences.
         requirements: The coverage requirements of its monitors, each with its name.
     """
@@ -58,6 +59,7 @@ class RunFacts:
     compares_by_reading: bool = False
     repeat: str = ""
     unchecked: Sequence[str] = ()
+    omitted: tuple[str, ...] = ()
     not_tested: tuple[str, ...] = ()
     requirements: Sequence[tuple[str, CoverageRequirement]] = ()
 

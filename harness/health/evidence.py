@@ -51,7 +51,7 @@ from splitbrain.history.profile import INFERRED, learn_profile
 from splitbrain.history.reasons import Reason, strip_code
 from splitbrain.plan.plan import AUTO_TARGET
 from splitbrain.verdicts.fault_facts import name_fault
-from splitbrain.verdicts.result import MOSTLY_UNAVAILABLE, CoverageGap, RequirementResult
+from splitbrain.verdicts.result import MOSTLY_UNAVAILABLE, UNCHANGED_LEADER, CoverageGap, RequirementResult
 
 SUCCESSES_MIN: Final = 20
 """How many operations must succeed before the final reads."""
@@ -581,7 +581,9 @@ def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[CoverageGap]:
     if run.changes_of_leader or run.is_leaderless:
         return
     if _count_inferred_changes(run):
-        yield CoverageGap(_describe_leaders(run), is_tolerated=True, caveat="no failover was confirmed")
+        yield CoverageGap(
+            _describe_leaders(run), is_tolerated=True, caveat="no failover was confirmed", rule=UNCHANGED_LEADER
+        )
     elif run.changes_of_leader is None and run.faults and "leader_command" in run.plan.options:
         yield CoverageGap("No leader change was observed: the leader is unknown (--leader-command).", is_tolerated=True)
     else:
@@ -590,7 +592,12 @@ def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[CoverageGap]:
         is_random = run.plan.target in (AUTO_TARGET, "random") and not run.plan.faults
         was_isolated = any(fault.roles == (LEADER,) and fault.facts.effect == "cuts" for fault in run.faults)
         hint = " Try --target leader." if caveat and is_random and not was_isolated else ""
-        yield CoverageGap(f"No leader change was observed.{hint}", is_tolerated=True, caveat=caveat)
+        yield CoverageGap(
+            f"No leader change was observed.{hint}",
+            is_tolerated=True,
+            caveat=caveat,
+            rule="" if hint else UNCHANGED_LEADER,
+        )
 
 
 def _describe_leaders(run: RecordedRun) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from splitbrain.archive.store import BLIND_SPOTS_FILE, Run
+from splitbrain.archive.store import BLIND_SPOTS_FILE, OMITTED_FILE, Run
 from splitbrain.base.output import escape_unencodable
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.analysis.analyze import analyze
@@ -52,6 +52,7 @@ def read_and_check(
         compares_by_reading=test.clients.compares_by_reading,
         repeat=repeat_command(test.plan),
         unchecked=find_unchecked(test),
+        omitted=tuple(run.read_optional(OMITTED_FILE).decode(errors="replace").splitlines()),
         not_tested=tuple(not_tested),
         requirements=[pair for monitor in choose_monitors(test.plan) for pair in monitor.requirements.items()],
     )

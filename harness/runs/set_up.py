@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
-from splitbrain.archive.store import BLIND_SPOTS_FILE, Run
+from splitbrain.archive.store import BLIND_SPOTS_FILE, OMITTED_FILE, Run
 from splitbrain.base.errors import PlanError, SetupError
 from splitbrain.harness.clients.fresh_keys import record_key_prefix
 from splitbrain.harness.clients.urls import is_program
@@ -159,14 +159,16 @@ class SetUp:
             sentences += list_not_tested(self.environment, plan.options, plan.list_custom_faults())
         if why_no_clocks:
             sentences.append(describe_not_tested("clocks", why_no_clocks))
+        omitted = []
         unsupported = find_unsupported_operations(self.test)
         if LARGE_VALUE in unsupported and list_changes_to_try(self.test, self.test.workload.operations):
             unsupported -= {LARGE_VALUE}
-            sentences.append("No large values were sent: the preflight check could not write one and read it back.")
+            omitted.append("No large values were sent: the preflight check could not write one and read it back.")
         if unsupported:
-            sentences.append(_describe_unsupported(plan, unsupported))
-        if sentences:
-            self.directory.write(BLIND_SPOTS_FILE, "\n".join(sentences).encode())
+            omitted.append(_describe_unsupported(plan, unsupported))
+        for name, lines in {BLIND_SPOTS_FILE: sentences, OMITTED_FILE: omitted}.items():
+            if lines:
+                self.directory.write(name, "\n".join(lines).encode())
 
     def _build_fault_script(self, streams: Streams) -> FaultScript:
         plan = self.test.plan

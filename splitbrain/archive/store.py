@@ -62,6 +62,7 @@ NO_ACCESS_TO_LOGS: Final = "no-access-to-logs"
 """An empty file in the directory of a node whose environment never has logs."""
 MISSING_LOG: Final = "missing.txt"
 """Takes the place of a node's log that could not be collected, and holds the reason."""
+OMITTED_FILE: Final = "omitted.txt"
 BLIND_SPOTS_FILE: Final = "blind_spots.txt"
 """Lists what the run could not test, one sentence per line. Another machine may check the run again."""
 

@@ -41,14 +41,23 @@ def format_abridged(names: Sequence[str], limit: int) -> str:
     return text
 
 
-def name_services(text: str, services: Mapping[str, str]) -> str:
+QUOTATION = r'"[^"]*"|`[^`]*`|(?:Last lines|Its log says): .*'
+"""The ways in which our sentences quote a server."""
+
+
+def name_services(text: str, services: Mapping[str, str], *, is_application: bool = False) -> str:
     """Replace the nodes in a text by their services, which are given by node. Replicas are numbered, as in Compose.
 
     >>> name_services("n1 | n2 n3, see n3/server.log", {"n1": "app", "n2": "app", "n3": "db"})
     'app-1 | app-2 db, see n3/server.log'
+    >>> name_services('n2 said "n2". Last lines: The cluster is down; column n2', {"n2": "db"}, is_application=True)
+    'db said "n2". Last lines: The cluster is down; column n2'
     """
     names = {}
     for node, service in services.items():
         replicas = [other for other in services if services[other] == service]
         names[node] = service if len(replicas) == 1 else f"{service}-{replicas.index(node) + 1}"
-    return re.sub(r"\bn\d+\b(?!/)", lambda match: names.get(match[0], match[0]), text)
+    if is_application:
+        names |= {"The cluster": "The application", "the cluster": "the application"}
+    pattern = rf"{QUOTATION}|\bn\d+\b(?!/)|[Tt]he cluster(?= )"
+    return re.sub(pattern, lambda match: names.get(match[0], match[0]), text)

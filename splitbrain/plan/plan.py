@@ -212,9 +212,8 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
 
     def name_services(self, text: str) -> str:
         """Replace the nodes in a text by the names of their services, if they have any."""
-        if self.has_roles:
-            text = text.replace("The cluster ", "The application ").replace("the cluster ", "the application ")
-        return name_services(text, {node: service.name for node, service in self.find_services().items()})
+        names = {node: service.name for node, service in self.find_services().items()}
+        return name_services(text, names, is_application=self.has_roles)
 
     @property
     def has_roles(self) -> bool:

@@ -14,6 +14,8 @@ from splitbrain.verdicts.fault_facts import UNKNOWN, FaultFacts
 from splitbrain.verdicts.verdict import EXIT_CODES, INTERRUPTED_CODE, AnomalyKind, Outcome, Verdict
 
 RowOutcome = Literal["valid", "violation", "inconclusive", "untested"]
+UNCHANGED_LEADER: Final = "unchanged_leader"
+"""The rule of a gap that says no more than that no failover was observed."""
 MOSTLY_UNAVAILABLE: Final = "mostly_unavailable"
 """The `CoverageGap.rule` of a cluster that did serve, but for less than half of the time in which it could have."""
 
@@ -243,6 +245,8 @@ class Result(msgspec.Struct, frozen=True):
             there were none, or if the circumstances are unknown.
         claims: The coverage requirements, met or not; empty for a foreign history.
         guarantees: One row for each guarantee. Unlike the answer of a verdict, it says whether that was tested.
+        exit_count: How often a server exited.
+        omitted: The workload's operations that the client does not support, as sentences.
         blind_spots: The classes of bugs that the run's environment cannot detect, and how to test for them, as
             sentences.
         errors: For an untested run, the three commonest errors of its operations.
@@ -272,6 +276,8 @@ class Result(msgspec.Struct, frozen=True):
     coverage: tuple[FaultHits, ...] = ()
     claims: tuple[RequirementResult, ...] = ()
     guarantees: tuple[GuaranteeRow, ...] = ()
+    exit_count: int = 0
+    omitted: tuple[str, ...] = ()
     blind_spots: tuple[str, ...] = ()
     errors: tuple[ErrorCount, ...] = ()
     truncated: str = ""

@@ -51,7 +51,7 @@ def test_a_run_reports_the_omitted_operations() -> None:
 
     finished = run_plan({"nemesis": (), "time_limit_s": 1.0, "rate": 50, "seed": 1}, system=WithoutCas())
     assert finished.result.outcome == "valid"
-    assert finished.result.blind_spots == ("No cas was sent: leader-follower has no such operation.",)
+    assert finished.result.omitted == ("No cas was sent: leader-follower has no such operation.",)
 
 
 def test_omitting_a_required_operation_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -109,7 +109,7 @@ def test_a_client_gets_neither_unless_it_lists_them() -> None:
     assert result.outcome == "valid"
     assert {type(op.value) for op in system.sent if op.f == "write"} == {int}
     assert {op.f for op in system.sent} == system.operations
-    assert result.blind_spots == ("No delete or large-value was sent: leader-follower has no such operation.",)
+    assert result.omitted == ("No delete or large-value was sent: leader-follower has no such operation.",)
 
 
 def test_a_cas_on_a_key_that_gets_deletes_only_creates() -> None:
