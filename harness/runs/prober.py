@@ -40,19 +40,26 @@ class Prober:
 
     Attributes:
         series: Every series that was begun.
-        values: The numbers that writes store. A server may reject those that it has already.
+        succeeded: The functions of which a probe has succeeded, and not just been rejected because of the data.
         ignored_error: The error of the latest probe that did not count.
     """
 
     def __init__(self, run: Controls) -> None:
         self.series: list[Series] = []
-        self.values = count(1_000_000_000)
+        self._values = count(1_000_000_000)
+        self.succeeded: set[str] = set()
         self.ignored_error = ""
         self._run = run
         self._nodes = list(run.cluster.client_facing_nodes)  # the one that served last comes first
         self._key_numbers = count(FIRST_KEY)
         self._free_keys = deque([self._name_key()])
         self._baselines: dict[tuple[Access, str], list[Attempt]] = defaultdict(list)
+
+    def reset(self, first_value: int) -> None:
+        """Continue with unused keys, and with values from this number on. A server may reject duplicates."""
+        self._values = count(first_value)
+        self._free_keys = deque([self._name_key()])
+        self.succeeded.clear()
 
     def can_send(self, access: Access) -> bool:
         """Whether there is a way to probe the reads, or the writes."""
@@ -139,6 +146,8 @@ class Prober:
                 op = self._renew(op, op.key if keeps_key else key)
             completion = await (self._call_back(access, op, node) if run.is_driven else self._send(op, node))
             completions.append(replace(completion, node=completion.node or node))
+            if completion.type == "ok":
+                self.succeeded.add(op.f)
             if is_served(completion):
                 run.servers.note_served(node)
                 self._nodes.remove(node)
@@ -156,16 +165,16 @@ class Prober:
         """Give a write another key, and a new value. A transaction keeps only its first write."""
         if write.f == "txn":
             steps = [step for step in list_micro_ops(write.value) if step[0] not in READING_MICRO_OPS]
-            return replace(write, value=[[step[0], key, next(self.values)] for step in steps[:1]])
+            return replace(write, value=[[step[0], key, next(self._values)] for step in steps[:1]])
         is_number = FUNCTIONS[write.f].stores_argument and isinstance(write.value, int)
-        return replace(write, key=key, value=next(self.values) if is_number else write.value)
+        return replace(write, key=key, value=next(self._values) if is_number else write.value)
 
     async def _send(self, op: Op, node: str) -> Op:
         clients = self._run.clients.unrecorded
         if op.f == "cas":  # with its old value it would mismatch, which even a read-only node can report
             read = await clients.send(node, Op(f="read", key=op.key))
             if read.type == "ok" and isinstance(read.value, int):
-                op = replace(op, value=[read.value, next(self.values)])
+                op = replace(op, value=[read.value, next(self._values)])
         completion = await clients.send(node, op)
         if completion.type == "ok" and (release := FUNCTIONS[op.f].undone_by):
             await clients.send(node, Op(f=release, key=op.key, value=completion.value))

@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager
 from functools import cached_property
-from itertools import count, takewhile
+from itertools import takewhile
 from typing import Final, NamedTuple
 
 from splitbrain.harness.health import outages
@@ -74,7 +74,7 @@ class ServiceMonitor(Monitor):
         self._is_confirming = True
         traffic = collect_traffic(self.run.recorder.events)
         written = [attempt.invocation.value for each in traffic for attempt in each.attempts]
-        self.prober.values = count(_find_largest_number(written) + 1)  # a server may reject much larger numbers
+        self.prober.reset(_find_largest_number(written) + 1)  # a server may reject much larger numbers
         return traffic
 
     def _on_event(self, event: Op) -> None:
@@ -157,8 +157,8 @@ class _Confirmation(Probe):
 
     def _plan_trials(self, all_traffic: Sequence[Traffic]) -> Iterator[_Trial]:
         for traffic in all_traffic:
-            served = [attempt.invocation for attempt in traffic.attempts if attempt.sample.is_served]
-            example = min(reversed(served), key=_rank_example)
+            successes = [attempt.invocation for attempt in traffic.attempts if attempt.completion.type == "ok"]
+            example = min(reversed(successes), key=_rank_example, default=traffic.attempts[-1].invocation)
             for target in self._prober.list_targets(traffic):
                 yield _Trial(traffic, example, self._prober.begin_series(traffic, target))
 
@@ -214,6 +214,8 @@ class _Confirmation(Probe):
 
         await self._prober.extend(series, trial.traffic, trial.example, self._monitor.interval_s, is_undecided)
         if score() < 0:
+            if not series.key and not any(_rank_example(trial.example)) and series.f not in self._prober.succeeded:
+                raise InconclusiveProbeError(f"every {series.f} probe was rejected, although its key was unused")
             return ""
         if len(series.samples) == first:
             raise InconclusiveProbeError(f'the probes got no usable response ("{self._prober.ignored_error}")')

@@ -524,3 +524,8 @@ def test_probes_release_their_locks(tmp_path):
     finished = run_service(service, tmp_path, workload=LOCKS)
     assert finished.servers.series
     assert service.values.keys() <= {op.key for op in finished.history.events}
+
+
+def test_a_service_that_reports_every_lock_as_held_has_not_recovered(tmp_path):
+    finished = run_service(Service(failing(["acquire"], error="held")), tmp_path, workload=LOCKS)
+    assert "although its key was unused" in recovery_claim(finished).gaps[0].detail
