@@ -78,7 +78,7 @@ def build_coverage_verdict(
         "faults_proven": sum(fault.proven for fault in run.faults),
         "operations_during_faults": run.during_faults,
         "changes_of_leader": run.changes_of_leader or 0,
-        "malformed_answers": run.malformed_answers.total(),
+        "malformed_answers": len(run.malformed_answers),
         "nodes_that_answered": len(run.answering),
     }
     gaps = [gap for requirement in requirements for gap in requirement.gaps if not gap.is_tolerated]

@@ -9,16 +9,18 @@ from __future__ import annotations
 import asyncio
 import copy
 import secrets
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from http import HTTPStatus
 from typing import Any, Final, NamedTuple
 from urllib.parse import urljoin, urlsplit
 
 from msgspec.structs import replace
 
+from splitbrain.base.undo_log import MANUAL, UndoEntry
 from splitbrain.harness.clients.http import TRUNCATED, Response
-from splitbrain.harness.clients.http_requests import Request, ResponseShapeError, format_values
-from splitbrain.harness.clients.http_responses import Envelope, find_page_markers
+from splitbrain.harness.clients.http_conditions import IS_PRESENT, Fields, find_unmet
+from splitbrain.harness.clients.http_requests import Request, ResponseShapeError, format_values, search
 from splitbrain.harness.clients.http_service import HttpService
 from splitbrain.harness.clients.http_session import HttpSession, RequestError
 from splitbrain.history.functions import OPENING_BALANCE
@@ -38,7 +40,16 @@ EXCHANGES_MAX: Final = 3
 EMPTY_PAGES_MAX: Final = 10
 """A service that filters may return empty pages before further elements. Others always announce a next page."""
 PAGINATED: Final = "paginated"
-STALE_ETAG: Final = "conflict: the ETag is out of date"
+ETAG_ATTEMPTS: Final = 3
+UNWRITTEN: Final = ""
+"""The key of an object that stays empty. It is read in place of those that no write has created yet."""
+
+
+class _MismatchError(RequestError):
+    """The service has rejected a compare-and-set."""
+
+    def __init__(self) -> None:
+        super().__init__(Reason.MISMATCH, is_definite=True)
 
 
 class _Target(NamedTuple):
@@ -62,8 +73,8 @@ class HttpClient:
         find_primary: Returns the node that gets all operations instead; None if there is none.
 
     Attributes:
-        is_learning: Whether it accepts every envelope, as the preflight check needs.
-        envelopes: Those of the last operation's responses, each with the option of its request.
+        is_learning: Whether it sends trial requests, to which no derived condition applies.
+        samples: The last operation's responses that need a derived condition, each with the name of its request.
     """
 
     def __init__(
@@ -76,7 +87,9 @@ class HttpClient:
         find_primary: Callable[[], str | None] = lambda: None,
     ) -> None:
         self.is_learning = change != service.change  # only the run's own requests have been learned
-        self.envelopes: list[tuple[str, Envelope]] = []
+        self.samples: list[tuple[str, Fields]] = []
+        self._cluster = service.clients.servers or cluster
+        self._status: int | None = None
         self._service = service
         self._change = change
         self._find_primary = find_primary
@@ -84,39 +97,38 @@ class HttpClient:
         self._home = self._node = home
         self._timeout_s = max(timeout_s - MARGIN_S, timeout_s / 2)
         self._deadline_s = 0.0
-        self._session = HttpSession(service.clients, cluster, self._timeout_s)
+        self.session = HttpSession(service.clients, cluster, self._timeout_s)
 
     async def invoke(self, op: Op) -> Op:
         self._node = self._find_primary() or op.node or self._home
         self._deadline_s = _now_s() + self._timeout_s
-        self.envelopes = []
-        exchanges = self._session.exchanges = []
+        self.samples = []
+        self._status = None
+        exchanges = self.session.exchanges = []
         try:
             completion = op.ok(await self._perform(op))
         except RequestError as error:
             completion = op.fail(str(error)) if error.is_definite or op.f == "read" else op.info(str(error))
+            completion = replace(completion, unmet=error.unmet)
         except ResponseShapeError as error:
             completion = op.info(Reason.MALFORMED.with_message(f"{error}: {exchanges[-1]}"))
-        return replace(completion, node=self._node, http_exchange="; then ".join(exchanges[-EXCHANGES_MAX:]) or None)
+        exchange = "; then ".join(exchanges[-EXCHANGES_MAX:]) or None
+        return replace(completion, node=self._node, http_exchange=exchange, http_status=self._status)
 
     async def close(self) -> None:
-        self._session.close()
+        self.session.close()
 
     aclose = close  # for `contextlib.aclosing`
 
     async def _perform(self, op: Op) -> Any:
         """Return the value of a successful operation."""
         if op.f == "cas" and op.value[0] is None and not self._service.accepts_null:
-            raise RequestError("unsupported: the service does not take null for an absent key", is_definite=True)
-        try:
-            names = await self._find_names(op.key)
-            values = format_values(op.f, op.value, names)
-            if op.f == "cas" and self._api.compares_etags:
-                values["etag"] = await self._find_etag(op, values)
-                await asyncio.sleep(min(self._service.edit_s, self._timeout_s / 4))
-        except RequestError as error:
-            error.is_definite = True  # the operation's own request was never sent
-            raise
+            raise RequestError(Reason.UNSUPPORTED.with_message("the service does not take null"), is_definite=True)
+        with _before_write():
+            names = await self._find_names(op.key, may_create=op.f != "read" or self.is_learning)
+        if op.f == "cas" and self._api.compares_etags:
+            return await self._write_with_etag(op, names)
+        values = format_values(op.f, op.value, names)
         if op.f != "read":
             return await self._write_with_retries(op, values)
         if self._change == "transfer":
@@ -127,22 +139,34 @@ class HttpClient:
 
     # ── creating objects ─────────────────────────────────────────────────────────────────────────────────────────────
 
-    async def _find_names(self, key: str) -> Mapping[str, str]:
-        """Return the service's name for the "key", and for each account of a bank. Create them at their first use."""
+    async def _find_names(self, key: str, *, may_create: bool) -> Mapping[str, str]:
+        """Return the service's name for the "key", and for each account of a bank."""
         create = self._api.create
         if create is None:
             return self._service.choose_names(key)
         if key not in self._service.created:
+            if not may_create:
+                return self._service.created[UNWRITTEN]
             # Each attempt has its own names, since an earlier or a concurrent one may have created some objects.
             names = self._service.choose_names(f"{key}-{secrets.token_hex(2)}")
             for name in self._service.accounts if create.uses("account") else ["key"]:
                 values = format_values("create", None, names) | {"account": names[name]}
                 response = await self._send(_Target(create, values | {"balance": str(OPENING_BALANCE)}))
-                self._require_success(create, response)
+                self._require_status(create, response, needs_body=bool(create.place))
+                new_id = create.find_field(response.body) if create.place else None
+                if new_id is not None:
+                    await self._record_object(create, str(new_id))
+                self._require_condition(create, response, new_id)
                 if create.place:
-                    names[name] = str(_require_id(create.find_field(response.body)))
+                    names[name] = str(_require_id(new_id))
             self._service.created.setdefault(key, names)
         return self._service.created[key]
+
+    async def _record_object(self, create: Request, new_id: str) -> None:
+        undo_log = self._cluster.undo_log
+        if undo_log is not None and self._cluster.outlives_run:
+            remedy = f"delete these results of {create.option} from {' and '.join(undo_log.targets)}"
+            await asyncio.to_thread(undo_log.add, UndoEntry(MANUAL, f"ID {self.session.quote(new_id)}", remedy))
 
     # ── writes ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -168,61 +192,59 @@ class HttpClient:
         request = api.changes[op.f]
         response = await self._send(_Target(request, values), time_share)
         if op.f == "cas" and response.status in api.mismatch:
-            raise self._reject_cas(op)
-        if op.f in ("cas", "delete") and response.status in api.absent:
-            self._check_envelope(request, response, self._service.envelopes.allow_absence)
+            raise _MismatchError
+        if response.status in api.absent and (op.f == "delete" or (op.f == "cas" and op.value[0] is not None)):
+            self._require_condition(request, response)
             if op.f == "cas":
-                raise RequestError(self._describe(response), is_definite=True)
+                raise _MismatchError
             return False
-        self._require_success(request, response, is_condition=op.f != "increment")
+        self._require_status(request, response, needs_body=bool(request.place or request.ok))
         if not request.place:
+            self._require_condition(request, response)
             return None if op.f == "increment" else op.value
 
         result = request.find_field(response.body)
         if op.f == "increment":
+            self._require_condition(request, response, result)
             is_id = self._service.issues_ids
             return _require_id(result) if is_id else _require(int, "an integer", api.decode(result))
         if result is not None and not isinstance(result, int):
             raise ResponseShapeError(f"`{request.place}` is neither true, false nor a number of rows")
         if result is not None and result > 0:
+            self._require_condition(request, response, value=True)
             return op.value
         if op.f == "cas" and result == 0:
-            self._check_envelope(request, response, self._service.envelopes.allow_acknowledgement)
-            raise self._reject_cas(op)
-        raise RequestError(f"unconfirmed: {self._session.quote(response.text, ERROR_MAX)}")
+            self._require_condition(request, response, value=False)
+            raise _MismatchError
+        raise RequestError(Reason.UNEXPECTED.with_message(self._describe(response)))
 
-    def _require_success(self, request: Request, response: Response, *, is_condition: bool = False) -> None:
-        self._require_status(response, needs_body=bool(request.place))
-        known = self._service.envelopes
-        allows_field = known.allow_condition if is_condition else known.allow_value
-        self._check_envelope(request, response, allows_field if request.place else known.allow_acknowledgement)
-
-    async def _find_etag(self, op: Op, values: Mapping[str, str]) -> str:
-        """Return an ETag with which a read returned the old value. The service must notice if it is out of date."""
+    async def _write_with_etag(self, op: Op, names: Mapping[str, str]) -> Any:
+        """Only a read shows a mismatch. A stale ETag does not, since the key may hold the old value again."""
+        etags = self._service.etags
         version = (op.key, str(op.value[0]))
-        if version not in self._service.etags and await self._read_value(op.key, values) != op.value[0]:
-            raise RequestError(Reason.MISMATCH)
-        return self._service.etags[version]
-
-    def _reject_cas(self, op: Op) -> RequestError:
-        if not self._api.compares_etags:
-            return RequestError(Reason.MISMATCH, is_definite=True)
-        # This is no mismatch: the key may hold the old value again, with a newer ETag.
-        self._service.etags.pop((op.key, str(op.value[0])), None)
-        return RequestError(STALE_ETAG, is_definite=True)
+        for _ in range(ETAG_ATTEMPTS):
+            values = format_values(op.f, op.value, names)
+            with _before_write():
+                if version not in etags and await self._read_value(op.key, values) != op.value[0]:
+                    raise _MismatchError
+            values["etag"] = etags[version]
+            await asyncio.sleep(min(self._service.edit_s, self._timeout_s / 4))
+            with suppress(_MismatchError):
+                return await self._write_with_retries(op, values)
+            etags.pop(version, None)
+        raise RequestError("conflict: the service rejects the ETags that it returns", is_definite=True)
 
     # ── reads ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
     async def _read(self, target: _Target) -> tuple[Any, Response]:
         """Return the value in one response, and that response."""
-        read = self._api.reads[self._change]  # its expression and its envelopes apply to every page
+        read = self._api.reads[self._change]  # its expression and its condition apply to every page
         response = await self._send(target)
         value = None
         if response.status not in self._api.absent:
-            self._require_status(response, needs_body=True)
+            self._require_status(read, response, needs_body=True)
             value = read.find_field(response.body)
-        known = self._service.envelopes
-        self._check_envelope(read, response, known.allow_value if value else known.allow_absence)
+        self._require_condition(read, response, value)
         return copy.copy(EMPTY[self._change]) if value is None else self._api.decode(value), response
 
     async def _read_value(self, key: str, values: Mapping[str, str]) -> Any:
@@ -238,16 +260,12 @@ class HttpClient:
         return value
 
     async def _read_balances(self, values: Mapping[str, str], names: Mapping[str, str]) -> dict[str, Any]:
-        read = self._api.reads[self._change]
-        rows, response = await self._read(_Target(read, values))
+        rows, _ = await self._read(_Target(self._api.reads[self._change], values))
         try:
             balances = {str(name): self._api.decode(balance) for name, balance in dict(rows).items()}
         except (TypeError, ValueError):
             raise ResponseShapeError("expected an object of balances, or [account, balance] pairs") from None
         unused = None if self._api.create else OPENING_BALANCE
-        if any(names[account] not in balances for account in self._service.accounts):
-            self._check_envelope(read, response, self._service.envelopes.allow_absence)
-            self._reject_first_page(response, len(balances), "request all accounts at once")
         return {account: balances.get(names[account], unused) for account in self._service.accounts}
 
     async def _read_list(self, values: Mapping[str, str]) -> list[Any]:
@@ -279,8 +297,6 @@ class HttpClient:
             empty_count = 0 if row_count else empty_count + 1
             position = {"page": str(len(pages) + 1), "page_index": str(len(pages)), "offset": str(offset)}
             following = self._find_next_page(response, {**values, **position})
-            if following is None and len(pages) == 1 and self._api.next_page is None:
-                self._reject_first_page(response, row_count, "declare --http-next-page")
             if following is not None and not row_count and following.cursor == target.cursor:
                 break
             target = following
@@ -302,35 +318,66 @@ class HttpClient:
             return _Target(request, {**values, "next": ""}, _resolve_link(response, str(cursor)))
         return _Target(request, {**values, "next": str(cursor)})
 
-    def _reject_first_page(self, response: Response, length: int, advice: str) -> None:
-        markers = find_page_markers(response.body, length)
-        if self.is_learning:  # its lists are short, so these fields mean something else
-            self._service.false_page_markers |= markers
-        elif markers := markers - self._service.false_page_markers:
-            raise RequestError(f"{PAGINATED}: `{min(markers)}` says that there is a next page; {advice}")
-
     # ── one request ──────────────────────────────────────────────────────────────────────────────────────────────────
 
     async def _send(self, target: _Target, time_share: float = 1.0) -> Response:
         deadline_s = _now_s() + time_share * (self._deadline_s - _now_s())
-        return await self._session.send(self._node, target.request, target.values, deadline_s, target.link)
+        self._status = None
+        response = await self.session.send(self._node, target.request, target.values, deadline_s, target.link)
+        self._status = response.status
+        return response
 
-    def _require_status(self, response: Response, *, needs_body: bool) -> None:
+    def _require_status(self, request: Request, response: Response, *, needs_body: bool) -> None:
         is_refused = response.status in self._api.refused
         if is_refused or response.status not in self._api.done:
-            raise RequestError(self._describe(response), is_definite=is_refused)
+            error = self._describe(response)
+            if response.status == HTTPStatus.TOO_MANY_REQUESTS:
+                error = Reason.THROTTLED.with_message(error)
+            elif is_refused and request.name == "transfer" and response.status // 100 == 4:
+                error = Reason.INSUFFICIENT.with_message(error)
+            raise RequestError(error, is_definite=is_refused)
         if needs_body and response.body is TRUNCATED:
+            self._status = None  # as after a reset
             raise RequestError("cut-off: the response has no Content-Length, and ended before its value")
 
-    def _check_envelope(self, request: Request, response: Response, allows: Callable[[str, Envelope], bool]) -> None:
-        envelope = Envelope.of(response, self._api.data_fields, has_other_rows="[?" in request.place)
-        self.envelopes.append((request.option, envelope))
-        if not self.is_learning and not allows(request.option, envelope):
-            raise RequestError(Reason.UNEXPECTED.with_message(self._describe(response)))
+    def _require_condition(self, request: Request, response: Response, value: Any = None) -> None:
+        """Apply the request's condition in the plan, or else the derived one."""
+        body = None if response.body is TRUNCATED else response.body
+        fields = {"status": response.status, "content_type": response.content_type, "body": body}
+        is_read = request in self._api.reads.values()
+        if request.place or is_read:
+            fields["value"] = value
+        if request.ok:
+            if not search(request.ok, fields):
+                raise RequestError(Reason.UNEXPECTED.with_message(f"--http-ok rejects {self._describe(response)}"))
+            return
+        if value is True and not is_read:  # the plan has confirmed the write, unless this is a gateway's page
+            del fields["status"], fields["body"]
+        if self.is_learning:
+            self.samples.append((request.name, fields))
+        elif clauses := find_unmet(self._service.conditions.get(request.name, ()), fields):
+            unmet = {
+                "request": request.name,
+                "clauses": clauses,
+                "is_empty_read": is_read and not value,
+                "only_lacks_fields": all(clause.endswith(IS_PRESENT) for clause in clauses),
+            }
+            # A guess says nothing about the service, and probes ignore this reason.
+            raise RequestError(Reason.MALFORMED.with_message(self._describe(response)), unmet=unmet)
 
     def _describe(self, response: Response) -> str:
-        text = self._session.quote(response.text, ERROR_MAX)
+        text = self.session.quote(response.text, ERROR_MAX)
         return f"http-{response.status}: {text}" if text else f"http-{response.status}"
+
+
+@contextmanager
+def _before_write() -> Iterator[None]:
+    """Make errors definite, because the operation's own request has not been sent."""
+    try:
+        yield
+    except RequestError as error:
+        error.is_definite = True
+        raise
 
 
 def _now_s() -> float:

@@ -40,6 +40,7 @@ READS: Final = {
 """For each operation that changes something, the option that reads it back. Each falls back on `http_read`."""
 SEPARATORS: Final = {
     "http_headers": "\n",
+    "http_ok": "\n",
     "http_done": ",",
     "http_absent": ",",
     "http_mismatch": ",",
@@ -69,6 +70,7 @@ OPTIONS: Final = tuple(
         ("http_read_set", "", "HTTP: reads a set; empty: as --http-read"),
         ("http_read_counter", "", "HTTP: reads a counter; empty: as --http-read"),
         ("http_headers", "", "HTTP: headers of every request, one per line: 'Idempotency-Key: {id}'"),
+        ("http_ok", "", "HTTP: success conditions, one per line: 'read: !(body.errors)'; empty: derived"),
         ("http_done", "200,201,204", "HTTP: the statuses that mean success"),
         ("http_absent", "404", "HTTP: the statuses of a read that mean that the key does not exist"),
         ("http_mismatch", "412", "HTTP: the statuses of --http-cas that mean that the key held another value"),
@@ -110,6 +112,7 @@ class Request:
     Attributes:
         option: The name of the option that declares it.
         place: The expression after `->`; "" if there is none.
+        ok: Its condition in `http_ok`; "" if there is none.
     """
 
     option: str
@@ -118,6 +121,12 @@ class Request:
     body: str
     headers: Mapping[str, str]
     place: str
+    ok: str
+
+    @property
+    def name(self) -> str:
+        """Its name in `http_ok`."""
+        return self.option.removeprefix("http_")
 
     @cached_property
     def text(self) -> str:
@@ -139,10 +148,7 @@ class Request:
 
     def find_field(self, body: Any) -> Any:
         """Apply its expression to a decoded response. Returns None if that has no such part."""
-        try:
-            return jmespath.search(self._expression, body)
-        except JMESPathTypeError:  # as with length(null)
-            return None
+        return search(self._expression, body)
 
     def count_rows(self, body: Any) -> int:
         """Return the length of the list in a response, before its expression filters it."""
@@ -201,14 +207,6 @@ class Api:
         return "cas" in self.changes and self.changes["cas"].uses("etag")
 
     @cached_property
-    def data_fields(self) -> frozenset[str]:
-        """The names of the fields that may hold a key or a value."""
-        places = [read.place for read in self.reads.values()]
-        places += [change.place for f, change in self.changes.items() if f == "increment"]
-        bodies = " ".join(change.body for change in self.changes.values())
-        return frozenset([*re.findall(r"\w+", " ".join(places)), *re.findall(r'"(\w+)": *"?\{\w+\}', bodies)])
-
-    @cached_property
     def _decorations(self) -> list[tuple[str, str]]:
         pairs = [pair for change in self.changes.values() for pair in DECORATED_VALUE.findall(change.text)]
         return [pair for pair in pairs if any(pair)]
@@ -226,6 +224,14 @@ class Api:
         if isinstance(value, str) and QUOTED_LARGE_VALUE.fullmatch(value):  # the service did not decode it as JSON
             return value[1:-1]
         return value
+
+
+def search(expression: str, document: Any) -> Any:
+    """Evaluate JMESPath. Returns None if an operand has the wrong type, as in length(null)."""
+    try:
+        return jmespath.search(expression, document)
+    except (JMESPathTypeError, TypeError):
+        return None
 
 
 def list_declared(options: Mapping[str, Any]) -> list[str]:
@@ -283,16 +289,35 @@ def _parse_request(option: str, settings: Mapping[str, Any]) -> Request:
         body=(parts["body"] if parts else match["rest"]).strip(),
         headers=headers,
         place=parts["place"] if parts else "",
+        ok=_parse_conditions(settings).get(option, ""),
     )
     _check_placeholders(request, needs_key=not settings["http_transfer"])
-    try:
-        request.find_field({})
-    except JMESPathError as error:
-        reason = str(error).splitlines()[0].rstrip(":")
-        raise PlanError(f"{flag}: `{request.place}` is not a JMESPath expression ({reason}).") from error
+    _check_expression(flag, _to_jmespath(request.place))
     if request.uses("next") and not request.place:
         raise PlanError(f"{flag}: specify the field that has {{next}}, as in `-> links.next`.")
     return request
+
+
+def _parse_conditions(settings: Mapping[str, Any]) -> dict[str, str]:
+    """Return the conditions of `http_ok`, by the option of their request."""
+    requests = {"http_create", *READS.values(), *(f"http_{f}" for f in READS)}
+    conditions = {}
+    for line in filter(None, map(str.strip, settings["http_ok"].splitlines())):
+        name, _, condition = line.partition(":")
+        option = f"http_{name}"
+        if option not in requests or not settings[option] or option in conditions:
+            raise PlanError(f"--http-ok takes one line per request of the plan, as in 'read: …', not {line!r}.")
+        _check_expression("--http-ok", condition)
+        conditions[option] = condition
+    return conditions
+
+
+def _check_expression(flag: str, expression: str) -> None:
+    try:
+        search(expression, {})
+    except JMESPathError as error:
+        reason = str(error).splitlines()[0].rstrip(":")
+        raise PlanError(f"{flag}: `{expression}` is not a JMESPath expression ({reason}).") from error
 
 
 def _to_jmespath(place: str) -> str:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+from splitbrain.harness.clients.http_conditions import Condition
 from splitbrain.harness.clients.http_requests import Api
-from splitbrain.harness.clients.http_responses import Envelopes
 from splitbrain.harness.clients.urls import UrlClients
 
 
@@ -21,7 +21,7 @@ class HttpService:
         accounts: Those of the bank workload.
         lag_s: How long the plan allows a job to take; 0 for other workloads.
         accepts_null: Whether a compare-and-set from null creates a key.
-        false_page_markers: The fields that suggest a next page even in a complete list.
+        conditions: The derived success conditions, by the name of their request.
         created: By key, the names that `http_create` has given it; see `choose_names`.
         etags: By key and value, the ETag of the latest read that returned it.
         edit_s: The pause before a write with an ETag, in which other clients can make that ETag stale.
@@ -34,8 +34,7 @@ class HttpService:
     accounts: Sequence[str]
     lag_s: float
     accepts_null: bool = field(default=True, init=False)
-    envelopes: Envelopes = field(default_factory=Envelopes, init=False)
-    false_page_markers: set[str] = field(default_factory=set, init=False)
+    conditions: Mapping[str, Condition] = field(default_factory=dict, init=False)
     created: dict[str, Mapping[str, str]] = field(default_factory=dict, init=False)
     etags: dict[tuple[str, str], str] = field(default_factory=dict, init=False)
     edit_s: float = field(default=0.01, init=False)

@@ -21,6 +21,7 @@ from splitbrain.harness.clients.http_requests import Request
 from splitbrain.harness.clients.programs import format_address
 from splitbrain.harness.clients.url_tls import TlsMode
 from splitbrain.harness.clients.urls import ClientUrl, UrlClients
+from splitbrain.history.reasons import Reason
 from splitbrain.interfaces.protocols import Cluster
 
 if TYPE_CHECKING:
@@ -40,11 +41,13 @@ class RequestError(Exception):
 
     Attributes:
         is_definite: Whether it certainly had no effect.
+        unmet: As in `Op`.
     """
 
-    def __init__(self, error: str, *, is_definite: bool = False) -> None:
+    def __init__(self, error: str, *, is_definite: bool = False, unmet: dict[str, Any] | None = None) -> None:
         super().__init__(error)
         self.is_definite = is_definite
+        self.unmet = unmet
 
 
 class _AnyDomain(DefaultCookiePolicy):
@@ -96,7 +99,7 @@ class HttpSession:
             self._thread = ThreadPoolExecutor(1, thread_name_prefix="http-client")
             is_timeout = isinstance(error, TimeoutError)
             self.exchanges.append(f"{sent} → {'timeout' if is_timeout else 'connection lost'}")
-            raise RequestError("timeout" if is_timeout else f"{type(error).__name__}: {error}") from None
+            raise RequestError(Reason.TIMEOUT if is_timeout else f"{type(error).__name__}: {error}") from None
         self.exchanges.append(f"{sent} → {response.status} {self.quote(response.text)}".rstrip())
         return response
 

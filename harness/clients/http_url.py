@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import secrets
 from collections.abc import Mapping
 from contextlib import suppress
@@ -15,6 +16,7 @@ from splitbrain.base import redaction, registry
 from splitbrain.base.errors import PlanError, SplitbrainError
 from splitbrain.harness.clients.fresh_keys import record_key_prefix
 from splitbrain.harness.clients.http_client import HttpClient
+from splitbrain.harness.clients.http_conditions import format_condition
 from splitbrain.harness.clients.http_requests import OPTIONS, Api, list_declared, parse_api
 from splitbrain.harness.clients.http_service import HttpService
 from splitbrain.harness.clients.http_session import encode_login
@@ -103,6 +105,9 @@ class HttpByUrl(UrlClients):
         self._service = replace(self._service)  # without what an earlier run has learned
         record_key_prefix(cluster, self._trial_prefix, has_own_client=True)
         await Trial(self._service, cluster, self._trial_prefix, deadline_s).try_requests(tries_cas=self._has_cas)
+        self.derived_conditions = {name: format_condition(each) for name, each in self._service.conditions.items()}
+        for name, condition in self.derived_conditions.items():
+            logging.getLogger("derived http_ok").warning("%s", f"{name}: {condition}")
         if self.only_leader_answers:
             self._leader = await self._deployment.leader(cluster)
             if self._leader not in cluster.client_facing_nodes:

@@ -45,10 +45,10 @@ from splitbrain.harness.health.statistics import OUTAGE_S
 from splitbrain.history.access import find_empty_polls
 from splitbrain.history.circumstances import LEADER
 from splitbrain.history.faults import BRIEF_NS, WITHOUT_PROOF, FaultWindow
-from splitbrain.history.op import LEADER_SEEN
+from splitbrain.history.op import DERIVED_CONDITIONS, LEADER_SEEN, Op
 from splitbrain.history.operations import OK
 from splitbrain.history.profile import INFERRED, learn_profile
-from splitbrain.history.reasons import Reason, strip_code
+from splitbrain.history.reasons import strip_code
 from splitbrain.plan.plan import AUTO_TARGET
 from splitbrain.verdicts.fault_facts import name_fault
 from splitbrain.verdicts.result import MOSTLY_UNAVAILABLE, CoverageGap, RequirementResult
@@ -65,6 +65,8 @@ RECOVERIES_MIN: Final = 3
 """It may be down for longer if it recovered this many times, and served `SUCCESSES_MIN` operations each time."""
 DOWN_LAST_SHARE_MAX: Final = 0.5
 """The largest fraction of that time for an outage that lasts until the end and exceeds `OUTAGE_S_MAX`."""
+REJECTED_SHARE_MAX: Final = 0.1
+"""The fraction of a function's 2xx responses that a derived condition may reject."""
 TIMEOUT_SHARE_NOTED: Final = 0.2
 UNVERIFIED_SHARE_MAX: Final = 0.1
 """The fraction of faults that may lack evidence: overlapping faults can hide each other's."""
@@ -128,35 +130,52 @@ def _find_rare_successes(run: RecordedRun) -> Iterator[CoverageGap]:
 
 def _need_fitting_answers(run: RecordedRun) -> Iterator[CoverageGap]:
     """A client that garbles responses may hide any anomaly."""
-    count = run.malformed_answers.total()
+    malformed = run.malformed_answers
+    count = len(malformed)
     if not count:
         return
     problem = (
         "1 response did not match its request" if count == 1 else f"{count:,} responses did not match their requests"
     )
-    first = strip_code(next(iter(run.malformed_answers)))
-    if any(op.http_exchange for op in run.history.events):  # the preflight check has shown that the plan is right
+    first = strip_code(malformed[0].error)
+    if malformed[0].http_status:  # the preflight check has shown that the plan is right
         advice = "The service responded correctly before. It may return another request's result, or an error."
         yield CoverageGap(f"{problem}. The first: {first}.", advice)
         return
     yield CoverageGap(f"Client error: {problem}. The first: {first}.", "Fix the client.")
 
 
-def _note_unexpected_responses(run: RecordedRun) -> Iterator[CoverageGap]:
-    """Such a response counts as an error, but may be a wrong result in an unusual form."""
-    unexpected = [op for op in run.history.events if op.reason is Reason.UNEXPECTED]
-    doubtful = [
-        op
-        for op in unexpected
-        if strip_code(op.error).startswith("http-2")
-        or not any(fault.overlaps(op.index, op.index) for fault in run.faults)
-    ]
-    if doubtful:
+def _need_fitting_conditions(run: RecordedRun) -> Iterator[CoverageGap]:
+    """A derived success condition is a guess. What it rejects may be an acknowledgement, or show a loss."""
+    marker = run.find_marker(DERIVED_CONDITIONS)
+    if marker is None:
+        return
+    events = run.history.events
+    successes = [op for op in events if (op.http_status or 0) // 100 == 2]
+    totals = Counter(op.f for op in successes)
+    counts = Counter(op.f for op in successes if op.unmet)
+    for request, condition in events[marker].value.items():
+        rejected = [(op, op.unmet) for op in events if op.unmet and op.unmet["request"] == request]
+        if not rejected:
+            continue
+        doubtful = [
+            (op, unmet)
+            for op, unmet in rejected
+            if counts[op.f] > REJECTED_SHARE_MAX * totals[op.f] or _may_show_loss(op, unmet, run)
+        ]
+        example, unmet = (doubtful or rejected)[-1]
         detail = (
-            f"{format_count(len(doubtful), 'unexpected response')} counted as errors, which may hide an anomaly."
-            f" If they acknowledge writes, declare a success condition. The first: {doubtful[0].http_exchange}"
+            f"The derived condition of http_{request} rejected {format_count(len(rejected), 'response')},"
+            f" which may hide an anomaly. One does not meet {' && '.join(unmet['clauses'])}: {example.http_exchange}"
         )
-        yield CoverageGap(detail, is_tolerated=True, is_warning=True)
+        advice = f"Add this line to http_ok; if that was no error, drop what it does not meet: {request}: {condition}"
+        yield CoverageGap(detail, advice, is_tolerated=not doubtful, is_warning=not doubtful)
+
+
+def _may_show_loss(op: Op, unmet: Mapping[str, object], run: RecordedRun) -> bool:
+    """A read without a value passes for an error only if it has something new, and a fault explains it."""
+    is_in_fault = any(fault.overlaps(op.index, op.index) for fault in run.faults)
+    return bool(unmet["is_empty_read"] and (unmet["only_lacks_fields"] or not is_in_fault))
 
 
 def _note_overload(run: RecordedRun) -> Iterator[CoverageGap]:
@@ -679,7 +698,7 @@ REQUIREMENTS: Final[Mapping[str, CoverageRequirement]] = {
             _need_fitting_answers,
             _need_service,
             _note_overload,
-            _note_unexpected_responses,
+            _need_fitting_conditions,
         ),
         _describe_operations,
     ),

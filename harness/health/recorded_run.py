@@ -33,7 +33,7 @@ from splitbrain.history.functions import CONSUMER_FUNCTIONS
 from splitbrain.history.op import FINAL_READS, Op
 from splitbrain.history.operations import NEVER, OK, UNKNOWN_NODE
 from splitbrain.history.profile import list_leader_observations, read_shard_leaders
-from splitbrain.history.reasons import Reason, find_reason
+from splitbrain.history.reasons import Reason
 from splitbrain.history.servers import ProbeResult, Series, ServerExit, Servers
 from splitbrain.history.upgrades import NodeUpgrade, find_upgrades
 from splitbrain.plan import Plan
@@ -217,9 +217,9 @@ class RecordedRun:
         return count_errors(self.history)
 
     @cached_property
-    def malformed_answers(self) -> Counter[str]:
-        """The errors that record malformed responses."""
-        return Counter({error: count for error, count in self.errors.items() if find_reason(error) is Reason.MALFORMED})
+    def malformed_answers(self) -> list[Op]:
+        """The completions that record malformed responses, except those that only a derived condition rejects."""
+        return [op for op in self.history.events if op.reason is Reason.MALFORMED and not op.unmet]
 
     def count_leaders(self, *sources: str) -> int:
         """Count the successive leaders by these keys of `profile.KNOWN_BY`. A re-elected node counts once."""

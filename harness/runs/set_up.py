@@ -29,6 +29,7 @@ from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.run_clients import RunClients, find_home_node, find_unsupported_operations
 from splitbrain.harness.runs.server_watch import ServerWatch
 from splitbrain.history.holders import Holders
+from splitbrain.history.op import DERIVED_CONDITIONS, NEMESIS, Op
 from splitbrain.history.recorder import Recorder
 from splitbrain.history.responses import ResponseCheck
 from splitbrain.interfaces.clients import LARGE_VALUE
@@ -93,6 +94,8 @@ class SetUp:
 
         recorder = self._open_history()
         recorder.listeners += [holders.event, nemesis.phases.on_event]
+        if conditions := self.test.clients.derived_conditions:
+            recorder.record(Op(process=NEMESIS, type="info", f=DERIVED_CONDITIONS, value=conditions))
         servers.begin()
         return Controls(
             test=self.test,

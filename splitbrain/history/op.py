@@ -34,6 +34,8 @@ INTERRUPTED: Final = "interrupted"
 """The `f` of the event that records that the user interrupted the main phase."""
 ENDED_EARLY: Final = "ended-early"
 """The `f` of the event that records that a monitor stopped it early. Its value describes what failed."""
+DERIVED_CONDITIONS: Final = "derived-conditions"
+"""The event with the HTTP success conditions that the preflight check has derived, by request."""
 FINAL_READS: Final = "final-reads"
 """The `f` of the event after which clients only do the workload's last operations, on a cluster without faults."""
 FINAL_READS_TIMED_OUT: Final = "final-reads-cut"
@@ -49,7 +51,9 @@ itself reports that all nodes are leaders.
 """
 CPU_LOAD: Final = "cpu-load"
 """The `f` of the event that records for which fraction of the main phase the CPUs of this machine were busy."""
-OBSERVATIONS: Final = frozenset({"server-exit", "overrun", "audit", "probe", "series", "end", CPU_LOAD})
+OBSERVATIONS: Final = frozenset(
+    {"server-exit", "overrun", "audit", "probe", "series", "end", CPU_LOAD, DERIVED_CONDITIONS}
+)
 """The `f` of the events that record observations, mostly of servers (`servers.py`). They affect no operation."""
 
 _encode_sorted: Final = msgspec.json.Encoder(order="deterministic").encode
@@ -86,6 +90,9 @@ class Op(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
         final: Marks a read after the system had time to converge, on either of its events. Files call it "final?", as
             Jepsen does. Our runs record the event FINAL_READS instead.
         http_exchange: On a completion, its HTTP requests and responses, shortened and redacted. Only reports use it.
+        http_status: On a completion, the status of its last HTTP request; None if that got no response.
+        unmet: If a derived success condition rejected that response: the "request", the false "clauses", whether it
+            "is_empty_read", and whether it "only_lacks_fields".
     """
 
     index: Bounded = -1
@@ -103,6 +110,8 @@ class Op(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     applied: Version | None = None
     final: bool = msgspec.field(default=False, name="final?")
     http_exchange: str | None = None
+    http_status: int | None = None
+    unmet: dict[str, Any] | None = None
 
     def ok(self, value: Any = msgspec.UNSET, version: Version | None = None, node: str | None = None) -> Op:
         """Complete this operation as one that happened.

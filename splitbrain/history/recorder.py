@@ -86,6 +86,8 @@ class Recorder:
             op.token,
             op.applied,
             http_exchange=op.http_exchange,
+            http_status=op.http_status,
+            unmet=op.unmet,
         )
         try:
             line = self._encode(recorded)

@@ -178,6 +178,8 @@ def make_op(event: WrittenEvent, index: int) -> Op:
         event.applied,
         event.final,
         event.http_exchange,
+        event.http_status,
+        event.unmet,
     )
 
 

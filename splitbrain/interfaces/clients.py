@@ -42,6 +42,7 @@ class ClientFactory:
         queries_roles: Whether to call `query_leaders` when the servers' `Deployment` cannot name the leader.
         may_take_large_values: Whether large values may work although it does not list `LARGE_VALUE`.
         measured_value_bytes: The size of the largest value that a trial has written and read back; 0 if none.
+        derived_conditions: The success conditions that `set_up_clients` has guessed, by request.
     """
 
     operations: frozenset[str] = frozenset()
@@ -56,6 +57,7 @@ class ClientFactory:
     queries_roles: bool = False
     may_take_large_values: bool = False
     measured_value_bytes: int = 0
+    derived_conditions: Mapping[str, str] = {}
 
     def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> Client:
         """Create the client of one process. It must not connect yet.

@@ -93,6 +93,7 @@ def test_the_workload_follows_from_the_requests(options: dict[str, str], workloa
         (READ | {"http_write": "PUT /{key} {vaule}"}, "register", "Did you mean 'value'"),
         (WRITE | {"http_read": "GET /{key} -> a[?"}, "register", "not a JMESPath expression"),
         (READ | {"http_add": "PUT /{key}/{value}"}, "jobs", "needs --redelivery-time"),
+        (READ | WRITE | {"http_ok": "add: body.ok"}, "register", "one line per request"),
         (READ | WRITE | {"http_absent": "4xx"}, "register", "takes comma-separated statuses"),
         (READ | WRITE | {"http_headers": "Key: ${NO_SUCH_VARIABLE}"}, "register", "no variable"),
     ],

@@ -90,7 +90,8 @@ class Handler(BaseHTTPRequestHandler):
 
 
 @pytest.fixture
-def store() -> Iterator[Store]:
+def store(monkeypatch: pytest.MonkeyPatch) -> Iterator[Store]:
+    monkeypatch.setattr(http_trial, "ROUND_PAUSE_S", 0.0)
     with Store() as server:
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         yield server
@@ -131,6 +132,11 @@ def test_an_indeterminate_outcome_is_info(store: Store, key: str, read: str, wri
     ops = [Op(f="read", key=key), Op(f="write", key=key, value=1), Op(f="cas", key=key, value=[1, 2])]
     assert [completion.type for completion in send(store, REGISTER, *ops)] == [read, write, cas]
     assert len(store.ids) == len(set(store.ids)) == 3  # each was sent once, with its own id
+
+
+def test_statuses_give_reasons(store: Store) -> None:
+    ops = [Op(f="cas", key=f"status-{status}", value=[1, 2]) for status in (429, 412, 404, 500)]
+    assert [op.reason for op in send(store, REGISTER, *ops)] == ["throttled", "mismatch", "mismatch", None]
 
 
 def serve_lists(store: Store, monkeypatch: pytest.MonkeyPatch, *, shown: slice = slice(None), lost: int = 0) -> None:
@@ -211,7 +217,7 @@ def test_null_is_not_sent_to_a_service_that_does_not_take_it_for_absent(store: S
 
 
 def test_one_error_in_the_trial_does_not_rule_null_out(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    statuses = iter([503, 200, 200])
+    statuses = iter([200, 503, 200, 200])
     usual = store.answer
 
     def answer(method: str, key: str, body: Any) -> tuple[int, Any]:
@@ -244,7 +250,7 @@ def test_an_error_in_the_plan_causes_no_false_positive(
 
 
 @pytest.mark.parametrize(
-    ("requests", "repeats_after", "code"), [(REGISTER, 1_000_000, 0), (COUNTER, 1_000_000, 0), (COUNTER, 12, 1)]
+    ("requests", "repeats_after", "code"), [(REGISTER, 1_000_000, 0), (COUNTER, 1_000_000, 0), (COUNTER, 30, 1)]
 )
 def test_a_run_checks_the_service(
     store: Store, tmp_path: Path, requests: dict[str, str], repeats_after: int, code: int

@@ -1,14 +1,18 @@
 """Each feature of ordinary HTTP APIs is valid on a correct service, and a violation on a broken one."""
 
 import json
+import re
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 
+from splitbrain.archive.store import Run
 from splitbrain.harness.cli import main
 from splitbrain.harness.clients import http_trial
+from splitbrain.history import read_history
+from splitbrain.history.functions import is_served
 
 pytestmark = pytest.mark.extended
 
@@ -103,6 +107,7 @@ class ETags(Shop):
 
 
 class ErrorsInBody(Shop):
+    plan = LIST | {"http_ok": "append: body.rows == `1`\nread: body.value || contains(body.detail, 'there is no')"}
     anomaly = "lost-element"
     errors = (
         (200, {"errors": [{"message": "timeout"}], "value": None, "items": None, "rows": 0}),
@@ -213,12 +218,25 @@ def run(shop, plan, store):
             server.shutdown()
 
 
+def read_events(store):
+    return read_history(Run((store / "latest").resolve()).history_path).events
+
+
 SHOPS = [Cookies, LinkedPages, CursorPages, NumberedPages, HeaderPages, ETags, ErrorsInBody, Idempotency, Bank]
 
 
 @pytest.mark.parametrize("shop", SHOPS)
 def test_a_correct_service_is_valid(shop, tmp_path):
     assert run(shop(is_broken=False), shop.plan, tmp_path) == 0
+    rejected = [op for op in read_events(tmp_path) if op.f in ("cas", "transfer") and op.http_status in (412, 422)]
+    assert all(map(is_served, rejected))
+
+
+def test_created_objects_are_listed_and_reads_create_none(tmp_path, capsys):
+    bank = Bank(is_broken=False)
+    assert run(bank, bank.plan, tmp_path) == 0
+    assert set(re.findall(r"ID (acct_\d+)", capsys.readouterr().err)) == set(bank.data)
+    assert not any("PUT" in (op.http_exchange or "") for op in read_events(tmp_path) if op.f == "read")
 
 
 @pytest.mark.parametrize("shop", [*SHOPS, MixedUpResponses])

@@ -139,6 +139,12 @@ def remove_the_kill(copy):
     copy.remove(lambda event: event["f"].endswith("-kill"))
 
 
+def omit_a_value(copy):
+    unmet = {"request": "read", "clauses": ["value != `null`"], "is_empty_read": True, "only_lacks_fields": True}
+    copy.answers()[0].update(type="info", error=Reason.MALFORMED, unmet=unmet)
+    copy.events.append({"process": "nemesis", "type": "info", "f": "derived-conditions", "value": {"read": "value"}})
+
+
 def garble_an_answer(copy):
     copy.answers()[-1].update(type="info", error=Reason.MALFORMED.with_message("a list"))
 
@@ -239,7 +245,7 @@ DAMAGES = {
     "_note_an_unchanged_leader": lambda copy: copy.servers.update(leaders=[]),
     "_need_several_nodes": let_one_node_answer,
     "_note_overload": time_out_before_the_faults,
-    "_note_unexpected_responses": lambda copy: copy.answers()[0].update(type="fail", error="unexpected-response: {}"),
+    "_need_fitting_conditions": omit_a_value,
     "_need_the_whole_history": lambda copy: copy.servers.update(events=len(copy.events) + 1),
     "_need_final_reads": lambda copy: reject(copy.answers(final=True)),
     "_need_responsive_nodes": keep_the_cluster_unhealthy,
