@@ -360,7 +360,7 @@ class HttpClient:
                 "request": request.name,
                 "clauses": clauses,
                 "is_empty_read": is_read and not value,
-                "only_lacks_fields": all(clause.endswith(IS_PRESENT) for clause in clauses),
+                "only_lacks_fields": all(each.endswith(IS_PRESENT) or search(each, fields) is None for each in clauses),
             }
             # A guess says nothing about the service, and probes ignore this reason.
             raise RequestError(Reason.MALFORMED.with_message(self._describe(response)), unmet=unmet)

@@ -131,7 +131,7 @@ class Trial:
     async def _try_read(self, key: str) -> None:
         """The plan has been tried already, so any error is the service's, and a wrong value is for the checkers."""
         read = await self._send("read", key)
-        if read.type != "ok":
+        if read.type != "ok" and not read.unmet:  # a derived condition proves no outage
             raise _NotServedError(f"a read got `{read.error}`")
 
     async def _try_absent(self, key: str) -> None:

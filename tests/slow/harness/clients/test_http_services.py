@@ -11,8 +11,8 @@ import pytest
 from splitbrain.archive.store import Run
 from splitbrain.harness.cli import main
 from splitbrain.harness.clients import http_trial
-from splitbrain.history import read_history
 from splitbrain.history.functions import is_served
+from splitbrain.history.reader import read_history
 
 pytestmark = pytest.mark.extended
 
@@ -78,7 +78,10 @@ class LinkedPages(Shop):
 
 
 class CursorPages(LinkedPages):
-    plan = LinkedPages.plan | {"http_next_page": "GET /lists/{key}?from={next} -> next"}
+    plan = LinkedPages.plan | {
+        "http_next_page": "GET /lists/{key}?from={next} -> next",
+        "http_ok": "read: !(body.errors)",
+    }
 
     def respond(self, request):
         """The second page is empty, and sometimes an error."""
