@@ -54,6 +54,8 @@ def derive_conditions(
 
 def find_unmet(condition: Condition, fields: Fields) -> list[str]:
     """Return the false clauses of the alternative that has the fewest; [] if the response meets the condition."""
+    if any(all(search(clause, fields) is True for clause in clauses) for clauses in condition):
+        return []
     unmet = ([clause for clause in clauses if search(clause, fields) is not True] for clauses in condition)
     return min(unmet, key=len, default=[])
 

@@ -302,7 +302,8 @@ def _parse_conditions(settings: Mapping[str, Any]) -> dict[str, str]:
     """Return the conditions of `http_ok`, by the option of their request."""
     requests = {"http_create", *READS.values(), *(f"http_{f}" for f in READS)}
     conditions = {}
-    for line in filter(None, map(str.strip, settings["http_ok"].splitlines())):
+    unwrapped = re.sub(r"\n(?!\s*\w+:) *", " ", settings["http_ok"])  # a terminal wraps the line that a report proposes
+    for line in filter(None, map(str.strip, unwrapped.splitlines())):
         name, _, condition = line.partition(":")
         option = f"http_{name}"
         if option not in requests or not settings[option] or option in conditions:

@@ -63,7 +63,7 @@ class Trial:
     def __init__(self, service: HttpService, cluster: Cluster, key_prefix: str, deadline_s: float) -> None:
         self._service = service
         self._key_prefix = key_prefix
-        self._catch_up_s = CATCH_UP_S + 2 * service.lag_s  # it submits two jobs at once
+        self._catch_up_s = CATCH_UP_S + len(ROUNDS[-1]) * service.lag_s  # it submits that many jobs at once
         self._open_client = partial(
             HttpClient, service, cluster, cluster.client_facing_nodes[0], TRIAL_S, service.change
         )

@@ -108,7 +108,7 @@ class Api:
 def run(tmp_path_factory, monkeypatch):
     def run(api, **options):
         async def send(session, node, method, path, body, headers):
-            await asyncio.sleep(0.002)
+            await asyncio.sleep(0.01)
             killed = session._cluster.killed
             if node in killed:
                 raise ConnectionRefusedError
@@ -122,7 +122,7 @@ def run(tmp_path_factory, monkeypatch):
         options["client"] = "http://{host}"
         options |= {"http_read": f"GET /{{key}} -> {place}", f"http_{CHANGES[api.workload]}": "PUT /{key} {value}"}
         workload = registry.load("workloads", api.workload)
-        plan = build_plan(workload=workload, kills_s=(2.0,), after_s=3.0, seed=api.seed, quiet_s=0.0)
+        plan = build_plan(workload=workload, kills_s=(2.0,), after_s=3.0, seed=api.seed, quiet_s=0.0, rate=20.0)
         plan = msgspec.structs.replace(plan, workload=api.workload, options=plan.options | options)
         clients = find_url_clients(options)
         clients.check_plan(plan)
@@ -157,7 +157,7 @@ def test_a_leader_in_a_derived_condition_is_untested_until_the_advice_is_followe
     gaps = [gap for gap in result.gaps if gap.rule == "fitting_conditions"]
     assert all(api.paths["leader"][-1] in gap.detail.partition("→")[0] for gap in gaps)
     lines = [gap.advice.partition(": ")[2].replace(' == `"n3"`', "") for gap in gaps]
-    assert run(Api(1, **traits), http_ok="\n".join(lines)).outcome == "valid"
+    assert run(Api(1, **traits), http_ok="\n".join(lines).replace(" && ", "\n  && ")).outcome == "valid"
 
 
 def test_a_loss_in_an_unknown_form_is_not_valid(run):
