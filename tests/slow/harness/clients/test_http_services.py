@@ -87,7 +87,7 @@ class CursorPages(LinkedPages):
         """The second page is empty, and sometimes an error."""
         status, body = super().respond(request)
         if request.query.get("from") == "3":
-            return 200, {"items": [], "next": "03"} if self.count % 7 else {"errors": ["timeout"]}
+            return 200, {"items": [], "next": "03"} if self.count % 7 or self.count > 100 else {"errors": ["timeout"]}
         return status, body
 
 
