@@ -110,7 +110,7 @@ class _Samples:
                     yield f"contains({path}, {_literal(phrase)})"
 
     def _is_data(self, path: str) -> bool:
-        """Whether it is the collection that was read, or has a row for each element. Only checkers judge that."""
+        """Whether it is the collection that was read, or has a row for each element. That is left to checkers."""
         return all(
             value and isinstance(value, list | dict) and (found == value or row_count == len(value))
             for value, found, row_count in self._collect(f"[value, {path}, length({path}[*] || `[]`)]")
