@@ -113,7 +113,7 @@ class HttpClient:
         except ResponseShapeError as error:
             completion = op.info(Reason.MALFORMED.with_message(f"{error}: {exchanges[-1]}"))
         exchange = "; then ".join(exchanges[-EXCHANGES_MAX:]) or None
-        return replace(completion, node=self._node, http_exchange=exchange, http_status=self._status)
+        return replace(completion, node=self._node, http_exchange=exchange, exchange_status=self._status)
 
     async def close(self) -> None:
         self.session.close()

@@ -384,7 +384,7 @@ class Trial:
             raise SetupError(f"{self._name(f)}: {problem}. Specify the field, as in `-> data.value`.")
         if error.startswith(PAGINATED):
             raise SetupError(f"{self._name(f)} got `{error}`: {completion.http_exchange}")
-        status = completion.http_status or HTTPStatus.SERVICE_UNAVAILABLE
+        status = completion.exchange_status or HTTPStatus.SERVICE_UNAVAILABLE
         is_transient = status >= HTTPStatus.INTERNAL_SERVER_ERROR or status in self._service.api.refused
         request = self._find_request(f)
         sent = f"`{request.method} {request.path}` ({request.option} in a plan)"

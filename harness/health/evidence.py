@@ -138,7 +138,7 @@ def _need_fitting_answers(run: RecordedRun) -> Iterator[CoverageGap]:
         "1 response did not match its request" if count == 1 else f"{count:,} responses did not match their requests"
     )
     first = strip_code(malformed[0].error)
-    if malformed[0].http_status:  # the preflight check has shown that the plan is right
+    if malformed[0].exchange_status:  # the preflight check has shown that the plan is right
         advice = "The service responded correctly before. It may return another request's result, or an error."
         yield CoverageGap(f"{problem}. The first: {first}.", advice)
         return
@@ -151,7 +151,7 @@ def _need_fitting_conditions(run: RecordedRun) -> Iterator[CoverageGap]:
     if marker is None:
         return
     events = run.history.events
-    successes = [op for op in events if (op.http_status or 0) // 100 == 2]
+    successes = [op for op in events if (op.exchange_status or 0) // 100 == 2]
     totals = Counter(op.f for op in successes)
     counts = Counter(op.f for op in successes if op.unmet)
     for request, condition in events[marker].value.items():

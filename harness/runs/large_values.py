@@ -122,7 +122,7 @@ class SizeTrial:
             steps += [(self.change, value)]
         for f, argument in steps:
             completion = await client.invoke(Op(f=f, key=key, value=argument))
-            self._has_response = completion.type != "info" or completion.http_status is not None
+            self._has_response = completion.type != "info" or completion.exchange_status is not None
             if completion.type != "ok" or completion.value is False:
                 return False
 

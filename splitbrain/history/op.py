@@ -90,7 +90,7 @@ class Op(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
         final: Marks a read after the system had time to converge, on either of its events. Files call it "final?", as
             Jepsen does. Our runs record the event FINAL_READS instead.
         http_exchange: On a completion, its HTTP requests and responses, shortened and redacted. Only reports use it.
-        http_status: On a completion, the status of its last HTTP request; None if that got no response.
+        exchange_status: On a completion, the status of its last HTTP request; None if that got no response.
         unmet: If a derived success condition rejected that response: the "request", the false "clauses", whether it
             "is_empty_read", and whether it "only_lacks_fields".
     """
@@ -110,7 +110,7 @@ class Op(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     applied: Version | None = None
     final: bool = msgspec.field(default=False, name="final?")
     http_exchange: str | None = None
-    http_status: int | None = None
+    exchange_status: int | None = None
     unmet: dict[str, Any] | None = None
 
     def ok(self, value: Any = msgspec.UNSET, version: Version | None = None, node: str | None = None) -> Op:

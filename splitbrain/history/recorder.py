@@ -86,7 +86,7 @@ class Recorder:
             op.token,
             op.applied,
             http_exchange=op.http_exchange,
-            http_status=op.http_status,
+            exchange_status=op.exchange_status,
             unmet=op.unmet,
         )
         try:

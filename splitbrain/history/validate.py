@@ -178,7 +178,7 @@ def make_op(event: WrittenEvent, index: int) -> Op:
         event.applied,
         event.final,
         event.http_exchange,
-        event.http_status,
+        event.exchange_status,
         event.unmet,
     )
 

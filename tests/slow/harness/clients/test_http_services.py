@@ -231,7 +231,7 @@ SHOPS = [Cookies, LinkedPages, CursorPages, NumberedPages, HeaderPages, ETags, E
 @pytest.mark.parametrize("shop", SHOPS)
 def test_a_correct_service_is_valid(shop, tmp_path):
     assert run(shop(is_broken=False), shop.plan, tmp_path) == 0
-    rejected = [op for op in read_events(tmp_path) if op.f in ("cas", "transfer") and op.http_status in (412, 422)]
+    rejected = [op for op in read_events(tmp_path) if op.f in ("cas", "transfer") and op.exchange_status in (412, 422)]
     assert all(map(is_served, rejected))
 
 
