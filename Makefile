@@ -21,7 +21,7 @@ LOCK_PLATFORMS := x86_64-manylinux_2_28 aarch64-manylinux_2_28 x86_64-apple-darw
 LOCK_PYTHONS := 3.11 3.12 3.13
 
 # `make test` installs only these of the extra `dev`, to avoid installing the linters and the browser's driver.
-FOR_FAST_TESTS := clingo hypothesis pytest pytest-xdist
+FOR_FAST_TESTS := hypothesis pytest pytest-xdist
 
 # Hundreds of tests start a process. Without the bytecode cache, each of them would compile everything again.
 unexport PYTHONDONTWRITEBYTECODE

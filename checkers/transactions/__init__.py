@@ -7,7 +7,7 @@ Start at `checker`. The other modules are, by stage:
     order, unique values          uncommitted, committed, weak, strong; they use dependencies, dependency_graph,
                                   graph_arrays, cycles and solver
     order, repeated values        registers; it uses possible_writers, precedence, inference, ordering, visibility,
-                                  conditions, clause_learning and clingo_search
+                                  conditions and clingo_search
     explain a violation           wording, witness, witness_wording, kinds
     check during a run            window
 

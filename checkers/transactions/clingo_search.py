@@ -1,8 +1,9 @@
-"""The optional solver: clingo (https://potassco.org/clingo). It needs the extra `clingo`.
+"""Solves clauses whose true arcs must form no cycle, with clingo (https://potassco.org/clingo).
 
-It decides the same question as `checkers.transactions.clause_learning`, and is used only for a formula that is too
-hard for that search. Each variable becomes an atom that may be chosen freely, each clause a constraint, and each arc an
-edge of the graph that clingo keeps acyclic.
+    clauses [1, 2] and [-2], where 1 is the arc (a, b)      solved by {1}; no solution if (b, a) is known
+
+Each variable becomes an atom that may be chosen freely, each clause a constraint, and each arc an edge of the graph
+that clingo keeps acyclic. Work is counted in steps: unlike time, their number is the same in every run.
 
 Cost: the translation is linear, and the search exponential at worst.
 Source: Bomanson, Gebser, Janhunen, Kaufmann and Schaub, "Answer set programming modulo acyclicity" (LPNMR 2015).
@@ -11,51 +12,73 @@ Source: Bomanson, Gebser, Janhunen, Kaufmann and Schaub, "Answer set programming
 from __future__ import annotations
 
 import math
-from importlib import import_module
-from importlib.util import find_spec
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any, Final
 
-from splitbrain.checkers.transactions.clause_learning import Formula, OutOfTimeError
-
+Arc = tuple[int, int]
+STEPS_PER_CONFLICT: Final = 500
 WAIT_S: Final = 0.1
 """The longest single wait for the solver. Python handles Ctrl-C and other signals only between two waits."""
 CONFLICTS_LIMIT_MAX: Final = 1 << 31
 """clingo takes no larger limit."""
 
 
-def is_installed() -> bool:
-    """Whether clingo can be imported."""
-    return find_spec("clingo") is not None
+@dataclass(frozen=True)
+class Formula:
+    """Clauses and arcs that can be solved independently of all others.
+
+    Attributes:
+        conditions: The clauses. For example, [3, -5] says that variable 3 is true or variable 5 is false.
+        arcs: The arc (a, b) of each variable that stands for one.
+        known: Arcs that are always true. They form no cycle.
+    """
+
+    conditions: Sequence[Sequence[int]]
+    arcs: Mapping[int, Arc]
+    known: Sequence[Arc]
+
+    def variables(self) -> list[int]:
+        """List the variables that occur in a clause, in ascending order."""
+        return sorted({abs(literal) for clause in self.conditions for literal in clause})
 
 
-def solve_with_clingo(formula: Formula, seconds: float, conflicts_max: float = math.inf) -> set[int] | None:
-    """Return the true variables of a solution, or None if there is no solution.
+class SolverLimitError(Exception):
+    """The solver ran out of time or steps."""
+
+
+def solve_with_clingo(
+    formula: Formula, likely: Callable[[int], bool], seconds: float, steps_max: float = math.inf
+) -> tuple[set[int] | None, float]:
+    """Return the true variables of a solution, or None if there is no solution, and the steps that it took.
 
     Each formula gets a new solver. A solver that is given more edges between calls can wrongly return "unsatisfiable".
 
+    Args:
+        likely: Returns the value to try first for a variable.
+
     Raises:
-        OutOfTimeError: It found no result within `seconds`, or within `conflicts_max` conflicts.
+        SolverLimitError: It found no result within `seconds`, or within `steps_max`.
     """
-    library = "clingo"  # an optional extra, so it is imported by name
-    clingo: Any = import_module(library)
-    options = ["--warn=none"]
-    if conflicts_max < CONFLICTS_LIMIT_MAX:
-        options.append(f"--solve-limit={math.ceil(conflicts_max)}")
-    control = clingo.Control(options)
+    import clingo  # most checks never need it
+
+    conflicts_max = math.ceil(min(steps_max / STEPS_PER_CONFLICT, CONFLICTS_LIMIT_MAX))
+    control = clingo.Control(["--warn=none", "--heuristic=Domain", f"--solve-limit={conflicts_max}"])
     with control.backend() as backend:
         atoms = _translate(formula, backend)
+        for variable, atom in atoms.items():
+            backend.add_heuristic(atom, clingo.HeuristicType.Sign, 1 if likely(variable) else -1, 0, [])
     with control.solve(yield_=True, async_=True) as handle:
         while not handle.wait(WAIT_S):
             seconds -= WAIT_S
             if seconds <= 0:
                 handle.cancel()
-                raise OutOfTimeError
+                raise SolverLimitError
         model = handle.model()
-        if model is not None:
-            return {variable for variable, atom in atoms.items() if model.is_true(atom)}
-        if handle.get().unsatisfiable:
-            return None
-        raise OutOfTimeError  # it stopped at `conflicts_max`
+        if model is None and not handle.get().unsatisfiable:
+            raise SolverLimitError
+        true = None if model is None else {variable for variable, atom in atoms.items() if model.is_true(atom)}
+    return true, STEPS_PER_CONFLICT * control.statistics["solving"]["solvers"]["conflicts"]
 
 
 def _translate(formula: Formula, backend: Any) -> dict[int, int]:

@@ -7,7 +7,7 @@ true arcs must form no cycle with the known ones.
 An arc that lies on no cycle of all undecided and known arcs is *free*: it can simply be true. The other arcs fall into
 strongly connected components. Conditions that share neither a component nor a statement don't affect each other, so
 each part is solved independently. Splitting takes nearly linear time; solving a part is NP-complete
-(`clause_learning`).
+(`clingo_search`).
 """
 
 from __future__ import annotations
@@ -19,8 +19,7 @@ from typing import Final, Literal
 import numpy as np
 
 from splitbrain.base.words import format_count
-from splitbrain.checkers.transactions import clingo_search
-from splitbrain.checkers.transactions.clause_learning import Arc, ClauseSearch, Formula, OutOfStepsError, OutOfTimeError
+from splitbrain.checkers.transactions.clingo_search import Arc, Formula, SolverLimitError, solve_with_clingo
 from splitbrain.checkers.transactions.graph_arrays import walk_array_components
 from splitbrain.checkers.transactions.precedence import Precedence
 from splitbrain.checkers.transactions.table import Ints
@@ -29,11 +28,8 @@ StatementKind = Literal["arc", "from", "happened"]
 Statement = tuple[StatementKind, int, int]
 """One of ("arc", earlier node, later node), ("from", read, its writer) and ("happened", transaction, 0)."""
 
-BUILTIN_SOLVER_STEPS_MAX: Final = 10_000_000
-"""After this many steps of the built-in solver on one part, clingo takes over if it is installed."""
 STEPS_PER_CONDITION: Final = 50
 """The cost of adding a condition, in steps. Sorting it into a part costs as much again."""
-STEPS_PER_CLINGO_CONFLICT: Final = 500
 
 
 class UnsolvableError(Exception):
@@ -75,7 +71,7 @@ class Conditions:
 
     Args:
         precedence: The known order of the nodes.
-        steps_max: The work that all searches together may do; see `clause_learning`.
+        steps_max: The work that all searches together may do; see `clingo_search`.
 
     Attributes:
         read_of: The read that caused each condition; -1 for a write conflict.
@@ -228,28 +224,17 @@ class Conditions:
         known_arcs: list[Arc] = []
         for component in sorted({components.of_node[source] for source, _ in undecided_arcs.values()}):
             known_arcs += components.known_arcs.get(component, ())
+        if self.is_exhausted():  # an easy part never checks the time limit, but there can be thousands
+            raise SearchLimitError(self.describe_unsolved(part))
+        formula = Formula(conditions, undecided_arcs, known_arcs)
         try:
-            true = self._solve_formula(Formula(conditions, undecided_arcs, known_arcs), holds)
-        except (OutOfTimeError, OutOfStepsError):
+            true, steps = solve_with_clingo(formula, holds, self._seconds_left(), self._steps_left)
+        except SolverLimitError:
             raise SearchLimitError(self.describe_unsolved(part)) from None
+        self._steps_left -= steps
         if true is None:
             raise UnsolvableError(part)
         return true
-
-    def _solve_formula(self, formula: Formula, holds: Callable[[int], bool]) -> set[int] | None:
-        """Run the built-in solver, and hand over to clingo if that takes many steps."""
-        if self.is_exhausted():  # an easy part never checks the time limit, but there can be thousands
-            raise OutOfTimeError
-        search = ClauseSearch(formula, holds)
-        try:
-            return search.solve(self._seconds_left, min(BUILTIN_SOLVER_STEPS_MAX, self._steps_left))
-        except OutOfStepsError:
-            if clingo_search.is_installed() and search.steps < self._steps_left:
-                conflicts_max = (self._steps_left - search.steps) / STEPS_PER_CLINGO_CONFLICT
-                return clingo_search.solve_with_clingo(formula, self._seconds_left(), conflicts_max)
-            return search.solve(self._seconds_left, self._steps_left)
-        finally:
-            self._steps_left -= search.steps
 
 
 def _try_current_order(conditions: Sequence[Sequence[int]], holds: Callable[[int], bool]) -> set[int] | None:

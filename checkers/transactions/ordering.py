@@ -18,7 +18,7 @@ from typing import Final
 
 import numpy as np
 
-from splitbrain.checkers.transactions.clause_learning import Arc
+from splitbrain.checkers.transactions.clingo_search import Arc
 from splitbrain.checkers.transactions.conditions import Conditions, SearchLimitError, Statement
 from splitbrain.checkers.transactions.inference import Inference
 from splitbrain.checkers.transactions.possible_writers import INITIAL
@@ -88,7 +88,7 @@ class LazyClauseSearch:
 
     Args:
         inference: It must have run.
-        steps_max: The work that the search may do; see `clause_learning`.
+        steps_max: The work that the search may do; see `clingo_search`.
 
     Attributes:
         order: The current order. After `run`, it is the proof.

@@ -79,7 +79,7 @@ def find_order(
         problem: The reads and writes. Possible writers that are ruled out are removed from it.
         level: Any level above read committed.
         seconds_left: Returns the remaining time; the search stops at 0.
-        steps_max: The work after which the search stops too; see `clause_learning`.
+        steps_max: The work after which the search stops too; see `clingo_search`.
 
     Raises:
         ImpossibleError: No such order exists.

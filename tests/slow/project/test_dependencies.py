@@ -19,7 +19,7 @@ TO_RUN = {Requirement(text).name for text in PROJECT["project"]["dependencies"]}
 DRIVERS = {Requirement(text).name for text in PROJECT["project"]["optional-dependencies"]["products"]}
 TO_DEVELOP = {Requirement(text).name for text in PROJECT["project"]["optional-dependencies"]["dev"]} - DRIVERS
 TO_BUILD = {Requirement(text).name for text in PROJECT["build-system"]["requires"]}
-OPTIONAL_IMPORTS = {"clingo", "distributed"}
+OPTIONAL_IMPORTS = {"distributed"}
 """Extras that the code imports only if they are installed."""
 PACKAGE_OF = {"yaml": "pyyaml"}
 """The modules whose package has another name."""

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.verdict_facts import with_checker_info
-from splitbrain.checkers.transactions import Transactions, clingo_search, conditions, registers, window
+from splitbrain.checkers.transactions import Transactions, registers, window
 from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.table import tabulate_history
 from splitbrain.history import Header, History
@@ -346,23 +346,6 @@ def test_weaker_levels_do_not_get_the_whole_time_limit_once_a_violation_is_known
     assert Transactions().check(history, Budget(600, lambda: 0)).answer == "invalid"
     assert granted_s[0] == 600
     assert max(granted_s[1:]) <= 5
-
-
-def test_the_search_hands_over_to_clingo_after_counted_work_even_if_the_clock_stands_still(monkeypatch):
-    parts = []
-    solve = clingo_search.solve_with_clingo
-
-    def record_part(part, *limits):
-        parts.append(part)
-        return solve(part, *limits)
-
-    monkeypatch.setattr(clingo_search, "solve_with_clingo", record_part)
-    history = History(HEADER, simulate(1, 200, 0.1))
-    answer = Transactions().check(history, Budget(600, lambda: 0)).answer
-    assert not parts
-    monkeypatch.setattr(conditions, "BUILTIN_SOLVER_STEPS_MAX", 1)
-    assert Transactions().check(history, Budget(600, lambda: 0)).answer == answer
-    assert parts
 
 
 def test_the_search_checks_the_deadline_after_each_read_that_it_constrains():

@@ -1,12 +1,11 @@
-"""Our own search and the optional solver agree whether conditions can hold together without a cycle of arcs."""
+"""The solver and brute force agree whether conditions can hold together without a cycle of arcs."""
 
 from itertools import product
 from random import Random
 
 import pytest
 
-from splitbrain.checkers.transactions.clause_learning import ClauseSearch, Formula, OutOfStepsError, OutOfTimeError
-from splitbrain.checkers.transactions.clingo_search import solve_with_clingo
+from splitbrain.checkers.transactions.clingo_search import Formula, SolverLimitError, solve_with_clingo
 
 
 def make_random_formula(seed):
@@ -61,41 +60,24 @@ def compare_with_brute_force(solve, count):
     assert answers == {False, True}
 
 
-def test_search_agrees_with_brute_force():
-    def solve(formula):
-        search = ClauseSearch(formula, lambda variable: variable % 2 == 0)
-        return search.solve(lambda: 60.0)
-
-    compare_with_brute_force(solve, 400)
-
-
-def make_chain_of_arcs(length):
-    """Return a formula without a conflict, in which each arc makes the search walk all earlier ones."""
-    arcs = {number: (number, number - 1) for number in range(1, length + 1)}
-    return Formula(conditions=[[number] for number in arcs], arcs=arcs, known=[])
-
-
-def test_search_checks_the_deadline_even_without_a_conflict():
-    with pytest.raises(OutOfTimeError):
-        ClauseSearch(make_chain_of_arcs(300), bool).solve(lambda: 0.0)
-
-
-def test_search_stops_after_the_granted_steps_and_can_resume():
-    search = ClauseSearch(make_chain_of_arcs(300), bool)
-    with pytest.raises(OutOfStepsError):
-        search.solve(lambda: 60.0, steps_max=1_000)
-    assert 1_000 < search.steps < 1_200
-    assert search.solve(lambda: 60.0) == set(range(1, 301))
+def test_the_search_stops_after_the_granted_steps():
+    pigeons = [range(1 + 5 * pigeon, 6 + 5 * pigeon) for pigeon in range(6)]
+    apart = [[-first, -second] for first in range(1, 31) for second in range(first + 5, 31, 5)]
+    formula = Formula([*pigeons, *apart], {}, [])
+    solution, steps = solve_with_clingo(formula, bool, 60.0)
+    assert solution is None
+    with pytest.raises(SolverLimitError):
+        solve_with_clingo(formula, bool, 60.0, steps / 2)
 
 
 def test_clingo_agrees_with_brute_force():
-    compare_with_brute_force(lambda formula: solve_with_clingo(formula, 60.0), 100)
+    compare_with_brute_force(lambda formula: solve_with_clingo(formula, bool, 60.0)[0], 200)
 
 
 def test_clingo_is_awaited_in_short_steps_so_that_ctrl_c_gets_through(monkeypatch):
     waits_s = []
     monkeypatch.setattr("clingo.SolveHandle.wait", lambda _, seconds: waits_s.append(seconds))
-    with pytest.raises(OutOfTimeError):
-        solve_with_clingo(make_random_formula(0), 60.0)
+    with pytest.raises(SolverLimitError):
+        solve_with_clingo(make_random_formula(0), bool, 60.0)
     assert max(waits_s) < 1
     assert sum(waits_s) == pytest.approx(60, abs=1)
