@@ -74,7 +74,8 @@ def recheck(history: History, verdict: Verdict, checker: Checker | None, seconds
     run = partial(_recheck_in_process, history, verdict, checker)
     if not needs_process(history, checker):
         return run(Budget(seconds))
-    from splitbrain.checkers.core.separate_process import ProcessError, call_isolated
+    from splitbrain.base.child_process import ProcessError
+    from splitbrain.checkers.core.separate_process import call_isolated
 
     try:
         return call_isolated(run, Budget(seconds), SEARCH_HARD_LIMIT)

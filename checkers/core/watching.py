@@ -124,7 +124,7 @@ class Watcher:
         return ""
 
 
-def follow_file(path: Path, header: Header, checkers: Sequence[Checker], _budget: Budget) -> str:
+def follow_file(path: Path, header: Header, checkers: Sequence[Checker]) -> str:
     """Watch a history file while another process writes it. Returns a violation, or "" when the final reads begin."""
     watcher = Watcher(header, checkers)
     while not path.exists() or not path.stat().st_size:  # the cluster is still starting

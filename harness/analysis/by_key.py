@@ -4,7 +4,7 @@ A local property, such as linearizability (Herlihy and Wing, 1990), holds for a 
 key's subhistory. This implements `--jobs` and `--executor`, and checks files that are too long for `--memory` (see
 `long_history`).
 
-    with ProcessPoolExecutor(4) as executor:
+    with open_pool(4) as executor:
         check(history, [Divided(Linearizability("register"), Pool(executor, size=4))], Budget(60.0))
 
 Any `concurrent.futures.Executor` works, including a Dask cluster's. Each task contains its part of the history.
@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections import Counter, deque
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import FIRST_COMPLETED, BrokenExecutor, Executor, Future, wait
+from concurrent.futures import FIRST_COMPLETED, Executor, Future, wait
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
@@ -24,11 +24,12 @@ from typing import Any, ClassVar, Final, NamedTuple, Protocol, TypeVar, runtime_
 
 import msgspec
 
+from splitbrain.base.child_process import ProcessError
 from splitbrain.base.deadline import DeadlineExceeded, check_deadline
 from splitbrain.checkers.core.compose import check_in_process, is_cooperative
 from splitbrain.checkers.core.examples import group_by_name, list_unlisted, with_anomalies
 from splitbrain.checkers.core.protocol import Budget, Checker, CheckerInfo
-from splitbrain.checkers.core.separate_process import ProcessError, call_isolated
+from splitbrain.checkers.core.separate_process import call_isolated
 from splitbrain.checkers.core.verdict_facts import build_failure_verdict, build_unknown_verdict, with_checker_info
 from splitbrain.checkers.core.wording import format_key
 from splitbrain.harness.analysis.verification import verify_verdicts
@@ -200,7 +201,7 @@ def _run_round(
             part_bytes = parts.count_bytes(number)
             share = min(1.0, pool.size * part_bytes / waiting_bytes) if waiting else 1.0
             waiting_bytes -= part_bytes
-            running[_submit(pool, task, parts.read(number), share * budget.left_s())] = number
+            running[pool.executor.submit(task.run, parts.read(number), share * budget.left_s())] = number
         done, _ = wait(running, timeout=WAIT_S, return_when=FIRST_COMPLETED)
         for future in done:
             results[running.pop(future)] = _get_result(future, info)
@@ -214,21 +215,11 @@ def _run_round(
     return results
 
 
-def _submit(pool: Pool, task: _PartTask, part: Part, seconds: float) -> Future[PartResult]:
-    """Submit a part to a worker. If the pool is broken, the returned future holds that error."""
-    try:
-        return pool.executor.submit(task.run, part, seconds)
-    except BrokenExecutor as error:
-        refused: Future[PartResult] = Future()
-        refused.set_exception(error)
-        return refused
-
-
 def _get_result(future: Future[PartResult], info: CheckerInfo) -> PartResult:
     """Return the result from an executor, even if the executor itself fails."""
     try:
         return future.result()
-    except BrokenExecutor:
+    except ProcessError:
         reason = "a worker was killed, perhaps because the machine ran out of memory: lower --jobs or --memory."
         return PartResult(build_unknown_verdict(info, reason))
     except Exception as error:

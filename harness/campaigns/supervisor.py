@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import os
 import signal
-import subprocess
 import tempfile
 import threading
 from collections.abc import Iterator
@@ -23,7 +22,7 @@ from typing import Any, Final
 
 from splitbrain.archive.store import Run, create_run
 from splitbrain.base import clock, shutdown
-from splitbrain.base.child_process import ChildProcess
+from splitbrain.base.child_process import ChildProcess, ProcessError, take_idle
 from splitbrain.base.errors import SplitbrainError
 from splitbrain.harness.campaigns.planned_runs import InvalidPlanError, PlannedRun, WorkerResult
 from splitbrain.harness.campaigns.worker import HardLimit
@@ -120,15 +119,15 @@ class _WorkerPool:
 
     def make(self, planned_run: PlannedRun[Any], run: Run) -> WorkerResult[Any]:
         """Execute a run in an idle or new worker. If a real run's worker dies, clean up and check what it recorded."""
-        worker = self._take_worker(planned_run)
+        idle_worker = take_idle(self._idle) if planned_run.is_simulated else None
+        worker = idle_worker or _WorkerProcess(planned_run.plan.on)
         is_reusable = False
         try:
             result = worker.make(planned_run, run, self)
             is_reusable = planned_run.is_simulated and result.outcome not in FAILED and not result.is_interrupted
         finally:
             if is_reusable:
-                with self._changed:
-                    self._idle.append(worker)
+                self._idle.append(worker)
             else:
                 worker.kill()
         if worker.was_interrupted and not planned_run.is_simulated:
@@ -163,15 +162,6 @@ class _WorkerPool:
             while self._idle:
                 self._idle.pop().kill()
 
-    def _take_worker(self, planned_run: PlannedRun[Any]) -> _WorkerProcess:
-        with self._changed:
-            while planned_run.is_simulated and self._idle:
-                worker = self._idle.pop()
-                if worker.is_alive():
-                    return worker
-                worker.kill()
-        return _WorkerProcess(planned_run.plan.on)
-
 
 _pools: Final[dict[str, _WorkerPool]] = {}
 """A pool that was shut down stays here, so that a task that arrives late starts no worker."""
@@ -204,9 +194,9 @@ class _WorkerProcess(ChildProcess):
         self._log.truncate(0)
         self.was_interrupted = True
         try:
-            self.connection.send((planned_run, run, interrupted_by))
+            self.send((planned_run, run, interrupted_by))
             result = self._wait(planned_run, pool)
-        except (EOFError, OSError):
+        except ProcessError:
             if pool.is_shut_down:
                 return STOPPED
             return self._explain_death()
@@ -224,8 +214,7 @@ class _WorkerProcess(ChildProcess):
         used_s = 0.0
         last_s = self._read_clock_s()
         while not pool.is_shut_down:
-            if self.connection.poll(POLL_S):
-                message = self.connection.recv()
+            if message := self.receive(POLL_S):
                 if isinstance(message, WorkerResult):
                     self.was_interrupted = False
                     return message
@@ -249,8 +238,7 @@ class _WorkerProcess(ChildProcess):
         """Tell a real run to remove its cluster. Its partial history may still show a violation."""
         os.kill(self.process.pid, signal.SIGTERM)
         deadline_ns = clock.monotonic_ns() + STOP_S * 1e9
-        while self.connection.poll(max(0.0, (deadline_ns - clock.monotonic_ns()) / 1e9)):
-            message = self.connection.recv()
+        while message := self.receive(max(0.0, (deadline_ns - clock.monotonic_ns()) / 1e9)):
             if isinstance(message, WorkerResult):
                 self.was_interrupted = False
                 return message
@@ -270,15 +258,7 @@ class _WorkerProcess(ChildProcess):
         return os.pread(self._log.fileno(), PRINTED_BYTES, max(0, size - PRINTED_BYTES)).decode(errors="replace")
 
     def _explain_death(self) -> WorkerResult[Any]:
-        # Python closes the connection just before it exits. Give it time to print the reason.
-        with suppress(subprocess.TimeoutExpired):
-            self.process.wait(STOP_S)
-        super().kill()  # the log stays open
-        status = self.process.returncode
-        if status < 0:
-            reason = f"Its worker was killed by signal {-status}"
-        else:
-            reason = f"Its worker exited with status {status}"
+        reason = f"Its worker {self.describe_exit()}"
         _, _, last_line = self._read_log().strip().rpartition("\n")
         if last_line:
             reason += f" after printing {last_line!r}"

@@ -9,13 +9,15 @@ The result doesn't depend on the number of processes: of the candidates that fai
 from __future__ import annotations
 
 from collections.abc import Sequence
-from concurrent.futures import Executor
-from concurrent.futures.process import BrokenProcessPool
 from contextlib import ExitStack
 from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any, Self
 
 from splitbrain.base import clock
+from splitbrain.base.child_process import ProcessError
 from splitbrain.base.errors import PlanError, UsageError, suggest_name
 from splitbrain.base.workers import open_pool
 from splitbrain.harness.planning.test import Test
@@ -75,11 +77,13 @@ class CandidateRunner:
         self._test = test
         self._wanted = wanted
         self._slowness = slowness
-        self._pool: Executor | None = None
         self._cleanup = ExitStack()
         self._spent_ns = 0
 
     def __enter__(self) -> Self:
+        # Workers are killed at the end, so this process removes their files.
+        self._scratch = self._cleanup.enter_context(scratch_directory())
+        self._pool = self._cleanup.enter_context(open_pool(self.width))
         return self
 
     def __exit__(self, *error: Any) -> None:
@@ -87,30 +91,20 @@ class CandidateRunner:
 
     def __call__(self, plans: Sequence[Plan]) -> list[FailingRun | None]:
         """Run the plans. Returns how each fails, or None."""
+        run = partial(_run_candidate, self._scratch, self._wanted, self._slowness)
         if self.width == 1:
-            results = [_run_candidate(plan, self._wanted, self._slowness, self._test) for plan in plans]
+            results = [run(plan, self._test) for plan in plans]
             return [failure for failure, _ in results]
-        try:
-            return self._run_in_workers(plans)
-        except BrokenProcessPool:
-            # A candidate got stuck, and its worker has exited. That is not the failure that is being shrunk.
-            self._cleanup.close()
-            self._pool = None
-            if len(plans) == 1:
-                return [None]
-            # It is unknown which candidate it was, so run them one by one.
-            failures = []
-            for plan in plans:
-                failures += self([plan])
-            return failures
-
-    def _run_in_workers(self, plans: Sequence[Plan]) -> list[FailingRun | None]:
-        if self._pool is None:
-            self._pool = self._cleanup.enter_context(open_pool(self.width))
-        futures = [self._pool.submit(_run_candidate, plan, self._wanted, self._slowness) for plan in plans]
-        results = [future.result() for future in futures]
-        self._spent_ns += sum(spent_ns for _, spent_ns in results) // self.width
-        return [failure for failure, _ in results]
+        futures = [self._pool.submit(run, plan) for plan in plans]
+        failures = []
+        for future in futures:
+            try:
+                failure, spent_ns = future.result()
+            except ProcessError:  # it got stuck, and its worker has exited. That is not the failure being shrunk
+                failure, spent_ns = None, 0
+            failures.append(failure)
+            self._spent_ns += spent_ns // self.width
+        return failures
 
     def now_ns(self) -> int:
         """Return the CPU time of this process, plus the average of the workers."""
@@ -118,7 +112,7 @@ class CandidateRunner:
 
 
 def _run_candidate(
-    plan: Plan, wanted: WantedAnomalies, slowness: float, original: Test | None = None
+    scratch: Path, wanted: WantedAnomalies, slowness: float, plan: Plan, original: Test | None = None
 ) -> tuple[FailingRun | None, int]:
     """Return how the plan fails, and the CPU nanoseconds that it took."""
     began_ns = clock.cpu_ns()
@@ -129,8 +123,8 @@ def _run_candidate(
             test = prepare_test(plan, system=original.system, workload=original.workload)
     except PlanError:  # an edit went too far, and `splitbrain run` would reject its plan
         return None, 0
-    with scratch_directory() as directory:
-        finished = execute(test, directory, cpu_limit_s=choose_limit_s(plan, slowness))
+    with TemporaryDirectory(dir=scratch) as directory:
+        finished = execute(test, Path(directory), cpu_limit_s=choose_limit_s(plan, slowness))
     anomaly = find_wanted(finished, wanted)
     failure = None
     if anomaly is not None and finished.exact is not None and finished.history is not None:

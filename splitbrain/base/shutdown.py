@@ -16,7 +16,7 @@ import os
 import signal
 import sys
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from types import FrameType
 from typing import Any, Final
@@ -51,11 +51,8 @@ def get_time_left_s() -> float:
     return max(0.0, (_exit_deadline_ns - clock.monotonic_ns()) / 1e9)
 
 
-def repeat_lost_interrupts(handler: Callable[[int, FrameType | None], object]) -> None:
-    """Python drops a KeyboardInterrupt that hits a finalizer. Raise such an interrupt again, through SIGALRM.
-
-    Call this once, on the main thread of a process that we own. The signal `handler` raises the interrupt.
-    """
+def _repeat_lost_interrupts() -> None:
+    """Python drops a KeyboardInterrupt that hits a finalizer. Raise such an interrupt again, through SIGALRM."""
     previous_hook = sys.unraisablehook
 
     def repeat(dropped: Any) -> None:
@@ -70,7 +67,7 @@ def repeat_lost_interrupts(handler: Callable[[int, FrameType | None], object]) -
         while caller is not None and caller.f_code is not repeat.__code__:
             caller = caller.f_back
         if caller is None:
-            handler(number, frame)
+            signal.default_int_handler(number, frame)
         else:  # on a busy machine, the timer can expire before `repeat` has returned
             signal.setitimer(signal.ITIMER_REAL, REPEAT_DELAY_S)
 
@@ -80,7 +77,7 @@ def repeat_lost_interrupts(handler: Callable[[int, FrameType | None], object]) -
 
 def start_watchdog() -> None:
     """Start the watchdog thread. Call it once, on the main thread of a process that we own."""
-    repeat_lost_interrupts(signal.default_int_handler)
+    _repeat_lost_interrupts()
     read_end, write_end = os.pipe()
     os.set_blocking(write_end, False)
     signal.set_wakeup_fd(write_end, warn_on_full_buffer=False)

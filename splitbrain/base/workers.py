@@ -1,126 +1,141 @@
-"""A process pool whose workers exit with their parent, even if the parent is killed.
+"""Calls functions in child processes: one at a time in a `TaskProcess`, or several in a pool.
 
-The workers of a standard pool hold both ends of their task pipe, so they never see it close. After a SIGKILL of the
-harness they would wait forever.
-
-    with workers(jobs) as pool:
+    with open_pool(jobs) as pool:
         futures = [pool.submit(check, history) for history in histories]
 
-Workers are spawned, not forked, so that the parent's open files do not leak into a run.
+A call consists of these messages:
 
-If an exception such as Ctrl-C leaves the block, running tasks get a KeyboardInterrupt and clean up after themselves.
-Queued tasks do not start.
-
-Limitations: only Linux kills the workers of a killed harness. Their unfinished work is lost.
+    parent → child    (import path, working directory, files of the parent's modules, pickled function)
+    both ways         whatever the function and its caller exchange
+    child → parent    ("result", value) or ("error", exception)
 """
 
 from __future__ import annotations
 
-import ctypes
+import importlib.util
 import os
-import signal
+import pickle
 import sys
-from collections.abc import Callable, Iterator
-from concurrent.futures import Future, ProcessPoolExecutor
-from contextlib import contextmanager
-from multiprocessing import active_children, get_context, util
-from typing import Any, Final, ParamSpec, TypeVar
+from collections.abc import Callable, Sequence
+from concurrent.futures import CancelledError, Executor, Future, ThreadPoolExecutor
+from contextlib import AbstractContextManager, closing
+from importlib.machinery import ModuleSpec
+from multiprocessing.connection import Connection
+from pathlib import Path
+from typing import Any, Final, TypeVar
 
-from splitbrain.base import output, shutdown
+import cloudpickle
 
-_PR_SET_PDEATHSIG: Final = 1
-_LIBC: Final = ctypes.CDLL(None)
-_PYTHON_FLAGS: Final = (*util._args_from_interpreter_flags(), "-P")  # type: ignore[attr-defined]  # it has no stub
+from splitbrain.base import output, plugin_files
+from splitbrain.base.child_process import ChildProcess, take_idle
+from splitbrain.base.memory import gc_paused
 
+POLL_S: Final = 0.02
 
-P = ParamSpec("P")
 T = TypeVar("T")
 
 
-class _InterruptiblePool(ProcessPoolExecutor):
-    """A pool whose tasks can be interrupted."""
+class TaskProcess(ChildProcess):
+    """A process that runs `serve`. It has the plugin files that were registered when it started."""
 
-    def submit(self, task: Callable[P, T], /, *args: P.args, **settings: P.kwargs) -> Future[T]:
-        # This may start a worker, which inherits the mask. So Ctrl-C waits until the worker has its handler.
-        mask = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
+    def __init__(self) -> None:
+        self._plugin_files = plugin_files.list_files()
+        super().__init__(f"{__name__}:serve")
+
+    def is_reusable(self) -> bool:
+        return super().is_reusable() and self._plugin_files == plugin_files.list_files()
+
+    def start_task(self, task: bytes) -> None:
+        """Call a pickled function. Its argument is the child's end of the connection."""
+        self.send((sys.path, Path.cwd(), _list_source_files(), task))
+
+    def poll(self, timeout_s: float) -> tuple[str, Any]:
+        """Return the type and the content of the next message, or ("", None). Raises the function's exception."""
+        kind, content = self.receive(timeout_s) or ("", None)
+        if kind == "error":
+            raise content
+        return kind, content
+
+
+def open_pool(count: int) -> AbstractContextManager[Executor]:
+    """Open a pool of `count` processes. Leaving the block kills them. If one dies, its task raises `ProcessError`."""
+    return closing(_Pool(count))
+
+
+class _Pool(Executor):
+    def __init__(self, count: int) -> None:
+        self._threads = ThreadPoolExecutor(count)
+        self._idle: list[TaskProcess] = []
+        self._is_closed = False
+
+    def submit(self, task: Callable[..., T], /, *args: Any, **settings: Any) -> Future[T]:
+        return self._threads.submit(self._call, lambda _connection: task(*args, **settings))
+
+    def _call(self, function: Callable[[Connection], Any]) -> Any:
+        process = take_idle(self._idle) or TaskProcess()
         try:
-            return super().submit(_run_task, task, *args, **settings)  # type: ignore[arg-type]  # the task's arguments
-        finally:
-            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
-
-
-@contextmanager
-def open_pool(count: int) -> Iterator[ProcessPoolExecutor]:
-    """Open a pool of `count` processes. Leaving the block cancels the tasks that have not started.
-
-    Submit tasks from the thread that entered the block, because a worker dies with the thread that started it.
-    """
-    earlier_children = set(active_children())
-    # Workers and the resource tracker start with `python -c`, which imports from the working directory without -P.
-    # There is no public way to add a flag. PYTHONSAFEPATH is ignored under -E, and users' programs would inherit it.
-    util._args_from_interpreter_flags = lambda: list(_PYTHON_FLAGS)  # type: ignore[attr-defined]  # as above
-    context = get_context("spawn")
-    with _InterruptiblePool(count, mp_context=context, initializer=_initialize, initargs=(os.getpid(),)) as pool:
-        try:
-            yield pool
+            process.start_task(cloudpickle.dumps(function))
+            while not self._is_closed:
+                kind, content = process.poll(POLL_S)
+                if kind == "result":
+                    self._idle.append(process)
+                    return content
+            raise CancelledError
         except BaseException:
-            for process in set(active_children()) - earlier_children:
-                process.terminate()
+            process.kill()
             raise
-        finally:
-            pool.shutdown(wait=True, cancel_futures=True)
+
+    def close(self) -> None:
+        self._is_closed = True
+        self._threads.shutdown(cancel_futures=True)
+        for process in self._idle:
+            process.kill()
 
 
-# ── in a worker ──────────────────────────────────────────────────────────────────────────────────────────────────────
-
-_is_working = False
-_is_ended = False
-
-
-def _run_task(task: Callable[..., T], *args: Any, **settings: Any) -> T:
-    """Run a task, unless the worker is shutting down: the pool cannot cancel tasks that it has already queued."""
-    global _is_working, _is_ended
-    if _is_ended:
-        raise KeyboardInterrupt
-    _is_working = True
-    try:
-        return task(*args, **settings)
-    except KeyboardInterrupt:  # a run has its own signal handlers, so `_handle_signal` may not have seen this
-        _is_ended = True
-        raise
-    finally:
-        _is_working = False
+def _list_source_files() -> dict[str, str]:
+    """Map the name of each imported module to its file."""
+    files = {}
+    for name, module in list(sys.modules.items()):
+        # Not `getattr(module, "__file__")`: that would trigger a module's lazy imports.
+        file = getattr(module, "__dict__", {}).get("__file__")
+        if isinstance(file, str):
+            files[name] = file
+    return files
 
 
-def _handle_signal(number: int, _frame: object) -> None:
-    """Interrupt the task, but not its cleanup. An idle worker waits for the pool to shut it down."""
-    global _is_ended
-    is_first_signal = not _is_ended
-    is_repetition = number == signal.SIGALRM  # of an interrupt that was lost; see `shutdown.repeat_lost_interrupts`
-    _is_ended = True
-    if _is_working and (is_first_signal or is_repetition):
-        raise KeyboardInterrupt
+# ── in the child process ─────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _initialize(parent: int) -> None:
-    """Initialize a worker process: tie it to its parent, escape its output, and handle signals."""
-    end_with_parent(parent)
+class _ParentsModules:
+    """An import finder of last resort, for modules that the parent loaded from a path, such as `./my_store.py`."""
+
+    def __init__(self) -> None:
+        self.files: dict[str, str] = {}
+
+    def find_spec(self, name: str, _path: Sequence[str] | None = None, _target: object = None) -> ModuleSpec | None:
+        """See `importlib.abc.MetaPathFinder`."""
+        if name not in self.files:
+            return None
+        return importlib.util.spec_from_file_location(name, self.files[name])
+
+
+def serve(connection: Connection, _argument: str) -> None:
+    """Run one task after another."""
     output.guard_streams()
-    shutdown.repeat_lost_interrupts(_handle_signal)
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, _handle_signal)
-    signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGINT})  # see `submit`
-
-
-def end_with_parent(parent: int) -> None:
-    """Ask Linux to kill this process when the thread that started it exits.
-
-    So start such processes only from a thread that lives as long as the harness.
-
-    Args:
-        parent: The parent's process id. If the parent is gone already, this process exits immediately.
-    """
-    if sys.platform == "linux":
-        _LIBC.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
-        if os.getppid() != parent:
-            os._exit(1)
+    modules = _ParentsModules()
+    sys.meta_path.append(modules)
+    while True:
+        try:
+            import_path, directory, module_files, task = connection.recv()
+        except EOFError:
+            return
+        sys.path[:] = import_path
+        modules.files = module_files
+        os.chdir(directory)
+        try:
+            with gc_paused():
+                function = pickle.loads(task)  # noqa: S301 - from our parent
+            connection.send(("result", function(connection)))
+            del function  # it may hold a whole history
+        except Exception as error:
+            connection.send(("error", error))

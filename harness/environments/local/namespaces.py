@@ -27,9 +27,9 @@ from pathlib import Path
 from typing import Final
 
 from splitbrain.base import commands
+from splitbrain.base.child_process import end_with_parent
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.base.undo_log import UndoEntry, UndoLog
-from splitbrain.base.workers import end_with_parent
 from splitbrain.harness.environments.completed_command import CompletedCommand
 from splitbrain.harness.environments.linux.control import Control, ThreadedRemote
 from splitbrain.harness.environments.linux.node_image import CHAIN, PROBE_PORT, PYTHON

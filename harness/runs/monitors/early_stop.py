@@ -10,15 +10,15 @@ An anomaly that is allowed must not end a run before it shows a bug. So only gua
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
-from functools import partial
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
-from splitbrain.checkers.core.separate_process import BackgroundCall
+from splitbrain.base.workers import open_pool
 from splitbrain.checkers.core.watching import Watcher, follow_file
 from splitbrain.harness.planning.guarantees import find_guaranteed
 from splitbrain.harness.planning.test import Test
@@ -29,8 +29,7 @@ from splitbrain.plan import Plan
 EXIT_POLL_S: Final = 0.5
 AFTER_EXIT_S: Final = 2.0
 """How long the main phase continues after a crash, since the same cause often ends other servers too."""
-POLL_EVERY_NS: Final = 20_000_000
-"""How often the other process is polled for its result. That takes a system call."""
+LOW_PRIORITY: Final = 10
 
 FindViolation = Callable[[Op], str]
 """Takes each recorded event. Returns a sentence if the history so far has a violation, and "" otherwise."""
@@ -98,18 +97,7 @@ def watch_for_violation(test: Test, history_path: Path) -> Iterator[FindViolatio
         yield lambda op: watcher.read(msgspec.json.encode(op))
         return
 
-    call = BackgroundCall(partial(follow_file, history_path, header, checkers))
-    next_request_ns = 0
-
-    def poll_other_process(op: Op) -> str:
-        nonlocal next_request_ns
-        now_ns = op.time or 0
-        if now_ns < next_request_ns:
-            return ""
-        next_request_ns = now_ns + POLL_EVERY_NS
-        return call.poll() or ""
-
-    try:
-        yield poll_other_process
-    finally:
-        call.kill()
+    with open_pool(1) as pool:
+        pool.submit(os.nice, LOW_PRIORITY)
+        violation = pool.submit(follow_file, history_path, header, checkers)
+        yield lambda _op: violation.result() if violation.done() else ""

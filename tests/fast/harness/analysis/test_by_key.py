@@ -1,12 +1,12 @@
 """A check that is divided by key gives the same result, counts and anomalies as a check of the whole history."""
 
 from concurrent.futures import Executor, Future, ThreadPoolExecutor
-from concurrent.futures.process import BrokenProcessPool
 from pathlib import Path
 
 import msgspec
 import pytest
 
+from splitbrain.base.child_process import ProcessError
 from splitbrain.base.errors import StoreError
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
@@ -199,7 +199,9 @@ def test_a_missing_temporary_directory_is_explained(tmp_path, monkeypatch):
 def test_a_pool_that_has_lost_a_worker_points_to_the_memory():
     class BrokenPool(Executor):
         def submit(self, *_):
-            raise BrokenProcessPool
+            future = Future()
+            future.set_exception(ProcessError())
+            return future
 
     verdict, _ = check_divided(build_registers(4), Linearizability(), Pool(BrokenPool(), 2)).verdicts
     assert verdict.answer == "unknown"

@@ -97,7 +97,7 @@ def test_memory_is_limited_without_linux_specific_features(tmp_path, monkeypatch
 
 def test_a_checker_whose_process_dies_is_unknown():
     verdict = check_fake("die")
-    assert verdict.reason == "its process exited with status 9 without a verdict; 1 of 2 keys decided."
+    assert verdict.reason == "its process exited with status 9; 1 of 2 keys decided."
 
 
 def test_a_checker_that_raises_is_unknown_with_its_error():

@@ -1,17 +1,15 @@
 """Workers exit with their parent. `test_hunt_termination.py` covers a whole search."""
 
 import os
-import signal
 import subprocess
 import sys
 import time
 from functools import partial
-from multiprocessing import active_children
-from pathlib import Path
 
 import pytest
 
-from splitbrain.base.workers import end_with_parent, open_pool
+from splitbrain.base.child_process import ProcessError, end_with_parent
+from splitbrain.base.workers import open_pool
 
 
 def exit_code_with_parent(parent: int) -> int:
@@ -38,54 +36,18 @@ def test_leaving_a_pool_cancels_the_queued_tasks() -> None:
     assert all(future.done() for future in others)
 
 
-def test_ctrl_c_does_not_break_a_worker_that_is_starting(capfd: pytest.CaptureFixture[str]) -> None:
-    earlier = set(active_children())
+def test_a_worker_that_dies_fails_only_its_own_task() -> None:
     with open_pool(1) as pool:
-        future = pool.submit(pow, 2, 10)
-        (worker,) = set(active_children()) - earlier
-        os.kill(worker.pid, signal.SIGINT)
-        assert isinstance(future.exception(), KeyboardInterrupt)
-    assert "Traceback" not in capfd.readouterr().err
+        assert isinstance(pool.submit(os._exit, 3).exception(), ProcessError)
+        assert isinstance(pool.submit(int, "x").exception(), ValueError)
+        assert pool.submit(pow, 2, 10).result() == 1024
 
 
-ABANDONS_POOL = """
-import os, signal, sys, time
-from pathlib import Path
-from splitbrain.base.undo_log import temporary_directory
-from splitbrain.base.workers import open_pool
-
-
-class Deaf:
-    def __del__(self):
-        (Path(sys.argv[1]) / f"{os.getpid()}").touch()
-        while time.sleep(0.01) is None:
-            pass
-
-
-def undone(directory):
-    with temporary_directory(Path(directory)):
-        Deaf()
-        while True:  # a signal that comes just before a sleep does not end it
+def test_leaving_a_pool_kills_a_busy_worker() -> None:
+    with open_pool(1) as pool:
+        pid = pool.submit(os.getpid).result()
+        future = pool.submit(time.sleep, 600)
+        while not future.running():
             time.sleep(0.01)
-
-
-if __name__ == "__main__":
-    with open_pool(2) as pool:
-        tasks = [pool.submit(undone, sys.argv[1]) for _ in range(20)]
-        while len([path for path in Path(sys.argv[1]).iterdir() if path.is_file()]) < 2:
-            time.sleep(0.01)
-        raise SystemExit(3)
-"""
-
-
-def test_interrupted_workers_clean_up(tmp_path: Path) -> None:
-    """Even where the interrupt falls into a finalizer, in which Python drops it."""
-    program = tmp_path / "left.py"
-    directory = tmp_path / "directory"
-    program.write_text(ABANDONS_POOL)
-    directory.mkdir()
-    process = subprocess.run([sys.executable, program, directory], capture_output=True, timeout=300, check=False)
-    assert process.returncode == 3
-    assert process.stdout == b""
-    assert process.stderr == b""
-    assert all(path.is_file() for path in directory.iterdir()), "a temporary directory was left"
+    with pytest.raises(ProcessLookupError):
+        os.kill(pid, 0)
