@@ -180,7 +180,7 @@ class ConnectionFault:
             return ""
         if settings.action == "reset":
             self._other_count += reset_count
-        moved = f"it reset {format_count(reset_count, 'open connection')} to intercept them"
+        moved = f"it reset {format_count(reset_count, 'open connection')}"
         return f"a proxy in front of {node} {_describe(settings)}; {moved}"
 
     async def _release(self, node: str) -> None:

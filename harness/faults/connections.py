@@ -27,6 +27,8 @@ SILENT_SHARE: Final = 0.25
 FIRST_PROBABILITY: Final = 0.5
 """The probability of disturbing a type of request that was never disturbed. It then falls towards the fault's share."""
 EXCHANGES_MAX: Final = 100
+TCP_REPAIR: Final = 19
+"""With this option, Linux closes a socket without sending anything. It needs CAP_NET_ADMIN."""
 REDIS_COMMAND: Final = re.compile(rb"\*\d+\r\n\$\d+\r\n([A-Za-z.]{3,20})\r\n")
 COMMAND: Final = re.compile(
     rb"\b(?:select|insert|update|delete|begin|commit|rollback|find|aggregate|get|set|put|post|patch)\b", re.IGNORECASE
@@ -71,6 +73,12 @@ class Connection:
         self.is_broken = True
         reset(self._to_client)
         reset(self._to_server)
+
+    def forget(self) -> None:
+        """End the connection without telling the client. Only its next packet, such as a keepalive, gets a reset."""
+        with suppress(OSError):
+            self._to_client.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, TCP_REPAIR, 1)
+        self.reset()
 
     def close(self, last_bytes: bytes = b"") -> None:
         """End the connection normally, after sending these bytes to the client."""

@@ -69,4 +69,10 @@ def _find_fault(server_exit: ServerExit, faults: Sequence[FaultWindow]) -> Fault
         stop_ns = fault.stop_ns or exit_ns
         if fault.start_ns <= exit_ns <= stop_ns + (stop_ns - fault.start_ns) + AFTERMATH_S * 1e9:
             return fault
+        if (
+            fault.start_ns <= exit_ns
+            and fault.facts.effect == "disturbs clients"
+            and server_exit.node not in fault.nodes
+        ):
+            return fault  # a connection to that dependency may have been silent since
     return None

@@ -400,7 +400,7 @@ class InterceptsConnections(Protocol):
         """
 
     async def release(self, node: str) -> tuple[int, Sequence[tuple[float, str, str, str]]]:
-        """Remove the proxy. Returns how many messages it has disturbed, and an `Exchange` for the latest of them."""
+        """End the fault. Returns how many messages it has disturbed, and an `Exchange` for the latest of them."""
 
 
 def list_capabilities(*interfaces: type) -> frozenset[str]:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-import re
 from collections.abc import AsyncIterator, Mapping, Sequence, Set
 from datetime import datetime
 from itertools import compress
@@ -24,8 +23,9 @@ from splitbrain.base.errors import InfrastructureError
 from splitbrain.base.undo_log import Change, UndoLog
 from splitbrain.harness.environments.completed_command import CompletedCommand
 from splitbrain.harness.environments.compose import undo
+from splitbrain.harness.environments.compose.dependency_proxy import IPTABLES
 from splitbrain.harness.environments.compose.exits import LAG_S, ExitWatch
-from splitbrain.harness.environments.compose.interception import ProxyProcess, ProxyReport
+from splitbrain.harness.environments.compose.interception import ProxyProcess
 from splitbrain.harness.environments.docker.access import has_route
 from splitbrain.harness.environments.docker.containers import run_labels
 from splitbrain.harness.environments.docker.engine import (
@@ -42,7 +42,8 @@ from splitbrain.harness.environments.linux.control import Control, ThreadedRemot
 from splitbrain.harness.environments.linux.host import ContainerOnHost
 from splitbrain.harness.environments.linux.network import IptablesNet
 from splitbrain.harness.environments.linux.node_image import CHAIN, PROBE_PORT, RECEIVED_PROBES_DIRECTORY
-from splitbrain.harness.environments.linux.rules import SAVE, LinkFaults
+from splitbrain.harness.environments.linux.rules import LinkFaults
+from splitbrain.harness.faults.connections import Exchange
 from splitbrain.history.servers import KILLED, Limit, Overrun, ServerExit
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.interfaces.product_protocol import Members, members_at
@@ -52,6 +53,7 @@ from splitbrain.interfaces.system import Deployment
 WAIT_UNTIL_READY: Final = f"until [ -e {RECEIVED_PROBES_DIRECTORY}/../listening ]; do sleep 0.05; done"
 HELPER_START_S: Final = 30
 HELPER_EXIT_S: Final = 10
+DISCONNECTED_S: Final = 1.0
 EVERY_EXIT: Final = range(256)
 """Where services have roles, each is restarted after any exit. `health/crashes.py` decides later if it was a bug."""
 LOG_LINES: Final = 20_000
@@ -69,8 +71,7 @@ class UserContainer:
         address: Its IP address, which may change with a restart. Of several, it is the one in `network`.
         forwarding: Where its ports are on this machine; None if there is a route to it.
         failure: Why a tunnel to it has ended early; "" if none has.
-        proxy: The proxy of a connection fault; None if no such fault is active.
-        proxy_report: What the latest proxy has done.
+        proxy_report: What its latest connection fault has done.
         attached_s: When the run began to use it, in Unix time by the engine's clock.
     """
 
@@ -93,8 +94,8 @@ class UserContainer:
         self._stdin: Any = None
         self.forwarding: Forwarding | None = None
         self.failure = ""
-        self.proxy: ProxyProcess | None = None
-        self.proxy_report = ProxyReport()
+        self._proxy: ProxyProcess | None = None
+        self.proxy_report: tuple[int, Sequence[Exchange]] = (0, ())
         self._tunnel_cleanup = contextlib.ExitStack()
 
     @property
@@ -190,18 +191,32 @@ class UserContainer:
         networks = self.inspect()["NetworkSettings"]["Networks"].values()
         return {network["IPAddress"] for network in networks if network["IPAddress"]} or {self.address}
 
-    def start_proxy(self) -> ProxyProcess:
-        """Start a proxy in its helper."""
-        self.proxy_report = ProxyReport()
-        self.proxy = ProxyProcess(self._client, self.node, self._helper)
-        return self.proxy
+    def intercept(self, sources: Mapping[str, str], settings: tuple[Any, ...]) -> int | None:
+        """Begin a connection fault. The first one starts the proxy: that resets connections, which is itself a fault."""
+        self.proxy_report = (0, ())
+        self._proxy = self._proxy or ProxyProcess(self._client, self.node, self._helper)
+        reset_count: int | None = self._proxy.call({"sources": sources, "settings": settings})
+        return reset_count
 
-    def end_proxy(self) -> None:
-        """End its proxy, if it has one, and keep its report. Without that, the fault is unverified."""
-        proxy, self.proxy = self.proxy, None
+    def release(self) -> None:
+        """End its connection fault, if it has one. If the proxy has died, the fault is unverified."""
+        if self._proxy is not None:
+            try:
+                self.proxy_report = self._proxy.heal()
+            except InfrastructureError:
+                self._proxy.close()
+                self._proxy = None
+                if self.execute([*IPTABLES, "-F", CHAIN], b"", HELPER_EXIT_S).status != 0:
+                    raise
+
+    def end_proxy(self) -> bool:
+        """End its proxy, which closes the connections through it. Returns whether it had one."""
+        with contextlib.suppress(InfrastructureError, *ENGINE_ERRORS):  # the rules end with the helper
+            self.release()
+        proxy, self._proxy = self._proxy, None
         if proxy is not None:
-            with contextlib.closing(proxy), contextlib.suppress(InfrastructureError):
-                self.proxy_report = proxy.finish()
+            proxy.close()
+        return proxy is not None
 
     def start_helper(self) -> bool:
         """Start a helper if the container has started since it last got one. Returns whether it did.
@@ -266,7 +281,6 @@ class UserContainer:
 
     def detach(self) -> None:
         """Remove our firewall rules, and end the helper. If the helper is dead, that is left to the undo log."""
-        self.end_proxy()
         if self._rules is not None and self._stdin is not None:
             with contextlib.suppress(InfrastructureError, *ENGINE_ERRORS):
                 if self.execute(undo.HELPER_COMMAND, b"", HELPER_EXIT_S).status == 0 and _is_up(self.inspect()):
@@ -311,7 +325,6 @@ class HelperNet(IptablesNet):
         self._threads = threads
         self._members = members
         self._backend_nodes = backend_nodes
-        self._disturbed: dict[str, dict[str, int]] = {node: {} for node in containers}  # see `Disturber`
         self._lock = asyncio.Lock()
         self._lock_holder: asyncio.Task[Any] | None = None
 
@@ -342,9 +355,8 @@ class HelperNet(IptablesNet):
         self._shapes = {}
         self._clogged = frozenset()
         await self._apply_faults(LinkFaults())
-        for node, container in self._containers.items():
-            if container.proxy is not None:
-                await self.release(node)
+        for node in self._backend_nodes:
+            await self.release(node)
 
     async def intercept(self, node: str, sources: Sequence[str], settings: tuple[Any, ...]) -> int | None:
         await self.refresh()
@@ -353,23 +365,22 @@ class HelperNet(IptablesNet):
         addresses: dict[str, str] = {}
         for source in sources or self._containers.keys() - {node, *replicas}:
             addresses |= dict.fromkeys(await self._threads.run(self._containers[source].list_addresses), source)
-        request = {"chain": CHAIN, "sources": addresses, "settings": settings, "disturbed": self._disturbed[node]}
-        proxy = await self._threads.run(container.start_proxy)
-        response = await self._threads.run(proxy.call, request)
-        if not response["ports"]:
-            await self._threads.run(container.end_proxy)
-            return None
-        return int(response["reset_count"])
+        async with self._exclusively():
+            return await self._threads.run(container.intercept, addresses, settings)
 
-    async def release(self, node: str) -> tuple[int, Sequence[tuple[float, str, str, str]]]:
+    async def release(self, node: str) -> tuple[int, Sequence[Exchange]]:
         container = self._containers[node]
         async with self._exclusively():
-            await self._threads.run(container.end_proxy)
-            # A proxy that has died has left its rules.
-            if re.search(f"-A {CHAIN} .* REDIRECT", await self._control.check(node, SAVE, repeatable=True)):
-                await self._control.check(node, ["iptables", "--wait", "5", "-t", "nat", "-F", CHAIN], repeatable=True)
-        self._disturbed[node] |= container.proxy_report.disturbed
-        return container.proxy_report.count, container.proxy_report.exchanges
+            await self._threads.run(container.release)
+        return container.proxy_report
+
+    async def end_proxies(self) -> None:
+        """A service may exit when its connections close, so this waits until that would have been noticed."""
+        async with self._exclusively():
+            await self._threads.wait_for_calls()
+            had_proxy = [await self._threads.run(container.end_proxy) for container in self._containers.values()]
+        if any(had_proxy):
+            await asyncio.sleep(DISCONNECTED_S)
 
     async def _refresh(self) -> bool:
         containers = list(self._containers.values())

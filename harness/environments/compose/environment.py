@@ -179,6 +179,7 @@ class ComposeEnvironment(Environment):
                 await cluster.make_reachable(reservations, system)
                 yield cluster
             finally:
+                await cluster.helpers.end_proxies()
                 await cluster.stop_watching()
                 await cluster.threads.wait_for_calls()
                 await asyncio.gather(*(asyncio.to_thread(container.detach) for container in containers.values()))

@@ -64,8 +64,8 @@ def count_fault_packets(saved: str) -> int:
     >>> count_fault_packets("[12:720] -A SPLITBRAIN -s 172.18.0.2/32 -j DROP")
     12
     """
-    # A RETURN rule belongs to no fault: it only counts the traffic that passes.
-    counters = re.findall(rf"^\[(\d+):\d+\] -A {CHAIN} (?!.* -j RETURN$)", saved, re.MULTILINE)
+    # A RETURN rule belongs to no fault: it only counts the traffic that passes. REDIRECT leads to a proxy.
+    counters = re.findall(rf"^\[(\d+):\d+\] -A {CHAIN} (?!.* -j (?:RETURN$|REDIRECT))", saved, re.MULTILINE)
     return sum(map(int, counters))
 
 

@@ -3,6 +3,7 @@
 from unittest.mock import MagicMock
 
 import pytest
+from msgspec.structs import replace
 
 from splitbrain.harness.health.crashes import mark_unprovoked_crashes, warn_of_crashes
 from splitbrain.harness.health.exits import check_servers
@@ -10,6 +11,7 @@ from splitbrain.history.faults import FaultWindow
 from splitbrain.history.servers import Limit, ServerExit, Servers
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import Service
+from splitbrain.verdicts.fault_facts import FaultFacts
 
 SERVICES = tuple(Service(name=name, is_called=name == "app", is_hit=name == "db") for name in ("app", "db", "metrics"))
 PLAN = Plan(nodes=3, services=SERVICES)
@@ -44,3 +46,10 @@ def test_a_sigkill_is_a_crash_only_if_the_service_ran_out_of_memory(out_of_memor
     servers = Servers(exits=(killed,), recovery=Limit(name="recovery", seconds=9, kind="set"), events=None)
     [marked] = mark_unprovoked_crashes(servers, PLAN, []).exits
     assert marked.is_normal != out_of_memory
+
+
+def test_a_silent_connection_may_explain_a_much_later_exit():
+    lost = replace(KILL, facts=FaultFacts(effect="disturbs clients"))
+    late = ServerExit(node="n1", code=1, last_lines="", started_s=0, noticed_s=70)
+    servers = Servers(exits=(late,), recovery=Limit(name="recovery", seconds=9, kind="set"), events=None)
+    assert mark_unprovoked_crashes(servers, PLAN, [lost]).exits[0].is_normal

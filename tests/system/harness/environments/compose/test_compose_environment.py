@@ -104,6 +104,54 @@ def test_only_the_named_servers_are_restarted_between_runs(project: Any) -> None
     assert not any(change.run_id == RUN_ID for change in list_leftovers())
 
 
+ECHO = """
+import socketserver
+class Echo(socketserver.StreamRequestHandler):
+    def handle(self):
+        self.wfile.writelines(self.rfile)
+socketserver.ThreadingTCPServer(("", 7000), Echo).serve_forever()
+"""
+WAITING_CLIENT = """
+import os, select, socket, sys, time
+idle, *others = [socket.create_connection((sys.argv[1], 7000)) for _ in range(30)]
+for each in others:
+    each.send(b"lost")
+time.sleep(1)
+silent = set(others) - set(select.select(others, [], [], 0)[0])
+print("ready", flush=True)
+while not os.path.exists("/healed"):
+    time.sleep(0.1)
+assert silent and not select.select(silent, [], [], 0.5)[0]
+idle.send(b"\\n")
+assert idle.recv(1)
+kept_alive = silent.pop()
+kept_alive.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+kept_alive.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 1)
+assert select.select([kept_alive], [], [], 10)[0]
+print("passed")
+"""
+
+
+def test_a_heal_closes_no_connection_and_a_keepalive_ends_a_silent_one(project: Any) -> None:
+    client, options, containers = project
+    server, application = map(client.containers.get, containers.values())
+    server.exec_run(["python3", "-c", ECHO], detach=True)
+    [network] = server.attrs["NetworkSettings"]["Networks"].values()
+
+    async def main() -> None:
+        async with ComposeEnvironment(None).cluster(Sleeper(), ("n1", "n2"), options, RUN_ID) as cluster:
+            while await cluster.net.intercept("n1", ["n2"], ("drop request", 1.0, 0.0, 0)) is None:
+                pass  # it does not listen yet
+            _, output = application.exec_run(["python3", "-c", WAITING_CLIENT, network["IPAddress"]], stream=True)
+            assert b"ready" in next(output)
+            await cluster.net.release("n1")
+            assert await cluster.net.intercept("n1", ["n2"], ("delay", 1.0, 0.0, 0)) == 0
+            application.exec_run(["touch", "/healed"])
+            assert b"".join(output).strip() == b"passed"
+
+    asyncio.run(main())
+
+
 HARNESS = """
 import asyncio, json, sys, time
 from splitbrain.harness.environments.compose.environment import ComposeEnvironment
