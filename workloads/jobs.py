@@ -145,8 +145,9 @@ class JobsWorkload(Workload):
 
     def checkers(self, plan: Plan) -> Sequence[Jobs]:
         redelivery_s = float(plan.options.get(REDELIVERY_TIME.name, 0))
-        stuck_s = float(plan.options.get("recovery_limit") or CONVERGE_S)
-        return (Jobs(redelivery_s, stuck_s, at_most_once=EXACTLY_ONCE in plan.check),)
+        limit_s = float(plan.options.get("recovery_limit") or 0)
+        at_most_once = EXACTLY_ONCE in plan.check
+        return (Jobs(redelivery_s, limit_s or CONVERGE_S, at_most_once, is_limit_declared=bool(limit_s)),)
 
 
 WORKLOAD = JobsWorkload()

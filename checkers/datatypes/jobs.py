@@ -9,8 +9,10 @@ If no job finishes within the queue's redelivery time, a fresh job shows what be
 
 Cost: one pass over the history.
 
-Limitations: a queue that is busy with other users' jobs for longer than the limit looks stuck. A finished job that
-expires from its list before the final reads looks lost.
+The result is also "unknown" if no limit was declared for a stuck queue, which may be busy with other users' jobs, and
+if a missing job was listed earlier, since the list then forgets finished jobs.
+
+Limitations: if jobs expire from their list before any read shows one of them, they look lost.
 """
 
 from __future__ import annotations
@@ -134,11 +136,13 @@ class Jobs:
         redelivery_s: How long the queue may take to redeliver a job, and a worker to finish it.
         stuck_s: How long a fresh job may take.
         at_most_once: Whether a read may show each job only once.
+        is_limit_declared: Whether the user has set `stuck_s`.
     """
 
     redelivery_s: float
     stuck_s: float
     at_most_once: bool = False
+    is_limit_declared: bool = True
 
     @property
     def info(self) -> CheckerInfo:
@@ -173,18 +177,29 @@ class Jobs:
         adds = {(call.key, to_token(call.argument)): call for call in calls if call.f == "add" and call.status != FAIL}
         reads = [call for call in calls if call.f == "read" and call.ok]
         missing = [add for job, add in adds.items() if job in backlog.missing]
-        anomalies = [*_find_undone(history, backlog, missing, reads), *self._find_unexpected(adds, reads)]
+        doubt = self._find_doubt(backlog, reads)
+        undone = () if doubt else _find_undone(history, backlog, missing, reads)
+        anomalies = [*undone, *self._find_unexpected(adds, reads)]
 
         names = Counter(anomaly.name for anomaly in anomalies)
         accepted = sum(add.ok and add.key != FRESH for add in adds.values())
         counts = {"lost": names["lost-job"], "stuck": names["stuck-job"], "duplicated": names["duplicate-job"]}
-        reason = self._find_missing_evidence(history, start, backlog, calls)
+        reason = doubt or self._find_missing_evidence(history, start, backlog, calls)
         summary = f"All {accepted:,} accepted jobs were done{' exactly once' if self.at_most_once else ''}."
         findings = " ".join(f"{kind.describe_count(names[kind.name])}." for kind in KINDS if names[kind.name])
         verdict = build_verdict("jobs", anomalies, {"accepted": accepted, **counts}, summary, reason, findings)
         if names.keys() - {"duplicate-job"}:
             verdict = msgspec.structs.replace(verdict, guarantees=dict.fromkeys(self.info.checked, "invalid"))
         return msgspec.structs.replace(verdict, advice=self._explain(names))
+
+    def _find_doubt(self, backlog: Backlog, reads: Iterable[Call]) -> str:
+        """Return why the missing jobs prove nothing; "" if they may."""
+        listed = {(read.key, to_token(job)) for read in with_deadline_checks(reads) for job in read.result or ()}
+        if forgotten := backlog.missing & listed:
+            return f"the list no longer shows {format_count(len(forgotten), 'finished job')}; it must keep them"
+        if backlog.missing and backlog.fresh and backlog.fresh_done_ns is None and not self.is_limit_declared:
+            return "a fresh job was not done, so the queue is stuck or busy; set --recovery-limit to decide"
+        return ""
 
     def _find_missing_evidence(self, history: History, start: int, backlog: Backlog, calls: Sequence[Call]) -> str:
         if backlog.missing:

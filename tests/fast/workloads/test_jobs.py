@@ -100,3 +100,18 @@ def test_the_verifier_refutes_a_loss_before_the_redelivery_time_and_a_pass_with_
     history, checker, verdict = drain([[0], []])
     assert all(check() for check in checker.verify(history, verdict, redelivery_s=math.inf))
     assert all(check() for check in checker.verify(history, replace(verdict, answer="valid")))
+
+
+def test_a_queue_is_stuck_only_by_a_declared_limit(monkeypatch):
+    history, _, _ = drain([[0]], is_stuck=True)
+    monkeypatch.setattr("splitbrain.workloads.jobs.CONVERGE_S", 4.0)
+    [checker] = WORKLOAD.checkers(Plan(options={"redelivery_time": REDELIVERY_S}))
+    assert checker.check(history, Budget()).answer == "unknown"
+
+
+def test_a_list_that_forgets_finished_jobs_proves_no_loss():
+    history, checker, _ = drain([[], []])
+    read = Op(process=0, time=0, f="read", key="k1")
+    events = [*history.events[:2], read, read.ok([1]), *history.events[2:]]
+    history = History(history.header, [replace(op, index=index) for index, op in enumerate(events)])
+    assert checker.check(history, Budget()).answer == "unknown"
