@@ -117,11 +117,11 @@ def validate_faults(plan: Plan, offered: Set[str], lacking: Mapping[str, str] = 
     """
     for name in plan.nemesis:
         _validate_needs(plan, name, offered, lacking)
-        if plan.nodes == 1 and plan.faults is None:
-            kind = find_fault(name)
+        kind = find_fault(name)
+        if plan.nodes == 1 and plan.faults is None and not kind.is_own:  # one address may stand for many nodes
             if kind.effect == "cuts":
                 raise PlanError(f"A single node cannot be partitioned, so {name} cannot be injected.")
-            if kind.effect == "fails over" and not kind.is_own:  # one address may stand for many nodes
+            if kind.effect == "fails over":
                 raise PlanError(f"The fault {name} promotes another node, so it needs --nodes 2 or more.")
     has_crash_points = CRASH_POINTS in offered and CRASH_POINTS not in lacking
     if plan.traces_files and not has_crash_points:

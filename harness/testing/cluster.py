@@ -31,6 +31,7 @@ from msgspec.structs import replace
 
 from splitbrain.base.errors import InfrastructureError, PlanError, UsageError
 from splitbrain.checkers.core.protocol import Checker
+from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.generator import phases
 from splitbrain.harness.faults.catalogue import available_faults
 from splitbrain.harness.faults.schedule.recording import build_exact_plan
@@ -453,6 +454,20 @@ class _CheckOnlyWorkload(Workload):
         return self._workload.checkers(plan)
 
 
+class _MutexWorkload(Workload):
+    """A lock without fencing tokens. Only tests record it, since the locks of our clients have tokens."""
+
+    name = "mutex"
+    summary = "locks without fencing tokens; checked for mutual exclusion"
+    operations = frozenset()
+
+    def header(self, plan: Plan) -> Header:
+        return Header(splitbrain=1, model="mutex", workload=self.name, plan=plan.digest())
+
+    def checkers(self, plan: Plan) -> Sequence[Checker]:
+        return (Linearizability(),)
+
+
 def resolve_for_test(fields: Fields, system: System | None = None, workload: Workload | None = None) -> Test:
     """Resolve the plan of a cluster that a test drives. Its `nemesis` has the fault types that the test may inject.
 
@@ -463,6 +478,8 @@ def resolve_for_test(fields: Fields, system: System | None = None, workload: Wor
         if fields.get(name):
             raise PlanError(f"The test issues its own operations and faults: remove {name} from its plan.")
     register_secrets(fields)
+    if workload is None and fields.get("workload") == _MutexWorkload.name:
+        workload = _MutexWorkload()
     selection = select(fields, system=system, workload=workload)
     if selection.environment.is_simulated:
         raise PlanError('A test cannot call simulated servers: add on="local" or on="docker", or use @simulate.')

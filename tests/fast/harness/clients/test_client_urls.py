@@ -283,3 +283,8 @@ def test_sessions_read_from_replicas_if_a_session_guarantee_is_named(scheme, che
 )
 def test_parameters_that_may_be_empty_or_repeated_are_accepted(url: str) -> None:
     assert find_url_clients({"client": url}).build_login() == {}
+
+
+def test_a_custom_partition_applies_behind_one_address() -> None:
+    cut = {"inject": "true", "heal": "true", "effect": "cuts"}
+    assert prepare_test({"options": {"client": "redis://db"}, "custom_faults": {"cut": cut}}).plan.nemesis == ("cut",)
