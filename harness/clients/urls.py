@@ -25,8 +25,8 @@ import msgspec
 
 from splitbrain.base import output, passwords, redaction, registry, shutdown
 from splitbrain.base.blocking_calls import call
-from splitbrain.base.errors import InfrastructureError, PlanError, SetupError, suggest_name
-from splitbrain.base.undo_log import Change, UndoEntry, fingerprint_variables, undo_leftovers
+from splitbrain.base.errors import InfrastructureError, PlanError, SetupError, UndoError, suggest_name
+from splitbrain.base.undo_log import MANUAL, Change, UndoEntry, fingerprint_variables, undo_leftovers
 from splitbrain.harness.clients.choices import insert_values
 from splitbrain.harness.clients.programs import CLIENT, format_address
 from splitbrain.harness.clients.url_tls import (
@@ -360,7 +360,7 @@ class UrlClients(ClientFactory):
         loop = asyncio.get_running_loop()
         self.servers = cluster
         self.data_name = f"splitbrain_{secrets.token_hex(6)}"
-        if cluster.undo_log is not None and cluster.outlives_run:
+        if cluster.undo_log is not None and self._data_outlives_run:
             self._change = cluster.undo_log.add(self._build_entry(cluster))
         give_up_s = deadline_s
         warn_s = loop.time() + WARN_AFTER_S
@@ -400,7 +400,7 @@ class UrlClients(ClientFactory):
             if addresses[node][0] == cluster.address(node)[0]
         }
         return UndoEntry(
-            kind=TEST_DATA,
+            kind=TEST_DATA if cluster.outlives_run else MANUAL,  # the URL may need servers that end with the run
             name=f"{self.data_name} in {self.url.scheme}://{hosts}/{self.url.path}".removesuffix("/"),
             remedy=f"drop the table, database, topic, bucket or key prefix {self.data_name}",
             details={"name": self.data_name, "addresses": json.dumps(addresses), "locations": json.dumps(locations)},
@@ -412,7 +412,9 @@ class UrlClients(ClientFactory):
         """Remove the run's data if it would outlive the run, and close what the clients share."""
         servers = self.servers or self._half_prepared
         # If the servers rejected every attempt, removal is best effort, since `cleanup` would be rejected too.
-        must_remove = self._change is not None and (self.servers is not None or self._may_have_created)
+        must_remove = (
+            servers is not None and servers.outlives_run and (self.servers is not None or self._may_have_created)
+        )
         try:
             if self._data_outlives_run and servers is not None:
                 await self.remove_data(self._fill_in_url(servers), retries=must_remove)
@@ -478,8 +480,13 @@ def _remove_data_of_earlier_runs(own: UndoEntry) -> None:
         details = {**own.details, "name": entry.details["name"], "locations": "{}"}
         return msgspec.structs.replace(entry, details=details, commands=own.commands, lacks_credentials=False)
 
-    for change in undo_leftovers(is_wanted, amend=amend):
-        output.warn(f"Cleaned up {change}.")
+    own_leftovers = dict(shutdown.leftovers)
+    try:
+        for change in undo_leftovers(is_wanted, amend=amend):
+            output.warn(f"Cleaned up {change}.")
+    except UndoError as error:  # old data does not disturb this run, so it must not fail it
+        output.warn(str(error))
+        shutdown.leftovers = own_leftovers
 
 
 def _describe(error: Exception) -> str:

@@ -51,4 +51,11 @@ def clean_remote(request: CleanupRequest) -> Iterable[str]:
         raise UsageError(
             "splitbrain cleanup: --on ssh needs machines; specify them with --machines or --machines-file."
         )
-    return clean_machines(machines, build_ssh_settings(request.options))
+    sentences = clean_machines(machines, build_ssh_settings(request.options))
+    cleaned = set(map(str, machines))
+
+    def is_cleaned(change: undo_log.Change) -> bool:
+        return change.affects(cleaned) and cleaned.issuperset(change.entry.targets)
+
+    list(undo_log.undo_leftovers(is_cleaned, report_manual=lambda _text: None))
+    return sentences

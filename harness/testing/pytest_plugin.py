@@ -33,7 +33,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
-from splitbrain.base import output
+from splitbrain.base import output, shutdown
 from splitbrain.base.errors import SplitbrainError, UsageError
 from splitbrain.harness.testing import MARK
 from splitbrain.randomness import set_order
@@ -262,6 +262,11 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[DrivenCluster]:
         run.finish()
         return
     pytest.fail(message, pytrace=False)
+
+
+def pytest_terminal_summary(terminalreporter: Any) -> None:
+    """List what the tests have left on the user's servers."""
+    terminalreporter.write(output.escape_multiline(shutdown.describe_leftovers()))
 
 
 def _read_cluster_mark(request: pytest.FixtureRequest) -> dict[str, Any]:

@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from splitbrain.base import shutdown
 from splitbrain.base.errors import SplitbrainError
 from splitbrain.base.words import format_count, join_words
 from splitbrain.harness.campaigns.planned_runs import WorkerContext
@@ -188,6 +189,7 @@ class _Restarter:
         except KeyboardInterrupt:
             self.has_worked = False
             self.is_interrupted = True
+            shutdown.manual_undos[f"a possible hang of {names}"] = f"restart {names}"
         except (SplitbrainError, OSError) as error:
             self.has_worked = False
             self.sentence = f"The hunt tried to restart {names} after the hang, and that failed. {error}"

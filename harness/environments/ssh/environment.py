@@ -106,7 +106,7 @@ class SshEnvironment(Environment):
         run_id: str,
     ) -> AsyncIterator[Cluster]:
         threads = ThreadPoolExecutor(THREADS_PER_MACHINE * len(machines), thread_name_prefix="ssh-environment")
-        with threads, UndoLog(run_id) as undo_log:
+        with threads, UndoLog(run_id, map(str, machines.values())) as undo_log:
             # This has no automatic undo: cleaning a machine would also end a run that has started there since.
             name = f"the servers, files and firewall rules on {', '.join(each.host for each in machines.values())}"
             remedy = "run `splitbrain cleanup --on ssh` with the run's --machines and login options"

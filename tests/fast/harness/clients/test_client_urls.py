@@ -7,12 +7,13 @@ import math
 import shlex
 from base64 import b64encode
 from contextlib import suppress
-from unittest.mock import AsyncMock, MagicMock
+from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
+import redis
 from redis import exceptions
 
-from splitbrain.base import registry
+from splitbrain.base import registry, shutdown
 from splitbrain.base.errors import PlanError, PluginImportError, SetupError, UndoError
 from splitbrain.base.undo_log import UndoLog, list_leftovers
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
@@ -288,3 +289,37 @@ def test_parameters_that_may_be_empty_or_repeated_are_accepted(url: str) -> None
 def test_a_custom_partition_applies_behind_one_address() -> None:
     cut = {"inject": "true", "heal": "true", "effect": "cuts"}
     assert prepare_test({"options": {"client": "redis://db"}, "custom_faults": {"cut": cut}}).plan.nemesis == ("cut",)
+
+
+def test_data_behind_servers_that_the_run_starts_is_in_the_undo_log(monkeypatch, tmp_path) -> None:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    clients = find_url_clients({"client": "redis://db"})
+    clients.prepare = AsyncMock()
+    with UndoLog("r1") as undo_log:
+        monkeypatch.setattr(CLUSTER, "undo_log", undo_log)
+        asyncio.run(clients.begin_run(CLUSTER, {}, deadline_s=0))
+    assert any(clients.data_name in change.describe_manual_undo() for change in list_leftovers())
+
+
+def test_old_data_that_cannot_be_removed_does_not_fail_the_next_run(monkeypatch, tmp_path) -> None:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    monkeypatch.setattr("splitbrain.harness.runs.leftover_data.remove_test_data", Mock(side_effect=OSError))
+    clients = find_url_clients({"client": "redis://db"})
+    clients.prepare = clients.remove = AsyncMock()
+    with pytest.raises(UndoError), UndoLog("r1", ["db"]) as undo_log:
+        monkeypatch.setattr(CLUSTER, "undo_log", undo_log)
+        asyncio.run(clients.begin_run(CLUSTER, {}, deadline_s=0))
+    shutdown.leftovers.clear()
+    with UndoLog("r2", ["db"]) as CLUSTER.undo_log:
+        asyncio.run(clients.begin_run(CLUSTER, {}, deadline_s=0))
+        asyncio.run(clients.close_clients())
+    assert not shutdown.leftovers
+
+
+def test_redis_keys_are_removed_beyond_a_node_that_is_down(monkeypatch) -> None:
+    monkeypatch.setattr("splitbrain.system_under_test.by_url.redis._list_unnamed_shards", lambda _: ["shard"])
+    clients = find_url_clients({"client": "redis://db"})
+    clients._delete_keys = Mock(side_effect=[redis.ConnectionError, None])
+    with pytest.raises(redis.ConnectionError):
+        clients.remove(Mock(nodes=["down"]))
+    clients._delete_keys.assert_called_with("shard")

@@ -8,6 +8,7 @@ import msgspec
 import pytest
 
 from splitbrain.archive.store import create_run, open_run
+from splitbrain.base import shutdown
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.campaigns import worker
 from splitbrain.harness.campaigns.hunt import hunt_run, liveness
@@ -107,6 +108,7 @@ def test_each_hang_is_followed_by_a_restart_that_loses_no_run(hunt, monkeypatch,
     monkeypatch.setattr(liveness, "restart_servers", restart)
     result = hunt(*[read_only()] * runs)
     assert restart.call_count == restarts
+    assert ("restart n1" in shutdown.describe_leftovers()) == isinstance(error, KeyboardInterrupt)
     assert words in " ".join([result.reason, *read_counterexample(result.run).tried])
 
 
