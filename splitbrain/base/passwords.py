@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import lru_cache
 from typing import Final
-from urllib.parse import unquote, urlsplit
+from urllib.parse import unquote, unquote_plus, urlsplit
 
 Span = tuple[int, int]
 """The start and the end of a part of a text."""
@@ -179,6 +179,8 @@ def _find_query_passwords(text: str) -> Iterator[Span]:
         for match in re.finditer(r"[?&](?P<name>[^=&?]+)=(?P<bare>[^&]+)", target[0]):
             if _is_password(match) and not re.search(r"\{(?:key|value|old|id)\}|\$\{", match["bare"]):
                 yield match.span("bare")
+            elif (decoded := unquote_plus(match["bare"])) != match["bare"] and _find_spans(decoded):
+                yield match.span("bare")  # such as percent-encoded JSON
 
 
 def _find_beside_placeholders(text: str) -> Iterator[Span]:

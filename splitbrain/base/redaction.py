@@ -207,6 +207,8 @@ def add_text(text: str) -> None:
     """Register the credentials in a command, a URL or a request, including those that it takes from variables."""
     for password in [*passwords.find_passwords(text), *passwords.find_variable_passwords(text)]:
         add(password)
+        for inner in passwords.find_passwords(unquote_plus(password)):
+            add(inner)
 
 
 def add_environment(variables: Mapping[str, str]) -> None:

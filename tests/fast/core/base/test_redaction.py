@@ -113,3 +113,10 @@ def test_neither_values_nor_verdicts_are_changed(tmp_path):
 def test_a_password_in_a_variable_is_redacted_from_reports_although_it_was_first_only_guessed():
     redaction.add_environment({"U": "db://a:Canary42x@h"})
     assert redaction.redact_report("it said Canary42x") == "it said ***"
+
+
+def test_a_password_in_a_percent_encoded_parameter_is_found():
+    request = "GET /items?q=%7B%22password%22%3A%22hunter22%22%7D&limit=5"
+    assert redaction.redact_command(request) == "GET /items?q=***&limit=5"
+    redaction.add_text(request)
+    assert redaction.redact("hunter22 is wrong") == "*** is wrong"
