@@ -459,6 +459,7 @@ class _MutexWorkload(Workload):
 
     name = "mutex"
     summary = "locks without fencing tokens; checked for mutual exclusion"
+    options = ()
     operations = frozenset()
 
     def header(self, plan: Plan) -> Header:

@@ -266,15 +266,17 @@ class RedisByUrl(UrlClients, sb.KeyValue):
         return store(self, node, options, timeout_s)
 
     def remove(self, cluster: sb.Members) -> None:
-        """Several nodes may be primaries, even without cluster mode. One that is down must not keep the others' keys."""
+        """Several nodes may be primaries, even without cluster mode."""
         errors = []
-        for node in [*cluster.nodes, *_list_unnamed_shards(cluster)]:
+        for node in cluster.nodes:
             try:
                 self._delete_keys(node)
             except redis.RedisError as error:
                 errors.append(error)
         if errors:
             raise errors[0]
+        for node in _list_unnamed_shards(cluster):
+            self._delete_keys(node)
 
     def _delete_keys(self, node: sb.Node) -> None:
         prefix = f"{node.members.name}:"

@@ -192,7 +192,7 @@ class UserContainer:
         return {network["IPAddress"] for network in networks if network["IPAddress"]} or {self.address}
 
     def intercept(self, sources: Mapping[str, str], settings: tuple[Any, ...]) -> int | None:
-        """Begin a connection fault. The first one starts the proxy: that resets connections, which is itself a fault."""
+        """Begin a connection fault. The proxy starts no earlier, since resetting connections is itself a fault."""
         self.proxy_report = (0, ())
         self._proxy = self._proxy or ProxyProcess(self._client, self.node, self._helper)
         reset_count: int | None = self._proxy.call({"sources": sources, "settings": settings})

@@ -10,8 +10,7 @@ from contextlib import suppress
 from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
-import redis
-from redis import exceptions
+from redis import RedisError, exceptions
 
 from splitbrain.base import registry, shutdown
 from splitbrain.base.errors import PlanError, PluginImportError, SetupError, UndoError
@@ -316,10 +315,9 @@ def test_old_data_that_cannot_be_removed_does_not_fail_the_next_run(monkeypatch,
     assert not shutdown.leftovers
 
 
-def test_redis_keys_are_removed_beyond_a_node_that_is_down(monkeypatch) -> None:
-    monkeypatch.setattr("splitbrain.system_under_test.by_url.redis._list_unnamed_shards", lambda _: ["shard"])
+def test_redis_keys_are_removed_beyond_a_node_that_is_down() -> None:
     clients = find_url_clients({"client": "redis://db"})
-    clients._delete_keys = Mock(side_effect=[redis.ConnectionError, None])
-    with pytest.raises(redis.ConnectionError):
-        clients.remove(Mock(nodes=["down"]))
-    clients._delete_keys.assert_called_with("shard")
+    clients._delete_keys = Mock(side_effect=[RedisError, None])
+    with pytest.raises(RedisError):
+        clients.remove(Mock(nodes=["down", "up"]))
+    clients._delete_keys.assert_called_with("up")

@@ -109,6 +109,7 @@ import socketserver
 class Echo(socketserver.StreamRequestHandler):
     def handle(self):
         self.wfile.writelines(self.rfile)
+socketserver.TCPServer.request_queue_size = 100
 socketserver.ThreadingTCPServer(("", 7000), Echo).serve_forever()
 """
 WAITING_CLIENT = """
@@ -118,7 +119,7 @@ for each in others:
     each.send(b"lost")
 time.sleep(1)
 silent = set(others) - set(select.select(others, [], [], 0)[0])
-print("ready", flush=True)
+open("/ready", "w").close()
 while not os.path.exists("/healed"):
     time.sleep(0.1)
 assert silent and not select.select(silent, [], [], 0.5)[0]
@@ -128,7 +129,6 @@ kept_alive = silent.pop()
 kept_alive.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
 kept_alive.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 1)
 assert select.select([kept_alive], [], [], 10)[0]
-print("passed")
 """
 
 
@@ -142,12 +142,14 @@ def test_a_heal_closes_no_connection_and_a_keepalive_ends_a_silent_one(project: 
         async with ComposeEnvironment(None).cluster(Sleeper(), ("n1", "n2"), options, RUN_ID) as cluster:
             while await cluster.net.intercept("n1", ["n2"], ("drop request", 1.0, 0.0, 0)) is None:
                 pass  # it does not listen yet
-            _, output = application.exec_run(["python3", "-c", WAITING_CLIENT, network["IPAddress"]], stream=True)
-            assert b"ready" in next(output)
+            command = ["python3", "-c", WAITING_CLIENT, network["IPAddress"]]
+            waiting = asyncio.create_task(asyncio.to_thread(application.exec_run, command))
+            while not waiting.done() and application.exec_run("test -e /ready").exit_code:  # noqa: ASYNC110 - polls
+                await asyncio.sleep(0.1)
             await cluster.net.release("n1")
             assert await cluster.net.intercept("n1", ["n2"], ("delay", 1.0, 0.0, 0)) == 0
             application.exec_run(["touch", "/healed"])
-            assert b"".join(output).strip() == b"passed"
+            assert not (await waiting).output.decode()
 
     asyncio.run(main())
 
