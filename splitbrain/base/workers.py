@@ -51,10 +51,11 @@ class TaskProcess(ChildProcess):
 
     def poll(self, timeout_s: float) -> tuple[str, Any]:
         """Return the type and the content of the next message, or ("", None). Raises the function's exception."""
-        kind, content = self.receive(timeout_s) or ("", None)
+        message: tuple[str, Any] = self.receive(timeout_s) or ("", None)
+        kind, content = message
         if kind == "error":
             raise content
-        return kind, content
+        return message
 
 
 def open_pool(count: int) -> AbstractContextManager[Executor]:
