@@ -267,8 +267,14 @@ class RedisByUrl(UrlClients, sb.KeyValue):
 
     def remove(self, cluster: sb.Members) -> None:
         """Several nodes may be primaries, even without cluster mode."""
+        errors = []
         for node in cluster.nodes:
-            self._delete_keys(node)
+            try:
+                self._delete_keys(node)
+            except redis.RedisError as error:
+                errors.append(error)
+        if errors:
+            raise errors[0]
         for node in _list_unnamed_shards(cluster):
             self._delete_keys(node)
 
