@@ -16,7 +16,7 @@ from splitbrain.verdicts.fault_facts import FaultFacts, find_facts, name_fault
 from splitbrain.verdicts.result import UNCHANGED_LEADER, GuaranteeRow, Result
 
 FAMILIES: Final[Mapping[str, Callable[[FaultFacts], bool]]] = {
-    "partition": lambda facts: facts.effect == "cuts",
+    "partition": lambda facts: facts.effect == "partitions",
     "kill": lambda facts: facts.crashes,
     "pause": lambda facts: facts.effect == "pauses",
     "clock skew": lambda facts: facts.effect == "shifts clocks",
@@ -48,7 +48,7 @@ def list_guarantee_rows(result: Result) -> tuple[GuaranteeRow, ...]:
 
 def list_met_requirements(result: Result) -> list[str]:
     """Return a sentence for each coverage requirement that the run met."""
-    return [sanitize(claim.shown, limit=800) for claim in result.claims if claim.shown]
+    return [sanitize(requirement.shown, limit=800) for requirement in result.requirements if requirement.shown]
 
 
 def list_untested(result: Result) -> list[str]:
@@ -67,13 +67,13 @@ def summarize_untested(result: Result) -> str:
 def list_coverage_notes(result: Result) -> list[str]:
     """Return the caveats that `summarize_untested` does not report."""
     notes = []
-    for claim in result.claims:
-        for gap in claim.gaps:
+    for requirement in result.requirements:
+        for gap in requirement.gaps:
             is_shown_elsewhere = gap.is_warning or gap.rule == UNCHANGED_LEADER
             if gap.is_tolerated and not is_shown_elsewhere:
                 notes.append(sanitize(gap.detail, limit=800))
-        if claim.name == "servers" and claim.shown and result.exit_count:  # allowed, but worth knowing
-            notes.append(sanitize(claim.shown, limit=800))
+        if requirement.name == "servers" and requirement.shown and result.exit_count:  # allowed, but worth knowing
+            notes.append(sanitize(requirement.shown, limit=800))
     return notes + [sanitize(sentence, NOTE_LIMIT) for sentence in result.omitted]
 
 
@@ -85,7 +85,7 @@ def list_advice(result: Result) -> list[str]:
 
 def list_undetectable_bugs(result: Result) -> list[str]:
     """Return a sentence for each class of bugs that the run's environment cannot detect."""
-    return [sanitize(sentence, NOTE_LIMIT) for sentence in (*result.blind_spots, *result.omitted)]
+    return [sanitize(sentence, NOTE_LIMIT) for sentence in (*result.limitations, *result.omitted)]
 
 
 def _list_omissions(result: Result) -> Iterator[_Omission]:

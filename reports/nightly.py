@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from splitbrain.archive.evidence import NightlyProblem
+from splitbrain.archive.completeness import NightlyProblem
 from splitbrain.archive.record import Record
 from splitbrain.archive.triage import STATES, Triage, TriagedFinding
 from splitbrain.base.plugin_files import add_to_command

@@ -13,7 +13,7 @@ from contextlib import suppress
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes
 from splitbrain.harness.faults.links import links_of
 from splitbrain.harness.faults.process import verify_state
-from splitbrain.interfaces.protocols import CutsPorts, Processes
+from splitbrain.interfaces.protocols import BlocksPorts, Processes
 from splitbrain.system_under_test.kafka import SYSTEM as KAFKA
 from splitbrain.system_under_test.kafka_metadata import PartitionState, broker_id, fetch_metadata
 from splitbrain.verdicts.fault_facts import STARTS_AGAIN, Verbs
@@ -29,7 +29,7 @@ class LastReplica:
     """Leaves the leader as the only replica in sync, and kills it."""
 
     def __init__(self, context: FaultContext) -> None:
-        self._net = context.interface(CutsPorts)
+        self._net = context.interface(BlocksPorts)
         self._processes = context.interface(Processes)
         self._nodes = context.cluster.nodes
         self._members = KAFKA.members_of(context.cluster)

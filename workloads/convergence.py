@@ -16,7 +16,7 @@ from splitbrain.generator import Context, Generator, Pending
 from splitbrain.generator.lift import apply_event, next_op
 from splitbrain.history.op import Op, encode_canonical
 from splitbrain.plan import Plan
-from splitbrain.verdicts.guarantees import EVENTUAL
+from splitbrain.verdicts.hierarchy import EVENTUAL
 from splitbrain.workloads.read_back import read_from_every_node
 
 CONVERGE_S: Final = 30.0

@@ -18,7 +18,7 @@ from splitbrain.history import Header
 from splitbrain.history.op import Op
 from splitbrain.interfaces.protocols import Option
 from splitbrain.plan import Plan
-from splitbrain.verdicts.guarantees import EXACTLY_ONCE
+from splitbrain.verdicts.hierarchy import EXACTLY_ONCE
 from splitbrain.workloads import messages
 from splitbrain.workloads.convergence import CONVERGE_S, PROGRESS_S_MAX
 from splitbrain.workloads.keys import RotatingKeys, list_reads

@@ -21,7 +21,7 @@ from splitbrain.history.op import Op, encode_canonical
 from splitbrain.history.reasons import Reason
 from splitbrain.interfaces.protocols import Option
 from splitbrain.plan import Plan
-from splitbrain.verdicts.guarantees import AT_LEAST_ONCE
+from splitbrain.verdicts.hierarchy import AT_LEAST_ONCE
 from splitbrain.workloads import messages
 from splitbrain.workloads.keys import list_keys
 from splitbrain.workloads.objects import ObjectWorkload, object_options

@@ -117,13 +117,13 @@ def invent_result(history: History) -> Result:
         for number in (1, 2, 3)
     )
     earlier = int(operations.invoke[count // 2])
-    culprit = int(operations.invoke[count // 2 + 5])
+    decisive_op = int(operations.invoke[count // 2 + 5])
     anomaly = Anomaly(
         name="stale-read",
         guarantee="linearizability",
         sentence="A made-up anomaly.",
-        ops=(earlier, culprit),
-        culprit=culprit,
+        ops=(earlier, decisive_op),
+        decisive_op=decisive_op,
     )
     verdict = Verdict(
         checker="linearizability",

@@ -36,5 +36,5 @@ def refute(problem: str) -> Callable[[], str]:
 
 
 def describe_rule_not_violated(invoke: int | None, rule: str) -> str:
-    """Return the error for an anomaly whose rule does not apply to its culprit."""
+    """Return the error for an anomaly whose rule does not apply to its decisive operation."""
     return f"operation {invoke} does not break the rule {rule}."

@@ -69,7 +69,7 @@ class CounterClaim:
     certificate: Mapping[str, Any]
     ops: Mapping[int, Operation]
     listed: Sequence[Operation]
-    culprit: Operation
+    decisive_op: Operation
     initial: Any
 
     def shows(self, rule: str) -> bool:
@@ -81,7 +81,7 @@ class CounterClaim:
         if rule in ("counter-few", "counter-excess"):
             return self._has_wrong_difference(rule)
         if rule in ("counter-range", "counter-bounds"):
-            return find_out_of_bounds(self._adds, [self.culprit], self.initial) is not None
+            return find_out_of_bounds(self._adds, [self.decisive_op], self.initial) is not None
         if rule == "counter-step":
             return self._is_between_steps()
         if rule == "counter-same":
@@ -130,7 +130,7 @@ class CounterClaim:
         if len(self._amounts) != 1:
             return False
         [amount] = self._amounts
-        return bool((self._count_of(self.culprit) - self.initial) % amount != 0)
+        return bool((self._count_of(self.decisive_op) - self.initial) % amount != 0)
 
     def _is_returned_twice(self) -> bool:
         first, second = self.listed

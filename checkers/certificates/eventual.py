@@ -8,7 +8,7 @@ The final reads represent that point in time. An anomaly has one of these rules:
     eventual:invented  a read of a set, final or not, has an element whose addition had not begun
 
 Final reads are those that are marked so, or that began after the event "final-reads", unless a later read was
-addressed to the same node. The culprit of an anomaly is the read, and for a set the certificate names the `element`.
+addressed to the same node. The decisive op is the read, and for a set the certificate names the `element`.
 
 A verdict is valid if no read violates a rule, and some final read ended after each acknowledged addition began. Each
 node that served a read after that event must also have served a final one. The certificate lists the `final_reads`, and
@@ -101,10 +101,10 @@ class _ReplicatedObject:
         return ""
 
     def check_anomaly(self, anomaly: Anomaly) -> str:
-        read = next((read for read in self.reads if read.invoke == anomaly.culprit), None)
+        read = next((read for read in self.reads if read.invoke == anomaly.decisive_op), None)
         if read is not None and self._violates_rule(read, anomaly):
             return ""
-        return describe_rule_not_violated(anomaly.culprit, anomaly.rule)
+        return describe_rule_not_violated(anomaly.decisive_op, anomaly.rule)
 
     def _violates_rule(self, read: Operation, anomaly: Anomaly) -> bool:
         match anomaly.rule:

@@ -56,9 +56,9 @@ def verify_invariant(
         scope = scopes[json_of(anomaly.key) if per_key else b""]
         chosen = [op for op in scope if op.invoke in anomaly.ops or op.f in writes]
         are_in_scope = set(anomaly.ops) <= {op.invoke for op in chosen}
-        if are_in_scope and anomaly.culprit in anomaly.ops and definition(chosen, anomaly.certificate, initial):
+        if are_in_scope and anomaly.decisive_op in anomaly.ops and definition(chosen, anomaly.certificate, initial):
             return ""
-        return describe_rule_not_violated(anomaly.culprit, anomaly.rule)
+        return describe_rule_not_violated(anomaly.decisive_op, anomaly.rule)
 
     return [partial(check, anomaly) for anomaly in verdict.anomalies]
 
@@ -73,9 +73,9 @@ def _check_final_set(ops: Sequence[Operation], certificate: Certificate, _initia
         possible = {json_of(add.argument) for add in adds if add.invoke < read.response}
         required = {json_of(add.argument) for add in adds if add.response < read.invoke}
         if "element" in certificate:  # an anomaly is about this element alone
-            culprit = json_of(certificate["element"])
-            shown = [element for element in shown if element == culprit]
-            required &= {culprit}
+            decisive_op = json_of(certificate["element"])
+            shown = [element for element in shown if element == decisive_op]
+            required &= {decisive_op}
         distinct = set(shown)
         if len(distinct) < len(shown) or not required <= distinct <= possible:
             return "the final read does not show what was added, once."

@@ -2,7 +2,7 @@
 
 A job is *undone* if it was accepted, and no read after that and after the event "final-reads" shows it. A *probe* is a
 job on the key "fresh0" that was accepted at least the redelivery time after any other job was last accepted or first
-shown by such a read. The culprit of an anomaly is a read, and the certificate names the `job`:
+shown by such a read. The decisive operation of an anomaly is a read, and the certificate names the `job`:
 
     lost        it is undone, and the read began 3 s or more after a probe was shown
     stuck       it is undone, no read shows a probe, and that read and one of the probe began after the probe's limit
@@ -61,10 +61,10 @@ class _Queue:
         return "an accepted job was not done." if self.undone else ""
 
     def check_anomaly(self, anomaly: Anomaly) -> str:
-        read = next((read for read in self.reads if read.invoke == anomaly.culprit), None)
+        read = next((read for read in self.reads if read.invoke == anomaly.decisive_op), None)
         if read is not None and self._violates(anomaly.rule.partition(":")[2], read, anomaly.certificate["job"]):
             return ""
-        return describe_rule_not_violated(anomaly.culprit, anomaly.rule)
+        return describe_rule_not_violated(anomaly.decisive_op, anomaly.rule)
 
     def _violates(self, rule: str, read: Operation, job: Any) -> bool:
         if rule == "duplicate":

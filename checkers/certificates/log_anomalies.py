@@ -1,24 +1,24 @@
 """Verifies anomalies of Kafka-like logs. `logs` has the definition (docs/reference/logs-and-watches.md).
 
-An anomaly is about one log, and is attributed to one operation, the culprit. Its certificate names a message, and for
+An anomaly is about one log, and is attributed to its decisive op. Its certificate names a message, and for
 some rules another: `values` is [message] or [message, other]. The anomaly's name is its rule:
 
     inconsistent-offsets  the two messages have the same offset
     duplicate             the message has two offsets
-    invented-message      the culprit read the message before its send began
-    aborted-read       *  the culprit read the message, although its send failed
-    precommitted-read  *  the culprit read its own message
-    circular-read      *  each operation of `chain` read a message of the one before it; the last is the culprit, and
-                          the first is also the culprit, or began after its end
-    lost-write            the message was acknowledged or read. Yet the culprit skipped it, or is a drain that began
+    invented-message      the decisive op read the message before its send began
+    aborted-read       *  the decisive op read the message, although its send failed
+    precommitted-read  *  the decisive op read its own message
+    circular-read      *  each operation of `chain` read a message of the previous one; the last is the decisive op, and
+                          the first is also the decisive op, or began after its end
+    lost-write            the message was acknowledged or read. Yet the decisive op skipped it, or is a drain that began
                           after its commit and lacks it
     torn-transaction   *  the same, for a transactional message; any evidence of the commit counts
-    poll-skip          +  the culprit skipped the message
-    nonmonotonic-poll  +  the culprit read an offset at or below its position
-    nonmonotonic-send  +  the culprit's process sent the other message first, but the message has the lower offset
-    offset-goes-back      the other message was committed before the culprit began to send the message, but the message
+    poll-skip          +  the decisive op skipped the message
+    nonmonotonic-poll  +  the decisive op read an offset at or below its position
+    nonmonotonic-send  +  the decisive op's process sent the other message first, but the message has the lower offset
+    offset-goes-back      the other message was committed before the decisive op began to send this one, but this one
                           has the lower offset
-    group-skip            the culprit read beyond the message, although its group had not read it, had not committed a
+    group-skip            the decisive op read beyond the message, but its group had not read it, had not committed a
                           later offset, and had no member that may seek
     processed-twice       two committed transactions of one group processed `offset`, and the group did not go back
 
@@ -61,7 +61,7 @@ def check_log_anomaly(ops: Ops, anomaly: Anomaly, *, is_isolated: bool) -> str:
     if rule in _RULES_OF_ISOLATION and not is_isolated:
         return f"read-uncommitted allows {rule}."
     if not _RULES[rule](_LogClaim(ops, anomaly, is_isolated=is_isolated)):
-        return describe_rule_not_violated(anomaly.culprit, rule)
+        return describe_rule_not_violated(anomaly.decisive_op, rule)
     return ""
 
 
@@ -77,8 +77,8 @@ class _LogClaim:
         self.anomaly = anomaly
         self.key = anomaly.key
         self.is_isolated = is_isolated
-        [self.culprit] = (op for op in ops if op.invoke == anomaly.culprit)
-        self.same_process = [op for op in ops if op.begin.process == self.culprit.begin.process]
+        [self.decisive_op] = (op for op in ops if op.invoke == anomaly.decisive_op)
+        self.same_process = [op for op in ops if op.begin.process == self.decisive_op.begin.process]
 
     def has_inconsistent_offsets(self) -> bool:
         shared = self._find_offsets(self._message) & self._find_offsets(self._other)
@@ -88,21 +88,21 @@ class _LogClaim:
         return len(self._find_offsets(self._message)) > 1
 
     def is_invented_message(self) -> bool:
-        is_unsent = self._writer is None or self._writer.invoke > end_of(self.culprit)
-        return is_unsent and _has_read(self.culprit, self._message)
+        is_unsent = self._writer is None or self._writer.invoke > end_of(self.decisive_op)
+        return is_unsent and _has_read(self.decisive_op, self._message)
 
     def is_aborted_read(self) -> bool:
         has_failed = self._writer is not None and self._writer.kind == "fail"
-        return has_failed and _has_read(self.culprit, self._message)
+        return has_failed and _has_read(self.decisive_op, self._message)
 
     def is_precommitted_read(self) -> bool:
-        return self._writer is self.culprit and _has_read(self.culprit, self._message)
+        return self._writer is self.decisive_op and _has_read(self.decisive_op, self._message)
 
     def is_circular_read(self) -> bool:
         chain = [op for index in self.anomaly.certificate["chain"] for op in self.ops if op.invoke == index]
-        if chain[-1] is not self.culprit or len(chain) < 2:
+        if chain[-1] is not self.decisive_op or len(chain) < 2:
             return False
-        if chain[0] is not self.culprit and chain[0].invoke < end_of(self.culprit):
+        if chain[0] is not self.decisive_op and chain[0].invoke < end_of(self.decisive_op):
             return False
         for writer, reader in pairwise(chain):
             if not any(_has_read(reader, message) for message in list_sends(writer)):
@@ -129,7 +129,9 @@ class _LogClaim:
         return self._are_sent_in_order(self._other, self._message) and self._has_lower_offset_than_other()
 
     def does_offset_go_back(self) -> bool:
-        is_sent_later = self._writer is self.culprit and self._find_proof_of_commit(self._other) < self.culprit.invoke
+        is_sent_later = (
+            self._writer is self.decisive_op and self._find_proof_of_commit(self._other) < self.decisive_op.invoke
+        )
         return is_sent_later and self._has_lower_offset_than_other()
 
     def is_group_skip(self) -> bool:
@@ -158,24 +160,26 @@ class _LogClaim:
         return next((op for op in self.ops if self._message in list_sends(op)), None)
 
     def _list_moves(self) -> list[ReaderMove]:
-        """The culprit's moves in this log."""
-        return [move for move in list_moves(self.same_process) if move.op is self.culprit and move.key == self.key]
+        """The decisive op's moves in this log."""
+        return [move for move in list_moves(self.same_process) if move.op is self.decisive_op and move.key == self.key]
 
     def _is_committed_but_missed(self) -> bool:
-        """Whether the culprit skipped the committed message, or is a later drain that lacks it."""
+        """Whether the decisive op skipped the committed message, or is a later drain that lacks it."""
         if self._writer is None:
             return False
         committed_by = self._find_proof_of_commit(self._message)
         if committed_by != NEVER and self.is_poll_skip():
             return True
-        is_drain = self.culprit.f == "drain" and self.culprit.kind == "ok" and self.key in self.culprit.argument
-        return is_drain and committed_by < self.culprit.invoke and not _has_read(self.culprit, self._message)
+        is_drain = (
+            self.decisive_op.f == "drain" and self.decisive_op.kind == "ok" and self.key in self.decisive_op.argument
+        )
+        return is_drain and committed_by < self.decisive_op.invoke and not _has_read(self.decisive_op, self._message)
 
     def _are_sent_in_order(self, first: bytes, then: bytes) -> bool:
-        """Whether the culprit's process sent each once, in this order, in acknowledged operations or in the culprit."""
+        """Whether the decisive op's process sent each once, in this order, in acknowledged operations or that one."""
         sent: list[bytes] = []
         for op in self.same_process:
-            if op.kind == "ok" or op is self.culprit:
+            if op.kind == "ok" or op is self.decisive_op:
                 sent += [message for message in list_sends(op) if message in (first, then)]
         return sent == [first, then]
 
@@ -225,22 +229,22 @@ class _LogClaim:
     # ── consumer groups ───────────────────────────────────────────────────────────────────────────────────────────────
 
     def _list_group_actions(self, kind: str) -> list[GroupAction]:
-        """Return the actions of the culprit's group in this log. The culprit's action of this `kind` identifies it."""
+        """Return the actions of the decisive op's group in this log. That op's action of this `kind` identifies it."""
         for (_, key), actions in collect_group_actions(self.ops).items():
-            if key == self.key and any(action.kind == kind and action.op is self.culprit for action in actions):
+            if key == self.key and any(action.kind == kind and action.op is self.decisive_op for action in actions):
                 return actions
         return []
 
     def _is_skipped_by_group(self, skipped: int) -> bool:
-        """Whether the culprit read beyond an offset that nothing had moved its group past."""
-        actions = [action for action in self._list_group_actions("read") if action.op.invoke < end_of(self.culprit)]
+        """Whether the decisive op read beyond an offset that nothing had moved its group past."""
+        actions = [action for action in self._list_group_actions("read") if action.op.invoke < end_of(self.decisive_op)]
         for action in actions:
             has_read = action.kind == "read" and action.offset == skipped
             has_jumped = action.kind == "commit" and action.offset > skipped
             if has_read or has_jumped or action.kind == "seek":
                 return False
         return any(
-            action.kind == "read" and action.op is self.culprit and action.offset > skipped for action in actions
+            action.kind == "read" and action.op is self.decisive_op and action.offset > skipped for action in actions
         )
 
     def _is_surely_committed(self, txn: Operation) -> bool:

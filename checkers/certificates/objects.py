@@ -201,18 +201,18 @@ class _ObjectClaim:
     certificate: Mapping[str, Any]
     ops: Mapping[int, Operation]
     listed: Sequence[Operation]
-    culprit: Operation
+    decisive_op: Operation
 
 
 def _check_anomaly(
     spec: Model, header: Header, objects: Objects, keys: Mapping[bytes, list[Operation]], anomaly: Anomaly
 ) -> str:
-    key_ops = _find_ops_on_same_key(keys, anomaly.culprit)
+    key_ops = _find_ops_on_same_key(keys, anomaly.decisive_op)
     are_on_key = set(anomaly.ops) <= {op.invoke for op in key_ops}
-    if anomaly.culprit is None or anomaly.culprit not in anomaly.ops or not are_on_key:
+    if anomaly.decisive_op is None or anomaly.decisive_op not in anomaly.ops or not are_on_key:
         return "the operations that it shows are not all on one key."
     if anomaly.rule == "no-order":
-        object_ops = next(ops for ops in objects.values() if anomaly.culprit in ops)
+        object_ops = next(ops for ops in objects.values() if anomaly.decisive_op in ops)
         return _check_no_order(spec, header, object_ops, anomaly)
 
     certificate = anomaly.certificate
@@ -225,13 +225,13 @@ def _check_anomaly(
         rule=anomaly.rule,
         certificate=certificate,
         ops=by_index,
-        culprit=by_index[anomaly.culprit],
+        decisive_op=by_index[anomaly.decisive_op],
         listed=[by_index[index] for index in certificate.get("ops", anomaly.ops)],
     )
     family, _, rule = anomaly.rule.partition("-")
     if rule in ("values", "run") or family in ("grown", "lock"):
         return "the operations have an order." if _is_linearizable_on_values(claim) else ""
-    return "" if _is_shown(claim) else describe_rule_not_violated(anomaly.culprit, anomaly.rule)
+    return "" if _is_shown(claim) else describe_rule_not_violated(anomaly.decisive_op, anomaly.rule)
 
 
 def _is_shown(claim: _ObjectClaim) -> bool:
@@ -245,7 +245,7 @@ def _is_shown(claim: _ObjectClaim) -> bool:
             certificate=claim.certificate,
             ops=claim.ops,
             listed=claim.listed,
-            culprit=claim.culprit,
+            decisive_op=claim.decisive_op,
             initial=claim.header.initial or 0,
         )
         return counter.shows(claim.rule)
@@ -312,7 +312,7 @@ def _unchanged(state: Any) -> Any:
 def _is_linearizable_on_values(claim: _ObjectClaim) -> bool:
     """Whether the anomaly's operations, and all others on the same values, are linearizable."""
     header = claim.header
-    if claim.rule == "mutex-run" or claim.culprit.error == "held":
+    if claim.rule == "mutex-run" or claim.decisive_op.error == "held":
         kept = list(claim.ops.values())  # any client may have held the lock
     else:
         values = _find_values(claim)

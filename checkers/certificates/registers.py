@@ -240,7 +240,7 @@ def _check_anomaly(registers: Mapping[bytes, _RegisterHistory], anomaly: Anomaly
 
     shown = set(anomaly.ops)
     is_excerpt_of_search = anomaly.rule == "search" and shown <= listed
-    if not (listed <= shown or is_excerpt_of_search) or anomaly.culprit not in shown:
+    if not (listed <= shown or is_excerpt_of_search) or anomaly.decisive_op not in shown:
         return "it shows other operations than its certificate lists."
     if not listed <= register.happened:
         return "an operation that it names need not have happened."
@@ -250,7 +250,7 @@ def _check_anomaly(registers: Mapping[bytes, _RegisterHistory], anomaly: Anomaly
     ops = [None if index is None else register.ops[index] for index in indices]
     if anomaly.rule in _RULES and _RULES[anomaly.rule](register, *ops):
         return ""
-    return describe_rule_not_violated(anomaly.culprit, anomaly.rule)
+    return describe_rule_not_violated(anomaly.decisive_op, anomaly.rule)
 
 
 def _check_search(register: _RegisterHistory, listed: set[int], since: int, until: int) -> str:

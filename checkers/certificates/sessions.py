@@ -39,8 +39,8 @@ def verify_sessions(history: History, verdict: Verdict) -> Checks:
 
 
 def _check_anomaly(accesses: SessionAccesses, anomaly: Anomaly) -> str:
-    if anomaly.culprit not in anomaly.ops:
-        return "the culprit is not among its operations."
+    if anomaly.decisive_op not in anomaly.ops:
+        return "the decisive operation is not among its operations."
     if anomaly.rule not in ("stale-read", "write-cycle", "no-attribution", "internal-read"):
         read = accesses.by_name[anomaly.certificate["read"]]
         if read.wrote or anomaly.rule not in _list_rules(accesses, read) or any(accesses.list_reflections(read)):

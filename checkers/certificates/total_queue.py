@@ -88,7 +88,7 @@ class _QueueHistory:
     def shows(self, anomaly: Anomaly) -> bool:
         """Whether the events show the anomaly."""
         claim = anomaly.certificate
-        if anomaly.culprit not in anomaly.ops or not set(anomaly.ops) <= self.by_index.keys():
+        if anomaly.decisive_op not in anomaly.ops or not set(anomaly.ops) <= self.by_index.keys():
             return False
         match anomaly.rule:
             case "queue-invented":
@@ -128,4 +128,4 @@ class _QueueHistory:
 def _check_anomaly(queues: Mapping[bytes, _QueueHistory], anomaly: Anomaly) -> str:
     if queues[json_of(anomaly.key)].shows(anomaly):
         return ""
-    return describe_rule_not_violated(anomaly.culprit, anomaly.rule)
+    return describe_rule_not_violated(anomaly.decisive_op, anomaly.rule)

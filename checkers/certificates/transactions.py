@@ -76,10 +76,10 @@ def _check_valid(facts: TxnHistory, verdict: Verdict) -> str:
 
 
 def _check_anomaly(facts: TxnHistory, anomaly: Anomaly) -> str:
-    are_ops_listed = set(anomaly.ops) <= set(anomaly.certificate["ops"]) and anomaly.culprit in anomaly.ops
+    are_ops_listed = set(anomaly.ops) <= set(anomaly.certificate["ops"]) and anomaly.decisive_op in anomaly.ops
     if are_ops_listed and _is_shown(facts, anomaly):
         return ""
-    return describe_rule_not_violated(anomaly.culprit, anomaly.rule)
+    return describe_rule_not_violated(anomaly.decisive_op, anomaly.rule)
 
 
 def _is_shown(facts: TxnHistory, anomaly: Anomaly) -> bool:

@@ -12,8 +12,8 @@ of a correct store explains it. In such an execution:
 The certificate of a valid verdict is such an execution: {"writes": [[invocation, revision], …]}. The verifier replays
 it on an empty store, and compares every response and every stream with the result.
 
-An anomaly is attributed to one operation, the culprit. It names a key, and its certificate names a `revision`. The
-anomaly's name is its rule. These rules are about the culprit's stream, and its last event with this key and revision:
+An anomaly is attributed to one operation, the decisive op. It names a key, and its certificate names a `revision`. The
+anomaly's name is its rule. These concern the decisive op's stream, and its last event with this key and revision:
 
     lost-event, resume-gap  the stream got past a change that it watches, and has no such event
     wrong-filter            the event is of another key, or from before the start
@@ -24,13 +24,13 @@ anomaly's name is its rule. These rules are about the culprit's stream, and its 
 
 These are about the whole history. Names in one row share their check, so the choice among them is not verified:
 
-    revision-goes-back      the culprit is a write, and a client had seen its revision, or a higher one, before it
+    revision-goes-back      the decisive op is a write, and a client had seen its revision, or a higher one, before it
                             began; a write that changed nothing may repeat the highest. For a stream, see the next row
     divergent-event, invented-event, partial-transaction
                             no write can have created the revision: two reports of it disagree, or no write is left that
                             fits its events
     vanished-key, resurrected-key, wrong-previous, missing-event
-                            the culprit reports a state of the key, before the revision, that no write can have left
+                            the decisive op reports a state of the key, before the revision, that no write can have left
     wrong-old-value         the same, but as of the revision
 
 A write owns a revision if its response has that revision and shows that it changed something.
@@ -69,7 +69,7 @@ def verify_watch(history: History, verdict: Verdict) -> Checks:
     def check_anomaly(anomaly: Anomaly) -> str:
         if _is_shown(operations(history), anomaly):
             return ""
-        return describe_rule_not_violated(anomaly.culprit, anomaly.name)
+        return describe_rule_not_violated(anomaly.decisive_op, anomaly.name)
 
     if verdict.anomalies:
         return [partial(check_anomaly, anomaly) for anomaly in verdict.anomalies]
@@ -314,21 +314,21 @@ def _delivers(stream: _WatchStream, log: list[_KeyChange]) -> bool:
 def _is_shown(ops: Ops, anomaly: Anomaly) -> bool:
     """Whether the events show an anomaly. Its certificate names a revision."""
     revision = anomaly.certificate["revision"]
-    [culprit] = (op for op in ops if op.invoke == anomaly.culprit)
+    [decisive_op] = (op for op in ops if op.invoke == anomaly.decisive_op)
     witnesses = [op for op in ops if op.invoke in anomaly.ops]
     match anomaly.name:
-        case "revision-goes-back" if culprit.f in WRITES:
-            return _has_old_revision(culprit, revision, witnesses)
+        case "revision-goes-back" if decisive_op.f in WRITES:
+            return _has_old_revision(decisive_op, revision, witnesses)
         case "revision-goes-back" | "divergent-event" | "invented-event" | "partial-transaction":
             # If two reports of the revision disagree, no write can have made both.
             return _disagree(ops, revision) or _KnownRevisions(ops).lacks_writer(revision)
         case "vanished-key" | "resurrected-key" | "wrong-previous" | "missing-event" | "wrong-old-value":
-            return _KnownRevisions(ops).contradicts(culprit, anomaly.key, revision)
+            return _KnownRevisions(ops).contradicts(decisive_op, anomaly.key, revision)
         case "lost-event" | "resume-gap":
             changes = _list_changes(*witnesses)
             is_known = any(change.revision == revision and change.key == anomaly.key for change in changes)
-            return is_known and _is_shown_by_stream(ops, culprit, anomaly)
-    return _is_shown_by_stream(ops, culprit, anomaly)
+            return is_known and _is_shown_by_stream(ops, decisive_op, anomaly)
+    return _is_shown_by_stream(ops, decisive_op, anomaly)
 
 
 def _has_old_revision(write: Operation, revision: int, witnesses: Ops) -> bool:
@@ -351,8 +351,8 @@ def _disagree(ops: Ops, revision: int) -> bool:
     return len(owners) > 1
 
 
-def _is_shown_by_stream(ops: Ops, culprit: Operation, anomaly: Anomaly) -> bool:
-    stream = next((stream for stream in _list_streams(ops) if culprit in stream.batches), None)
+def _is_shown_by_stream(ops: Ops, decisive_op: Operation, anomaly: Anomaly) -> bool:
+    stream = next((stream for stream in _list_streams(ops) if decisive_op in stream.batches), None)
     if stream is None:
         return False
     claim = _StreamClaim(stream, anomaly.key, anomaly.certificate["revision"])
@@ -465,27 +465,31 @@ class _KnownRevisions:
         self._give_up_unless_all_is_known()
         return False
 
-    def contradicts(self, culprit: Operation, key: str, revision: int) -> bool:
-        """Whether the culprit reports a state of a key, before a revision, that no write can have left."""
-        claims: list[Callable[[bytes], bool]] = []  # each says whether a state fits what the culprit reports
-        for change in _list_changes(culprit):
+    def contradicts(self, decisive_op: Operation, key: str, revision: int) -> bool:
+        """Whether the decisive op reports a state of a key, before a revision, that no write can have left."""
+        claims: list[Callable[[bytes], bool]] = []  # each says whether a state fits what the decisive op reports
+        for change in _list_changes(decisive_op):
             if change.revision != revision or change.key != key:
                 continue
             if change.state == ABSENT:
                 claims.append(_exists)
             if change.previous is not None:
                 claims.append(partial(_fits_previous, change.previous))
-        if culprit.f in WRITES and _revision_of(culprit) == revision:
-            write = _parse_write(culprit).get(key)
+        if decisive_op.f in WRITES and _revision_of(decisive_op) == revision:
+            write = _parse_write(decisive_op).get(key)
             if write is not None and write.found_nothing:
-                if _is_noop(culprit):
+                if _is_noop(decisive_op):
                     revision += 1  # it changed nothing, so it came after the write that made its revision
                     claims.append(_is_absent)
-                elif _owns_revision(culprit):
+                elif _owns_revision(decisive_op):
                     claims.append(_is_absent)
-        if culprit.f == "read-at" and culprit.kind == "ok" and (culprit.begin.key, culprit.argument) == (key, revision):
+        if (
+            decisive_op.f == "read-at"
+            and decisive_op.kind == "ok"
+            and (decisive_op.begin.key, decisive_op.argument) == (key, revision)
+        ):
             revision += 1  # it saw the write that made its revision
-            claims.append(partial(_fits_previous, json_of(culprit.result)))
+            claims.append(partial(_fits_previous, json_of(decisive_op.result)))
         if any(not self._may_have_state(key, revision, fits) for fits in claims):
             return True
         self._give_up_unless_all_is_known()

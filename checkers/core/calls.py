@@ -149,5 +149,5 @@ def find_earliest_ends(calls: Sequence[Call]) -> list[Call]:
 
 
 def select_anomalies(anomalies: list[Anomaly]) -> tuple[Anomaly, ...]:
-    """Select the examples for a verdict: the earliest, by culprit."""
-    return select_examples(sorted(anomalies, key=lambda anomaly: anomaly.culprit or 0))
+    """Select the examples for a verdict: the earliest, by decisive operation."""
+    return select_examples(sorted(anomalies, key=lambda anomaly: anomaly.decisive_op or 0))

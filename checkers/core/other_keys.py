@@ -50,7 +50,7 @@ def find_other_keys_values(history: History, verdict: Verdict, rows_max: int) ->
         if len(elements) == 1 and all(call.key != last.key for call in nearby):
             continue  # a corrupted number is likely to equal some old value
         if all([write.key for write in writes.get(to_token(element), ())] == [last.key] for element in elements):
-            cases.append(SymptomCase(culprit=read.invoke, earlier=last.invoke, key=last.key))
+            cases.append(SymptomCase(decisive_op=read.invoke, earlier=last.invoke, key=last.key))
     if not cases:
         return []
     symptom = Symptom(

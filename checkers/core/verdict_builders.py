@@ -13,24 +13,24 @@ from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 
 def record_anomaly(
-    name: str, rule: str, ops: Iterable[Call | None], culprit: Call, sentence: str, **certificate: Any
+    name: str, rule: str, ops: Iterable[Call | None], decisive_op: Call, sentence: str, **certificate: Any
 ) -> Anomaly:
     """Build an anomaly from its calls, and record it, so that it is reported even if the checker times out.
 
     Args:
         rule: The rule for the verifier, such as "set-final:lost". The part before a colon is the guarantee.
-        ops: The calls that show it, apart from the culprit. None is skipped.
+        ops: The calls that show it, apart from the decisive operation. None is skipped.
         **certificate: The JSON data that the verifier needs for this rule.
     """
-    invocations = {call.invoke for call in (*ops, culprit) if call is not None}
+    invocations = {call.invoke for call in (*ops, decisive_op) if call is not None}
     guarantee, _, _ = rule.partition(":")
     anomaly = Anomaly(
         name=name,
         guarantee=guarantee,
         sentence=sentence,
-        key=culprit.key,
+        key=decisive_op.key,
         ops=tuple(sorted(invocations)),
-        culprit=culprit.invoke,
+        decisive_op=decisive_op.invoke,
         rule=rule,
         certificate=certificate,
     )

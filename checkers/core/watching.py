@@ -142,7 +142,7 @@ def follow_file(path: Path, header: Header, checkers: Sequence[Checker]) -> str:
 
 
 def _describe_earliest(anomalies: Sequence[Anomaly]) -> str:
-    earliest = min(anomalies, key=lambda anomaly: anomaly.culprit or 0)
-    if earliest.culprit is None:
+    earliest = min(anomalies, key=lambda anomaly: anomaly.decisive_op or 0)
+    if earliest.decisive_op is None:
         return f"{earliest.guarantee} was violated: {earliest.sentence}"
-    return f"{earliest.guarantee} was violated by the operation at event {earliest.culprit}: {earliest.sentence}"
+    return f"{earliest.guarantee} was violated by the operation at event {earliest.decisive_op}: {earliest.sentence}"

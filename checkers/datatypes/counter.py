@@ -360,7 +360,7 @@ class _NumberedCounter:
         return anomalies
 
     def _build_anomaly(self, name: str, rule: str, calls: Sequence[Call], sentence: str, **certificate: int) -> Anomaly:
-        """The last of the calls is the culprit."""
+        """The last of the calls is the decisive operation."""
         invocations = [call.invoke for call in calls]
         return Anomaly(
             name=name,
@@ -368,7 +368,7 @@ class _NumberedCounter:
             sentence=sentence,
             key=self.key,
             ops=tuple(sorted(invocations)),
-            culprit=invocations[-1],
+            decisive_op=invocations[-1],
             rule=rule,
             certificate={"ops": invocations, **certificate},
         )

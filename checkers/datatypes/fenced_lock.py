@@ -268,7 +268,7 @@ class _LockCalls:
     # ── anomalies ────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _build_anomaly(self, name: str, guarantee: str, rule: str, calls: Sequence[Call], sentence: str) -> Anomaly:
-        """The last of the calls is the culprit."""
+        """The last of the calls is the decisive operation."""
         invocations = [call.invoke for call in calls]
         return Anomaly(
             name=name,
@@ -276,7 +276,7 @@ class _LockCalls:
             sentence=sentence,
             key=self.key,
             ops=tuple(sorted(set(invocations))),
-            culprit=invocations[-1],
+            decisive_op=invocations[-1],
             rule=rule,
             certificate={"ops": invocations},
         )

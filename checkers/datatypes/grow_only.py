@@ -476,9 +476,9 @@ class GrowOnlyObject:
     # ── anomalies ────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _build_anomaly(self, name: str, rule: str, calls: Sequence[Call], sentence: str, **values: Any) -> Anomaly:
-        """The culprit is the last read among the calls, or else the last insert. `values` go into the certificate."""
+        """The decisive op is the last read, or else the last insert. `values` go into the certificate."""
         invocations = [call.invoke for call in calls]
-        culprit = max(calls, key=lambda call: (call.f == "read", call.invoke))
+        decisive_op = max(calls, key=lambda call: (call.f == "read", call.invoke))
         json_values = {field: thawed(value) for field, value in values.items()}
         return Anomaly(
             name=name,
@@ -486,7 +486,7 @@ class GrowOnlyObject:
             sentence=sentence,
             key=self.key,
             ops=tuple(sorted(set(invocations))),
-            culprit=culprit.invoke,
+            decisive_op=decisive_op.invoke,
             rule=rule,
             certificate={"ops": invocations, "ordered": self.is_list, **json_values},
         )

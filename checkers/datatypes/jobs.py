@@ -36,7 +36,7 @@ from splitbrain.checkers.core.wording import format_times, format_value
 from splitbrain.history import History
 from splitbrain.history.op import FINAL_READS, Op
 from splitbrain.history.operations import FAIL
-from splitbrain.verdicts.guarantees import AT_LEAST_ONCE, EXACTLY_ONCE
+from splitbrain.verdicts.hierarchy import AT_LEAST_ONCE, EXACTLY_ONCE
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 FRESH: Final = "fresh0"

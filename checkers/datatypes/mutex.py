@@ -53,10 +53,10 @@ def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
 
     starts_held = initial is True or initial == "held"
     builder = _LazyOrder(relevant, kinds, starts_held)
-    culprit = builder.place_all()
-    if culprit is None:
+    decisive_op = builder.place_all()
+    if decisive_op is None:
         return Decision(order=builder.order)
-    anomaly = _find_unbalanced_interval(relevant, culprit, starts_held) or _describe_prefix(relevant, culprit)
+    anomaly = _find_unbalanced_interval(relevant, decisive_op, starts_held) or _describe_prefix(relevant, decisive_op)
     return Decision(anomalies=[anomaly])
 
 
@@ -122,16 +122,16 @@ class _LazyOrder:
         self.order.append(self._calls[index].invoke)
 
 
-def _find_unbalanced_interval(calls: Sequence[Call], culprit: Call, starts_held: bool) -> Anomaly | None:
-    """Find the shortest interval that ends with the culprit and has too many calls of its type."""
-    if culprit.status == FAIL:
+def _find_unbalanced_interval(calls: Sequence[Call], decisive_op: Call, starts_held: bool) -> Anomaly | None:
+    """Find the shortest interval that ends with the decisive operation and has too many calls of its type."""
+    if decisive_op.status == FAIL:
         return None
-    until = culprit.response
+    until = decisive_op.response
     effective = [call for call in calls if call.status != FAIL]
-    same_kind = [call for call in effective if call.f == culprit.f and call.response <= until]
-    opposite = [call for call in effective if call.f != culprit.f and call.invoke < until]
+    same_kind = [call for call in effective if call.f == decisive_op.f and call.response <= until]
+    opposite = [call for call in effective if call.f != decisive_op.f and call.invoke < until]
 
-    # Move the start of the interval back, one call at a time. Invariant: `inside` calls of the culprit's type lie
+    # Move the start of the interval back, one call at a time. Invariant: `inside` calls of the decisive op's type lie
     # within the interval, and `overlapping` calls of the opposite type overlap it.
     not_overlapping = sorted(opposite, key=attrgetter("response"))
     overlapping = 0
@@ -144,7 +144,7 @@ def _find_unbalanced_interval(calls: Sequence[Call], culprit: Call, starts_held:
 
     # From the start, the function that must come first may be one call ahead.
     first_turn = "release" if starts_held else "acquire"
-    allowed_lead = 1 if culprit.f == first_turn else 0
+    allowed_lead = 1 if decisive_op.f == first_turn else 0
     if len(same_kind) > len(opposite) + allowed_lead:
         return _describe_imbalance(same_kind, opposite, since=-1, until=until)
     return None
@@ -154,8 +154,8 @@ def _describe_imbalance(same_kind: Sequence[Call], opposite: Sequence[Call], sin
     """Report the interval from `since` (-1 for the start) to `until`. The calls are already truncated at `until`."""
     inside = [call for call in same_kind if call.invoke >= since]
     overlapping = [call for call in opposite if call.response >= since]
-    culprit = max(inside, key=attrgetter("response"))
-    if culprit.f == "acquire":
+    decisive_op = max(inside, key=attrgetter("response"))
+    if decisive_op.f == "acquire":
         name = "two-holders"
         verb = "acquired"
         opposite_verb = "released"
@@ -179,22 +179,24 @@ def _describe_imbalance(same_kind: Sequence[Call], opposite: Sequence[Call], sin
     if len(shown) > SHOWN_MAX:
         shown = inside[-SHOWN_MAX:]
     return build_anomaly_from_calls(
-        name, shown, culprit, sentence, rule="mutex-stretch", f=culprit.f, since=since, until=until
+        name, shown, decisive_op, sentence, rule="mutex-stretch", f=decisive_op.f, since=since, until=until
     )
 
 
-def _describe_prefix(calls: Sequence[Call], culprit: Call) -> Anomaly:
-    """Report all calls up to the culprit's end, and show the last few."""
-    if culprit.status == FAIL:
+def _describe_prefix(calls: Sequence[Call], decisive_op: Call) -> Anomaly:
+    """Report all calls up to the decisive operation's end, and show the last few."""
+    if decisive_op.status == FAIL:
         name = "refused-a-free-lock"
-        sentence = f"p{culprit.process} could not acquire the lock because it was held, but no client can have held it."
-    elif culprit.f == "acquire":
+        sentence = (
+            f"p{decisive_op.process} could not acquire the lock because it was held, but no client can have held it."
+        )
+    elif decisive_op.f == "acquire":
         name = "two-holders"
-        sentence = f"p{culprit.process} acquired the lock although it was held."
+        sentence = f"p{decisive_op.process} acquired the lock although it was held."
     else:
         name = "released-unheld"
-        sentence = f"p{culprit.process} released the lock although it was free."
-    earlier = [call for call in calls if call.invoke < culprit.response and call is not culprit]
-    earlier.sort(key=lambda call: min(call.response, culprit.response))
+        sentence = f"p{decisive_op.process} released the lock although it was free."
+    earlier = [call for call in calls if call.invoke < decisive_op.response and call is not decisive_op]
+    earlier.sort(key=lambda call: min(call.response, decisive_op.response))
     shown = earlier[-(SHOWN_MAX - 1) :]
-    return build_anomaly_from_calls(name, shown, culprit, sentence, rule="mutex-run", until=culprit.response)
+    return build_anomaly_from_calls(name, shown, decisive_op, sentence, rule="mutex-run", until=decisive_op.response)

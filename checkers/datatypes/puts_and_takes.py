@@ -107,12 +107,14 @@ class PutsAndTakes:
         takes = [self.takes[value] for value in values]
         return [*puts, *takes]
 
-    def report_values(self, name: str, values: Sequence[int], culprit: Call, sentence: str, *others: Call) -> Anomaly:
+    def report_values(
+        self, name: str, values: Sequence[int], decisive_op: Call, sentence: str, *others: Call
+    ) -> Anomaly:
         """Report that the calls on these values have no legal order. The witness also shows the calls `others`."""
         elements = [self.puts[value].argument for value in values]
         calls = [*self.list_calls(values), *others]
         return build_anomaly_from_calls(
-            name, calls, culprit, sentence, rule=f"{self.noun}-values", values=elements, observers=[]
+            name, calls, decisive_op, sentence, rule=f"{self.noun}-values", values=elements, observers=[]
         )
 
 

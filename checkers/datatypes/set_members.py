@@ -137,8 +137,8 @@ class _ElementCalls:
                 sightings = [*sightings, remove]
 
         if add is None and sightings:
-            culprit = min(sightings, key=_END)
-            return _describe_phantom([], culprit, ", although it was never added")
+            decisive_op = min(sightings, key=_END)
+            return _describe_phantom([], decisive_op, ", although it was never added")
         if add is None or (add.status == INFO and not sightings):
             # The element was never there, so each call can take effect as soon as it begins.
             return [(call.invoke, _BEFORE_ADD, call.invoke) for call in self.found_absent + blind_removes]
@@ -201,10 +201,10 @@ class _ElementCalls:
 # ── violations ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _report_element(name: str, ops: Sequence[Call], culprit: Call, sentence: str) -> Anomaly:
-    observers = [call.invoke for call in (*ops, culprit) if call.f == "contains" or is_false(call.result)]
+def _report_element(name: str, ops: Sequence[Call], decisive_op: Call, sentence: str) -> Anomaly:
+    observers = [call.invoke for call in (*ops, decisive_op) if call.f == "contains" or is_false(call.result)]
     return build_anomaly_from_calls(
-        name, ops, culprit, sentence, rule="set-values", values=[culprit.argument], observers=observers
+        name, ops, decisive_op, sentence, rule="set-values", values=[decisive_op.argument], observers=observers
     )
 
 

@@ -271,8 +271,8 @@ def _report_stuck_values(stuck: PutsAndTakes) -> Anomaly:
 
     values = sorted(_minimize(range(len(stuck)), is_invalid))
     takes = [stuck.takes[value] for value in values]
-    culprit = max((take for take in takes if take is not None), key=attrgetter("response"))
-    return stuck.report_values("lifo-violation", values, culprit, _describe_violation(stuck, values))
+    decisive_op = max((take for take in takes if take is not None), key=attrgetter("response"))
+    return stuck.report_values("lifo-violation", values, decisive_op, _describe_violation(stuck, values))
 
 
 def _minimize(values: Sequence[int], is_invalid: Callable[[Sequence[int]], bool]) -> list[int]:

@@ -49,7 +49,7 @@ from splitbrain.history import History
 from splitbrain.history.infer_model import DRAIN
 from splitbrain.history.op import FINAL_READS, FINAL_READS_TIMED_OUT, process_name
 from splitbrain.history.operations import FAIL, NEVER, OK
-from splitbrain.verdicts.guarantees import AT_LEAST_ONCE, EXACTLY_ONCE
+from splitbrain.verdicts.hierarchy import AT_LEAST_ONCE, EXACTLY_ONCE
 from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 QUEUE_MODELS: Final = ("queue", "total-queue")
@@ -307,14 +307,14 @@ class _QueueCalls:
     # ── anomalies ────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _build_anomaly(self, name: str, rule: str, calls: Sequence[Call], sentence: str, **certificate: Any) -> Anomaly:
-        """The last of the calls is the culprit."""
+        """The last of the calls is the decisive operation."""
         return Anomaly(
             name=name,
             guarantee=self.guarantee,
             sentence=sentence,
             key=self.key,
             ops=tuple(sorted({call.invoke for call in calls})),
-            culprit=calls[-1].invoke,
+            decisive_op=calls[-1].invoke,
             rule=rule,
             certificate=certificate,
         )

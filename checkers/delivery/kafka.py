@@ -330,13 +330,13 @@ class _LogAnalysis:
         return {"logs": logs, "order": self._relay_order}
 
     def _report(self, name: str, ops: list[Call | None], sentence: str, *messages: _LogMessage, **proof: Any) -> None:
-        """Record an anomaly. The last of `ops` is the culprit, and its process is the subject of the sentence."""
-        culprit = ops[-1]
-        assert culprit is not None
-        sentence = f"{process_name(culprit.process)} {sentence}"
+        """Record an anomaly. The last of `ops` is the decisive op, and its process is the subject of the sentence."""
+        decisive_op = ops[-1]
+        assert decisive_op is not None
+        sentence = f"{process_name(decisive_op.process)} {sentence}"
         values = [message.value for message in messages]
         key = messages[0].key if messages else None
-        anomaly = record_anomaly(name, "log-consistency", ops, culprit, sentence, values=values, **proof)
+        anomaly = record_anomaly(name, "log-consistency", ops, decisive_op, sentence, values=values, **proof)
         self.anomalies.append(msgspec.structs.replace(anomaly, key=key))
 
     # ── who sent and read what, and at which offset ──────────────────────────────────────────────────────────────────
@@ -642,7 +642,7 @@ class _LogAnalysis:
 
     def _follow_groups(self) -> None:
         # Report a call at most once for each log.
-        reported = {(anomaly.culprit, anomaly.key) for anomaly in self.anomalies}
+        reported = {(anomaly.decisive_op, anomaly.key) for anomaly in self.anomalies}
         committed = set()
         if self._is_isolated:
             committed = {call.invoke for call, sent in self._senders if sent[0].committed != NEVER}

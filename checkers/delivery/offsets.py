@@ -37,7 +37,7 @@ WRONG_OFFSET: Final = AnomalyKind(
     many="logs have a wrong committed offset",
     cause="stale read",
 )
-_ORIGINAL_FIELDS: Final = ("name", "guarantee", "ops", "culprit", "before", "certificate")
+_ORIGINAL_FIELDS: Final = ("name", "guarantee", "ops", "decisive_op", "before", "certificate")
 """The fields of a register's anomaly that the certificate keeps, so that the verifier can rebuild it."""
 
 
@@ -130,7 +130,7 @@ def _translate_anomaly(anomaly: Anomaly, origins: list[int]) -> Anomaly:
         sentence=f"No order of the commits explains the offset that {_describe_register(anomaly.key)}.",
         before="",
         ops=tuple(sorted({origins[index] for index in anomaly.ops})),
-        culprit=None if anomaly.culprit is None else origins[anomaly.culprit],
+        decisive_op=None if anomaly.decisive_op is None else origins[anomaly.decisive_op],
         certificate={name: getattr(anomaly, name) for name in _ORIGINAL_FIELDS},
     )
 

@@ -338,7 +338,7 @@ class _WatchAnalysis:
     def _report(
         self,
         name: str,
-        culprit: Call,
+        decisive_op: Call,
         sentence: str,
         *,
         key: str | None,
@@ -346,11 +346,13 @@ class _WatchAnalysis:
         others: Iterable[Call | None] = (),
         stream: _StreamState | None = None,
     ) -> None:
-        """Record an anomaly, once for each stream or write. The culprit's process is the subject of the sentence."""
-        origin = stream.watch if stream else culprit
+        """Record an anomaly once per stream or write. The decisive op's process is the subject of the sentence."""
+        origin = stream.watch if stream else decisive_op
         if (name, origin.invoke) not in self.anomalies:
-            sentence = f"{process_name(culprit.process)} {sentence}."
-            anomaly = record_anomaly(name, "watch-consistency", [origin, *others], culprit, sentence, revision=revision)
+            sentence = f"{process_name(decisive_op.process)} {sentence}."
+            anomaly = record_anomaly(
+                name, "watch-consistency", [origin, *others], decisive_op, sentence, revision=revision
+            )
             self.anomalies[name, origin.invoke] = msgspec.structs.replace(anomaly, key=key)
 
     def _report_change(
@@ -361,7 +363,7 @@ class _WatchAnalysis:
         others: Iterable[Call | None],
         stream: _StreamState | None = None,
     ) -> None:
-        """Record an anomaly whose culprit is the call that revealed a change."""
+        """Record an anomaly whose decisive operation is the call that revealed a change."""
         self._report(
             name, change.call, sentence, key=change.key, revision=change.revision, others=others, stream=stream
         )
@@ -484,12 +486,12 @@ class _WatchAnalysis:
             if write.revision < write.floor or write.is_change:  # only a no-op write may stay at the floor
                 self._report_going_back(write, write.revision, write.call, f"got revision {write.revision} for a write")
 
-    def _report_going_back(self, write: Write, revision: int, culprit: Call, opening: str) -> None:
+    def _report_going_back(self, write: Write, revision: int, decisive_op: Call, opening: str) -> None:
         earlier_call = self._records[bisect_left(self._records, write.floor, key=_revision)].call
         earlier_process = process_name(earlier_call.process)
         sentence = f"{opening} that began after {earlier_process} had already seen revision {write.floor}"
         others = [write.call, earlier_call]
-        self._report("revision-goes-back", culprit, sentence, key=None, revision=revision, others=others)
+        self._report("revision-goes-back", decisive_op, sentence, key=None, revision=revision, others=others)
 
     # ── what each stream delivered ───────────────────────────────────────────────────────────────────────────────────
 
@@ -583,9 +585,9 @@ class _WatchAnalysis:
         sentence = f"watched from revision {stream.start} and reached {reached} without {first}"
         if len(changes) > 1:
             sentence += f". Its stream lacks {format_count(len(changes), 'change')} in all"
-        culprit = stream.find_batch(first.revision)
+        decisive_op = stream.find_batch(first.revision)
         self._report(
-            name, culprit, sentence, key=first.key, revision=first.revision, others=[first.call], stream=stream
+            name, decisive_op, sentence, key=first.key, revision=first.revision, others=[first.call], stream=stream
         )
 
     def _find_watcher(self, key: str, revision: int) -> _StreamState | None:

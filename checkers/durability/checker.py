@@ -505,7 +505,7 @@ def _describe_loss(operations: Operations, loss: LostWrite) -> Anomaly:
         sentence=sentence,
         key=key,
         ops=(write.invoke, final.invoke),
-        culprit=final.invoke,
+        decisive_op=final.invoke,
         rule="lost-write",
         certificate={"write": write.invoke, "final": final.invoke, "by": loss.evidence},
     )

@@ -41,7 +41,7 @@ def describe_failed_retry(history: History, retried: Sequence[Call], final_reads
 def find_unsuccessful_read(history: History, final_reads: Sequence[Call]) -> Call | None:
     """Find a marked read that did not succeed, and that no other final read at the same place replaced.
 
-    splitbrain's runs mark no reads. For them, `harness/health/evidence.py` checks that every node responded.
+    splitbrain's runs mark no reads. For them, `harness/health/requirements.py` checks that every node responded.
     """
     completed = {_describe_place(history, read) for read in final_reads if read.ok}
     marked = (read for read in final_reads if is_marked_final(history, read))

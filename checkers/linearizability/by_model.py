@@ -72,7 +72,7 @@ def _anomaly(target: ModelObject, proof: WindowProof, states: str) -> Anomaly:
         sentence=_sentence(target, proof, states),
         key=target.key,
         ops=tuple(sorted(calls[step].invoke for step in shown_steps)),
-        culprit=calls[proof.culprit].invoke,
+        decisive_op=calls[proof.decisive_op].invoke,
         before=states,
         rule=RULE,
         certificate={
@@ -85,20 +85,20 @@ def _anomaly(target: ModelObject, proof: WindowProof, states: str) -> Anomaly:
 
 
 def _sentence(target: ModelObject, proof: WindowProof, states: str) -> str:
-    culprit = _describe_step(target, proof.culprit)
-    others = [step for step in proof.shown or proof.steps if step != proof.culprit]
+    decisive_op = _describe_step(target, proof.decisive_op)
+    others = [step for step in proof.shown or proof.steps if step != proof.decisive_op]
     start = ""
     if 0 < len(states) <= STATE_LENGTH_MAX:  # reports show a longer text separately
         first = "the first of them" if proof.shown or others else "it"
         start = f" The state could only be {states} when {first} began."
     if proof.shown:
         beside = ", or concurrent with it," if others else ""
-        return f"{culprit}, and no linearization of the operations before it{beside} allows that.{start}"
+        return f"{decisive_op}, and no linearization of the operations before it{beside} allows that.{start}"
     if not others:
-        return f"{culprit}, which no linearization explains.{start}"
+        return f"{decisive_op}, which no linearization explains.{start}"
     named = ", ".join(_describe_step(target, step) for step in others[:OTHERS_NAMED])
     more = " and more" if len(others) > OTHERS_NAMED else ""
-    return f"{culprit}, which cannot be linearized with these operations: {named}{more}.{start}"
+    return f"{decisive_op}, which cannot be linearized with these operations: {named}{more}.{start}"
 
 
 def _describe_step(target: ModelObject, step: int) -> str:

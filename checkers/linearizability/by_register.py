@@ -38,12 +38,14 @@ def build_stale_witness(register: RegisterSteps, stale: Stale) -> RegisterRefuta
     step = stale.step
     if stale.overwrite is None:
         rule = "search" if register.expected[step] in register.produced else "unwritten-value"
-        return RegisterRefutation(rule=rule, steps=(step,), culprit=step, register=register, states=(register.initial,))
+        return RegisterRefutation(
+            rule=rule, steps=(step,), decisive_op=step, register=register, states=(register.initial,)
+        )
     since = register.invoke[stale.overwrite]
     return RegisterRefutation(
         rule="search",
         steps=(stale.overwrite, step),
-        culprit=step,
+        decisive_op=step,
         register=register,
         since=since,
         until=register.response[step],
@@ -65,7 +67,7 @@ def _refutation(register: RegisterSteps, proof: WindowProof) -> RegisterRefutati
     return RegisterRefutation(
         rule="search",
         steps=proof.steps,
-        culprit=proof.culprit,
+        decisive_op=proof.decisive_op,
         register=register,
         since=proof.since,
         until=proof.until,

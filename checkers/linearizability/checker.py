@@ -265,7 +265,7 @@ def _apply_fast_rule(declared: Model, header: Header, calls: Sequence[Call]) -> 
     decision = declared.fast_rule(calls, header.initial)
     if not decision.anomalies:
         return decision
-    anomaly = min(decision.anomalies, key=lambda anomaly: (len(anomaly.ops), anomaly.culprit or 0))
+    anomaly = min(decision.anomalies, key=lambda anomaly: (len(anomaly.ops), anomaly.decisive_op or 0))
     if not anomaly.rule:
         anomaly = _certify_by_search(anomaly, declared, header, calls)
     certificate = {"model": declared.name, **anomaly.certificate}

@@ -80,7 +80,7 @@ def _find_overlaps(history: History, calls: list[Call]) -> Iterator[SymptomCase]
         if other_holders:
             holder = other_holders[-1]
             release = _find_release_between(history, holder, grant, releases)
-            yield SymptomCase(culprit=grant.invoke, earlier=holder.invoke, context=release, key=grant.key)
+            yield SymptomCase(decisive_op=grant.invoke, earlier=holder.invoke, context=release, key=grant.key)
         until = release_index_by_token.get(Interner.token(grant.result), int(NEVER))
         holds.append(_Hold(grant, until))
 

@@ -23,7 +23,7 @@ class RegisterRefutation:
     Attributes:
         rule: One of the names in the module docstring.
         steps: Step numbers; -1 is the write of the initial value.
-        culprit: The step that reveals the violation.
+        decisive_op: The step that reveals the violation.
         register: The register that the steps belong to.
         since: For "search", the event at which the window starts.
         until: The event by which the violation is certain.
@@ -34,7 +34,7 @@ class RegisterRefutation:
 
     rule: str
     steps: tuple[int, ...]
-    culprit: int
+    decisive_op: int
     register: RegisterSteps = field(repr=False)
     since: int = 0
     until: int = -1

@@ -50,14 +50,14 @@ class WindowProof:
 
     Attributes:
         steps: The steps that certainly happened.
-        culprit: The step that reveals the violation.
+        decisive_op: The step that reveals the violation.
         since, until: The first and the last event of the window.
         states: The possible states before the shown steps.
         shown: The steps to show if the proof is long; () shows all.
     """
 
     steps: tuple[int, ...]
-    culprit: int
+    decisive_op: int
     since: int
     until: int
     states: tuple[int, ...]
@@ -78,14 +78,14 @@ def find_small_proof(
     if len(required) > SHOWN_MAX:
         return search.long_proof()
     since, states = find_window_start(since)
-    return WindowProof(steps=tuple(required), culprit=required[-1], since=since, until=search.until, states=states)
+    return WindowProof(steps=tuple(required), decisive_op=required[-1], since=since, until=search.until, states=states)
 
 
 def build_whole_proof(steps: Steps, step: int) -> WindowProof:
     """Build the trivial proof: all steps that completed by the response of the failing one."""
     until = steps.response[step]
     happened = [number for number, end in enumerate(steps.response) if end <= until]
-    return WindowProof(steps=tuple(happened), culprit=step, since=0, until=until, states=(), shown=(step,))
+    return WindowProof(steps=tuple(happened), decisive_op=step, since=0, until=until, states=(), shown=(step,))
 
 
 class _ProofSearch:
@@ -214,7 +214,7 @@ class _ProofSearch:
         shown = tuple(sorted({*concurrent, step}))
         return WindowProof(
             steps=tuple(sorted({*before, *shown})),
-            culprit=step,
+            decisive_op=step,
             since=0,
             until=self.until,
             states=self._states_before(steps.invoke[shown[0]]),

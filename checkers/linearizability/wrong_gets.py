@@ -50,14 +50,14 @@ _ENDINGS: Final = {UNDELETED: ": $answer, the deleted value."}
 
 
 def find_wrong_gets(history: History, verdict: Verdict) -> list[Symptom]:
-    """Sort the anomalies whose culprit is a get by the rule that explains it."""
+    """Sort the anomalies whose decisive operation is a get by the rule that explains it."""
     if history.header.model != "kv":
         return []
     cases_by_kind: dict[AnomalyKind, list[SymptomCase]] = {}
     anomalies = [anomaly for anomaly in verdict.anomalies if anomaly.name == _ANOMALY]
     for anomaly in anomalies:
         for calls in read_calls_by_key(history.operations, [anomaly.key]):
-            get = next((call for call in calls if call.invoke == anomaly.culprit and call.f == "get"), None)
+            get = next((call for call in calls if call.invoke == anomaly.decisive_op and call.f == "get"), None)
             if get is None or any(call.f == "append" for call in calls):
                 continue
             explanation = _explain_get(get, calls, history.header)
@@ -84,7 +84,7 @@ def _explain_get(get: Call, calls: Sequence[Call], header: Header) -> tuple[Anom
     changes = [call for call in calls if call.f != "get" and call.invoke < get.response]
     attempts = [change for change in changes if _value_after(change) == value]
     writers = [change for change in attempts if change.status != FAIL]
-    case = SymptomCase(culprit=get.invoke, key=get.key)
+    case = SymptomCase(decisive_op=get.invoke, key=get.key)
 
     if not writers and not header.initial_unknown and value != _normalize(header.initial):
         if attempts:

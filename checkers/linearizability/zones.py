@@ -98,8 +98,10 @@ class _ZoneRules:
             return self._earliest_refutation()
         return _linearization(chains, covering)
 
-    def _refute(self, rule: str, steps: tuple[int, ...], culprit: int) -> None:
-        self.refutations.append(RegisterRefutation(rule=rule, steps=steps, culprit=culprit, register=self.register))
+    def _refute(self, rule: str, steps: tuple[int, ...], decisive_op: int) -> None:
+        self.refutations.append(
+            RegisterRefutation(rule=rule, steps=steps, decisive_op=decisive_op, register=self.register)
+        )
 
     def _earliest_refutation(self) -> RegisterRefutation:
         return min(self.refutations, key=attrgetter("until"))
@@ -130,11 +132,11 @@ class _ZoneRules:
             if kind == WRITE or not happened[step]:
                 continue
             if value not in self.writer_of:
-                self._refute("unwritten-value", steps=(step,), culprit=step)
+                self._refute("unwritten-value", steps=(step,), decisive_op=step)
             elif kind == READ:
                 self.readers[value].append(step)
             elif value in self.successor:
-                self._refute("double-cas", steps=(self.successor[value], step), culprit=step)
+                self._refute("double-cas", steps=(self.successor[value], step), decisive_op=step)
             else:
                 self.successor[value] = step
 
@@ -150,7 +152,7 @@ class _ZoneRules:
             unreached = [step for step in self.successor.values() if step not in placed]
             if unreached:
                 cycle = self._cycle(unreached[0])
-                self._refute("cas-cycle", steps=cycle, culprit=max(cycle))
+                self._refute("cas-cycle", steps=cycle, decisive_op=max(cycle))
         return chains
 
     def _chain(self, root: int) -> ValueChain:
@@ -188,7 +190,7 @@ class _ZoneRules:
         soonest = min(steps, key=response.__getitem__)
         if response[soonest] < chain.last_invoke:
             pair = (chain.last_invoke_step, soonest)
-            self._refute("chain-order", steps=pair, culprit=self._culprit(*pair))
+            self._refute("chain-order", steps=pair, decisive_op=self._decisive_op(*pair))
         if response[soonest] < chain.first_response:
             chain.first_response = response[soonest]
             chain.first_response_step = soonest
@@ -198,8 +200,8 @@ class _ZoneRules:
             chain.last_invoke_step = latest
         chain.order += steps
 
-    def _culprit(self, first: int, then: int) -> int:
-        """Of two misordered steps, the culprit is the one that saw a value too early, or else the stale read."""
+    def _decisive_op(self, first: int, then: int) -> int:
+        """Of two misordered steps, the decisive op is the one that saw a value too early, or else the stale read."""
         return then if self.register.produced[first] != NO_VALUE else first
 
     def _cycle(self, step: int) -> tuple[int, ...]:
@@ -233,11 +235,11 @@ class _ZoneRules:
 
     def _report_conflict(self, first: ValueChain, other: ValueChain) -> None:
         """Report two chains that each ended a step before the other began one."""
-        # The culprit is the step that still saw the older value, and not a later one that saw the newer value.
+        # The decisive op is the step that still saw the older value, and not a later one that saw the newer value.
         # Nothing is older than the initial value, whose chain has its first response at -1.
         older, newer = sorted((first, other), key=attrgetter("first_response"))
         steps = (older.first_response_step, newer.last_invoke_step, newer.first_response_step, older.last_invoke_step)
-        self._refute("blocks", steps=steps, culprit=older.last_invoke_step)
+        self._refute("blocks", steps=steps, decisive_op=older.last_invoke_step)
 
 
 def _linearization(chains: list[ValueChain], covering: dict[int, ValueChain]) -> list[int]:

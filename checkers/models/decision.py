@@ -38,28 +38,28 @@ class Decision(NamedTuple):
 
 
 def build_anomaly_from_calls(
-    name: str, calls: Iterable[Call | None], culprit: Call, sentence: str, *, rule: str = "", **certificate: Any
+    name: str, calls: Iterable[Call | None], decisive_op: Call, sentence: str, *, rule: str = "", **certificate: Any
 ) -> Anomaly:
     """Build a linearizability anomaly from calls that have no linearization, for a model's `fast_rule`.
 
     Args:
         name: The name of the anomaly, such as "fifo-inversion".
-        calls: The calls that show it. They need not include the culprit, and None is skipped.
-        culprit: The call that reveals it.
+        calls: The calls that show it. They need not include the decisive operation, and None is skipped.
+        decisive_op: The call that reveals it.
         sentence: A description of the anomaly, for the user.
         rule: The rule that the verifier applies, such as "queue-values". Without one, the verifier searches for an
             order of the whole object, and the witness keeps only the calls whose outcome is known.
         **certificate: The JSON data that the verifier needs for this rule.
     """
     invocations = {call.invoke for call in calls if call is not None}
-    invocations.add(culprit.invoke)
+    invocations.add(decisive_op.invoke)
     return Anomaly(
         name=name,
         guarantee="linearizability",
         sentence=sentence,
-        key=culprit.key,
+        key=decisive_op.key,
         ops=tuple(sorted(invocations)),
-        culprit=culprit.invoke,
+        decisive_op=decisive_op.invoke,
         rule=rule,
         certificate={field: thawed(value) for field, value in certificate.items()},
     )

@@ -39,11 +39,11 @@ _VERBS: Final = {"list": "appended", "string": "appended", "set": "added", "coun
 
 
 class Violation(NamedTuple):
-    """An explained violation. `accesses` prove it, and reports show `shown`, which include `culprit`."""
+    """An explained violation. `accesses` prove it, and reports show `shown`, which include `decisive_op`."""
 
     rule: str
     sentence: str
-    culprit: int
+    decisive_op: int
     shown: Sequence[int]
     accesses: Sequence[int]
 
@@ -76,7 +76,7 @@ class SessionExplainer:
             sentence=f"{self._client(read)} read {found}, {IMPOSSIBLE[problem.rule]}.",
             key=trace.accesses.keys[trace.key[read]],
             ops=tuple(np.unique(trace.history.operations.invoke[rows]).tolist()),
-            culprit=trace.invocation(read),
+            decisive_op=trace.invocation(read),
             rule=problem.rule,
             certificate={"read": int(trace.name[read])},
         )
@@ -86,15 +86,15 @@ class SessionExplainer:
         trace = self.trace
         if self.guarantee == INTEGRITY:
             return self.impossible(
-                ImpossibleRead(violation.culprit, "impossible-count", trace.value(violation.culprit))
+                ImpossibleRead(violation.decisive_op, "impossible-count", trace.value(violation.decisive_op))
             )
         return Anomaly(
             name=self.guarantee,
             guarantee=self.guarantee,
             sentence=violation.sentence,
-            key=trace.accesses.keys[trace.key[violation.culprit]],
+            key=trace.accesses.keys[trace.key[violation.decisive_op]],
             ops=tuple(sorted(set(map(trace.invocation, violation.shown)))),
-            culprit=trace.invocation(violation.culprit),
+            decisive_op=trace.invocation(violation.decisive_op),
             rule=violation.rule,
             certificate={"accesses": trace.name[np.unique(violation.accesses)].tolist(), "asked": self.rules.encode()},
         )
@@ -117,17 +117,17 @@ class SessionExplainer:
         yield from map(self._cycle, findings.cycles)
         if findings.refutation:
             accesses = findings.refutation
-            culprit = max(number for number in accesses if self.trace.reads[number])
-            shown = sorted({*accesses[-STEPS_MAX:], culprit})
+            decisive_op = max(number for number in accesses if self.trace.reads[number])
+            shown = sorted({*accesses[-STEPS_MAX:], decisive_op})
             steps = [f"{self._client(number)} {self._describe_access(number)}" for number in shown]
             if len(shown) < len(accesses):
                 steps.append(f"and {len(accesses) - len(shown):,} earlier reads and writes")
             sentence = f"Whichever writes the reads reflect, these contradict each other: {'; '.join(steps)}."
             if self.trace.accesses.datatype == "counter":
-                writes = self.trace.writes_of[int(self.trace.key[culprit])]
-                begun = writes[self.trace.invoke[writes] < self.trace.deadline[culprit]].tolist()
+                writes = self.trace.writes_of[int(self.trace.key[decisive_op])]
+                begun = writes[self.trace.invoke[writes] < self.trace.deadline[decisive_op]].tolist()
                 sentence += f" The increments that had begun are {_format_end(list(map(self.trace.value, begun)))}."
-            yield Violation("no-attribution", sentence, culprit, shown, accesses)
+            yield Violation("no-attribution", sentence, decisive_op, shown, accesses)
 
     def _stale(self, read: int) -> Violation:
         trace = self.trace
@@ -191,7 +191,7 @@ class SessionExplainer:
         shown: list[int] = []
         writes = [dependency.before for dependency in dependencies]
         last = max(range(len(dependencies)), key=lambda position: dependencies[position].read)
-        for dependency in [*dependencies[last + 1 :], *dependencies[: last + 1]]:  # the culprit comes last
+        for dependency in [*dependencies[last + 1 :], *dependencies[: last + 1]]:  # the decisive operation comes last
             before, after, rule, read = dependency
             if rule == "sees":
                 hops = find_path(self.trace, self.rules, read, before)
@@ -205,8 +205,8 @@ class SessionExplainer:
             else:
                 shown += [read] if rule == "listed" else [before, after]
         sentence = f"These writes have no valid order: {'; '.join(parts)}."
-        culprit = dependencies[last].read if dependencies[last].read >= 0 else max(shown)
-        return Violation("write-cycle", sentence, culprit, shown, shown + writes)
+        decisive_op = dependencies[last].read if dependencies[last].read >= 0 else max(shown)
+        return Violation("write-cycle", sentence, decisive_op, shown, shown + writes)
 
     # ── what is known of the order ───────────────────────────────────────────────────────────────────────────────────
 

@@ -27,7 +27,7 @@ from splitbrain.checkers.sessions.definition import GUARANTEES, MR, MW, RYW
 from splitbrain.history import History
 from splitbrain.history.op import FINAL_READS
 from splitbrain.history.operations import NEVER, UNKNOWN_NODE
-from splitbrain.verdicts.guarantees import list_implied
+from splitbrain.verdicts.hierarchy import list_implied
 from splitbrain.verdicts.verdict import Obligations
 
 _NONE: Final = -1

@@ -307,7 +307,7 @@ def _anomaly(
         sentence=sentence,
         key=None if key is None else accesses.history.operations.keys[key],
         ops=tuple(ops),
-        culprit=max(ops),
+        decisive_op=max(ops),
         rule=rule,
         certificate=certificate,
     )

@@ -189,7 +189,7 @@ class _TokenCheck:
             sentence=sentence,
             key=read.key,
             ops=tuple(sorted(set(certificate.values()))),
-            culprit=certificate["read"],
+            decisive_op=certificate["read"],
             rule=rule,
             certificate=certificate,
         )

@@ -293,7 +293,7 @@ class _StalenessMeasurement:
             sentence=self._describe_read(read, row, int(newest_missed_row)),
             key=operations.keys[operations.key[row]],
             ops=tuple(sorted(set(invocations))),
-            culprit=invocation,
+            decisive_op=invocation,
             rule="too-stale",
             certificate={
                 "read": invocation,

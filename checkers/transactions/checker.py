@@ -55,7 +55,7 @@ from splitbrain.checkers.transactions.witness_wording import WitnessWriter
 from splitbrain.checkers.transactions.wording import PHANTOM, AnomalyWriter
 from splitbrain.history import Header, History
 from splitbrain.history.operations import OK
-from splitbrain.verdicts.guarantees import (
+from splitbrain.verdicts.hierarchy import (
     CAUSAL,
     COMMITTED,
     LEVELS,

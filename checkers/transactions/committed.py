@@ -22,7 +22,7 @@ from splitbrain.checkers.transactions.graph_arrays import list_real_time_edges, 
 from splitbrain.checkers.transactions.inference import ImpossibleError
 from splitbrain.checkers.transactions.possible_writers import RegisterProblem
 from splitbrain.checkers.transactions.table import Ints
-from splitbrain.verdicts.guarantees import REAL_TIME, SESSION
+from splitbrain.verdicts.hierarchy import REAL_TIME, SESSION
 
 
 def build_committed_graph(facts: Facts, edges: Edges) -> DependencyGraph:

@@ -31,7 +31,7 @@ from splitbrain.checkers.core.graphs import find_shortest_path, walk_topological
 from splitbrain.checkers.transactions.dependencies import RT, RW, SO, THROUGH, WR, WW, WW_UNLESS_LOST, Edges
 from splitbrain.checkers.transactions.graph_arrays import list_real_time_edges, list_session_edges
 from splitbrain.checkers.transactions.table import Ints, TransactionTable
-from splitbrain.verdicts.guarantees import (
+from splitbrain.verdicts.hierarchy import (
     COMMITTED,
     NO_ORDER,
     PARALLEL,

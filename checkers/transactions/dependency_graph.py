@@ -24,7 +24,7 @@ from splitbrain.checkers.transactions.graph_arrays import (
 )
 from splitbrain.checkers.transactions.table import Ints, Mask, TransactionTable
 from splitbrain.history.operations import NEVER
-from splitbrain.verdicts.guarantees import REAL_TIME, SESSION, Level
+from splitbrain.verdicts.hierarchy import REAL_TIME, SESSION, Level
 
 COMPONENTS_MAX: Final = 100
 """Cycles are reported for at most this many strongly connected components."""

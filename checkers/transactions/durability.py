@@ -137,7 +137,7 @@ def _describe_loss(key: Any, element: Any, append: int, read: int) -> Anomaly:
         sentence=sentence,
         key=key,
         ops=(append, read),
-        culprit=read,
+        decisive_op=read,
         rule="lost-commit",
         certificate={"element": element},
     )

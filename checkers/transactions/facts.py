@@ -40,7 +40,7 @@ from splitbrain.checkers.transactions.table import (
 from splitbrain.history.header import get_initial
 from splitbrain.history.operations import FAIL, INFO, OK
 from splitbrain.history.scans import select_rows
-from splitbrain.verdicts.guarantees import ATOMIC, COMMITTED, PARALLEL, UNCOMMITTED
+from splitbrain.verdicts.hierarchy import ATOMIC, COMMITTED, PARALLEL, UNCOMMITTED
 
 FINDINGS_MAX: Final = 100
 """At most this many findings of each rule are kept in detail."""

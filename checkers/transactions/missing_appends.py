@@ -23,7 +23,7 @@ from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.symptoms import ROWS_MAX, read_call
 from splitbrain.history import History, Operations
 from splitbrain.history.operations import Interner
-from splitbrain.verdicts.guarantees import STRICT
+from splitbrain.verdicts.hierarchy import STRICT
 from splitbrain.verdicts.verdict import AnomalyKind, Symptom, SymptomCase, Verdict
 
 ELEMENTS_MAX: Final = 5_000_000
@@ -139,7 +139,7 @@ def _make_case(key: Any, append: _ListAppend, reads: list[Call]) -> SymptomCase:
     """Pair an append with the first read that lacks it. A read of the same client is preferred."""
     writer = append.call
     reader = next((read for read in reads if read.process == writer.process), reads[0])
-    return SymptomCase(culprit=reader.invoke, earlier=writer.invoke, key=key, value=append.value)
+    return SymptomCase(decisive_op=reader.invoke, earlier=writer.invoke, key=key, value=append.value)
 
 
 def _make_symptom(kind: AnomalyKind, cases: list[SymptomCase], total: int, state: str, yields_to: str = "") -> Symptom:

@@ -18,7 +18,7 @@ import numpy as np
 from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.table import Ints, Mask, concat_ranges, mark_run_starts
 from splitbrain.history.operations import FAIL, NEVER, OK
-from splitbrain.verdicts.guarantees import COMMITTED, MONOTONIC, REAL_TIME, Level
+from splitbrain.verdicts.hierarchy import COMMITTED, MONOTONIC, REAL_TIME, Level
 
 INITIAL: Final = -1
 """Stands for the initial state in a column of writers."""

@@ -40,7 +40,7 @@ from splitbrain.checkers.transactions.precedence import (
 )
 from splitbrain.checkers.transactions.table import Ints
 from splitbrain.checkers.transactions.visibility import VisibilitySearch
-from splitbrain.verdicts.guarantees import (
+from splitbrain.verdicts.hierarchy import (
     ATOMIC,
     CAUSAL,
     COMMITTED,

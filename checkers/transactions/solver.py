@@ -23,7 +23,7 @@ from splitbrain.base.deadline import check_deadline, overtime
 from splitbrain.checkers.core.graphs import find_shortest_path, walk_topologically
 from splitbrain.checkers.transactions.cycles import Cycle, CycleEdge
 from splitbrain.checkers.transactions.dependencies import RW, WW
-from splitbrain.verdicts.guarantees import PARALLEL, SNAPSHOT
+from splitbrain.verdicts.hierarchy import PARALLEL, SNAPSHOT
 
 TRIES_MAX: Final = 3_000
 """How many pairs the search tries both ways."""

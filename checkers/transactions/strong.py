@@ -33,7 +33,7 @@ from splitbrain.checkers.transactions.dependency_graph import DependencyGraph
 from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.solver import NoOrderProof, Polygraph, WriterPair
 from splitbrain.checkers.transactions.table import Ints
-from splitbrain.verdicts.guarantees import REAL_TIME, SERIAL, SESSION, SNAPSHOT, Level
+from splitbrain.verdicts.hierarchy import REAL_TIME, SERIAL, SESSION, SNAPSHOT, Level
 
 NODES_MAX: Final = 12_000
 """The solver gets at most this many transactions, because it needs nodes² bits."""

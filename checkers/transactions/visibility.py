@@ -28,7 +28,7 @@ from splitbrain.checkers.transactions.graph_arrays import list_session_edges
 from splitbrain.checkers.transactions.inference import Inference
 from splitbrain.checkers.transactions.ordering import NO_WRITER, LazyClauseSearch
 from splitbrain.checkers.transactions.possible_writers import INITIAL
-from splitbrain.verdicts.guarantees import CAUSAL, MONOTONIC, PARALLEL, SESSION, Level
+from splitbrain.verdicts.hierarchy import CAUSAL, MONOTONIC, PARALLEL, SESSION, Level
 
 BY_ORDER: Final = -1
 """The reason of an edge between two writers of a key, under parallel snapshot isolation."""

@@ -38,7 +38,7 @@ from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.graph_arrays import TICKS_PER_EVENT, find_earliest_times, sort_components
 from splitbrain.checkers.transactions.table import Ints
 from splitbrain.history.operations import OK
-from splitbrain.verdicts.guarantees import CAUSAL, MONOTONIC, SESSION, Level
+from splitbrain.verdicts.hierarchy import CAUSAL, MONOTONIC, SESSION, Level
 
 CLOCKS_MAX: Final = 400_000_000
 CYCLES_MAX: Final = 100

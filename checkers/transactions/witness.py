@@ -27,7 +27,7 @@ from splitbrain.checkers.transactions.inference import ImpossibleError
 from splitbrain.checkers.transactions.possible_writers import RegisterProblem, TooManyWritersError
 from splitbrain.checkers.transactions.registers import find_order
 from splitbrain.checkers.transactions.table import Ints, Mask
-from splitbrain.verdicts.guarantees import COMMITTED, MONOTONIC, REAL_TIME, SESSION, UNCOMMITTED, Level
+from splitbrain.verdicts.hierarchy import COMMITTED, MONOTONIC, REAL_TIME, SESSION, UNCOMMITTED, Level
 
 FIRST_WINDOW: Final = 60
 """In a longer history, shrinking starts from a window of this many transactions around the suspect ones."""

@@ -25,7 +25,7 @@ from splitbrain.checkers.transactions.wording import (
     format_key,
     name_transactions,
 )
-from splitbrain.verdicts.guarantees import (
+from splitbrain.verdicts.hierarchy import (
     ATOMIC,
     CAUSAL,
     COMMITTED,
@@ -73,7 +73,7 @@ class WitnessWriter:
             sentence=self._describe(weakest),
             key=subject,
             ops=tuple(invocations),
-            culprit=int(problem.invoke[last_reader]),
+            decisive_op=int(problem.invoke[last_reader]),
             rule="txn-witness",
             certificate={"level": weakest.name, "ops": invocations, "reads": list(map(self._encode_read, reads))},
         )

@@ -22,7 +22,7 @@ from splitbrain.checkers.transactions.solver import NoOrderProof, WriterPair
 from splitbrain.checkers.transactions.table import APPEND, READ
 from splitbrain.history.header import get_initial
 from splitbrain.history.operations import OK
-from splitbrain.verdicts.guarantees import ATOMIC, CAUSAL, MONOTONIC, Level
+from splitbrain.verdicts.hierarchy import ATOMIC, CAUSAL, MONOTONIC, Level
 from splitbrain.verdicts.verdict import Anomaly
 
 SHOWN_MAX: Final = 12
@@ -147,7 +147,7 @@ class AnomalyWriter:
             sentence=f"{opening}{explanation} ({self.format_legend(names)})",
             key=subject,
             ops=tuple(sorted(set(invocations))),
-            culprit=invocations[-1],
+            decisive_op=invocations[-1],
             rule="txn-read",
             certificate={"ops": invocations, "found": finding.rule, "key": key, "element": element},
         )
@@ -256,8 +256,8 @@ class AnomalyWriter:
         table = self.table
         rows = {link.source for link in cycle.links}
         invocations = sorted(self._get_invocation(row) for row in rows)
-        # The culprit is the acknowledged transaction that ended last.
-        culprit = max(rows, key=lambda row: (table.status[row] == OK, int(table.response[row]), row))
+        # The decisive operation is the acknowledged transaction that ended last.
+        decisive_op = max(rows, key=lambda row: (table.status[row] == OK, int(table.response[row]), row))
         keys = [self._get_key(link.first) for link in cycle.links if link.first >= 0]
         certificate = {"ops": invocations, **proof}
         if cycle.component:  # for reports; the proof does not depend on it
@@ -269,7 +269,7 @@ class AnomalyWriter:
             sentence=self._describe_cycle(cycle, paths),
             key=keys[0] if keys else None,
             ops=tuple(invocations),
-            culprit=self._get_invocation(culprit),
+            decisive_op=self._get_invocation(decisive_op),
             rule=rule,
             certificate=certificate,
         )

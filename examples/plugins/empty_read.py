@@ -52,7 +52,7 @@ def describe_empty_read(write: Op, read: Op) -> Anomaly:
         sentence=f"p{write.process} wrote {write.value} to {write.key}, and later p{read.process} found it empty.",
         key=read.key,
         ops=(write.index, read.index),
-        culprit=read.index,
+        decisive_op=read.index,
     )
 
 

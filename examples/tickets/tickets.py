@@ -105,14 +105,14 @@ class NoTicketTwice:
 
 
 def describe_duplicate(ticket: int, owner: Buyer, other: Buyer) -> Anomaly:
-    """Name the two draws that got the same ticket. The one that was acknowledged later is the culprit."""
+    """Name the two draws that got the same ticket. The one that was acknowledged later is the decisive operation."""
     return Anomaly(
         name="ticket-given-twice",
         guarantee="no-ticket-twice",
         sentence=f"Processes {owner.process} and {other.process} both got ticket {ticket}.",
         key=COUNTER,
         ops=tuple(sorted([owner.invocation, other.invocation])),
-        culprit=other.invocation,
+        decisive_op=other.invocation,
     )
 
 

@@ -28,14 +28,14 @@ from splitbrain.harness.analysis.prefix_check import find_early_violations
 from splitbrain.harness.analysis.rows import Scope
 from splitbrain.harness.analysis.verification import verify_verdicts
 from splitbrain.harness.analysis.without_reads import UndecidedError, find_hidden_violations
+from splitbrain.harness.health.activity import Coverage, find_most_common
 from splitbrain.harness.health.availability import Availability
-from splitbrain.harness.health.coverage import Coverage, find_most_common
-from splitbrain.harness.health.evidence import check_requirements
 from splitbrain.harness.health.exits import check_servers
 from splitbrain.harness.health.missing_data import check_data_exists
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.health.recovery import check_recovery, list_late_readers
 from splitbrain.harness.health.replicas import check_replicas
+from splitbrain.harness.health.requirements import check_requirements
 from splitbrain.harness.health.statistics import Statistics
 from splitbrain.history import History
 from splitbrain.history.fault_effects import assess_faults
@@ -145,10 +145,10 @@ def _build_run_result(
         symptoms=tuple(explain_symptoms(checked, findings)),
         plan=msgspec.to_builtins(plan.masked()),
         repeat=run.repeat,
-        claims=requirements,
+        requirements=requirements,
         exit_count=len(recorded.exits),
         omitted=run.omitted,
-        blind_spots=run.not_tested,
+        limitations=run.not_tested,
         errors=errors if decision.outcome == "untested" else (),
     )
 

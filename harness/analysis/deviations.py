@@ -40,7 +40,7 @@ OPERATIONS_MAX: Final = 20_000
 TRIAL_S: Final = 1.0
 """The time for one check of one key."""
 NEARBY: Final = 30
-"""A deviation is first tried on this many operations before the culprit, and as many after it."""
+"""A deviation is first tried on this many operations before the decisive operation, and as many after it."""
 NEIGHBOURS_MAX: Final = 5
 """The most reads of other nodes that are checked for being wrong too."""
 OVERWRITES: Final = ("write", "put")
@@ -100,38 +100,42 @@ def find_deviations(history: History, key: Any, verdicts: Sequence[Verdict] = ()
         checker = suites.suite_of(header, {call.request.f for call in calls})[0]
     except PlanError:  # the model is not installed here
         return []
-    culprit, witnesses = _find_anomaly_in_verdict(history, checker, calls, verdicts) or _find_anomaly(
+    decisive_op, witnesses = _find_anomaly_in_verdict(history, checker, calls, verdicts) or _find_anomaly(
         history, checker, calls
     )
     # Session guarantees are checked where replicas lag. Without the nodes, lag cannot be told from a loss.
-    if culprit is None or (not culprit.node and any(verdict.obligations for verdict in verdicts)):
+    if decisive_op is None or (not decisive_op.node and any(verdict.obligations for verdict in verdicts)):
         return []
-    source, missed = _find_missed(calls, culprit, header.initial)
-    nearby = _select_nearby(calls, culprit, [*filter(None, [source]), *missed[-1:]])
+    source, missed = _find_missed(calls, decisive_op, header.initial)
+    nearby = _select_nearby(calls, decisive_op, [*filter(None, [source]), *missed[-1:]])
 
     def explains(changed: Sequence[_Call]) -> bool:
-        # Most trials fail near the culprit. To refute one on the whole key, a search tries every order before it.
+        # Most trials fail near the decisive op. To refute one on the whole key, a search tries every order before it.
         if nearby and _check(history, checker, _extract_subhistory(changed, nearby))[0].answer == "invalid":
             return False
         return _check(history, checker, changed)[0].answer == "valid"
 
     loss = Deviation(
         form="lost writes",
-        culprit=culprit.index,
+        decisive_op=decisive_op.index,
         source=None if source is None else source.index,
         missed=tuple(call.index for call in missed),
-        node=culprit.node,
+        node=decisive_op.node,
     )
     repeated = []
     if source is not None and missed and source.request.f in OVERWRITES:
-        is_renewed = _has_new_version(calls, culprit, source, missed)
+        is_renewed = _has_new_version(calls, decisive_op, source, missed)
         if is_renewed is not False and explains([*calls, _Call(source.index, source.request)]):
             repeated = [loss._replace(form="repeated write")]
             if is_renewed:
                 return repeated
 
     lost = []
-    if missed and not _has_survivor(history, missed, culprit) and explains(_undo(calls, source, missed, culprit)):
+    if (
+        missed
+        and not _has_survivor(history, missed, decisive_op)
+        and explains(_undo(calls, source, missed, decisive_op))
+    ):
         lost = [loss]
 
     stale = []
@@ -140,17 +144,17 @@ def find_deviations(history: History, key: Any, verdicts: Sequence[Verdict] = ()
     for node in sorted({call.node for call in witnesses if call.is_read} - {""}):
         if serving_nodes - {node} and explains([call for call in calls if not call.is_read or call.node != node]):
             stale.append(loss._replace(form="stale node", node=node))
-    if stale and _is_another_node_wrong(history, checker, culprit):
+    if stale and _is_another_node_wrong(history, checker, decisive_op):
         stale = []
     return [*stale, *lost, *repeated]
 
 
-def _select_nearby(calls: Sequence[_Call], culprit: _Call, involved: Sequence[_Call]) -> set[int]:
-    """Return the indexes of `involved` and of the operations around the culprit; none except on a long register."""
+def _select_nearby(calls: Sequence[_Call], decisive_op: _Call, involved: Sequence[_Call]) -> set[int]:
+    """Return the indexes of `involved` and of the operations around the decisive op; none except on a long register."""
     functions = {call.request.f for call in calls}
     if len(calls) <= 2 * NEARBY or not functions <= {"read", "get", "cas", *OVERWRITES}:
         return set()
-    position = bisect_left(calls, culprit.index, key=lambda call: call.index)
+    position = bisect_left(calls, decisive_op.index, key=lambda call: call.index)
     return {call.index for call in (*involved, *calls[max(0, position - NEARBY) : position + NEARBY])}
 
 
@@ -169,12 +173,14 @@ def _extract_subhistory(calls: Sequence[_Call], indexes: Collection[int]) -> lis
     return part
 
 
-def _is_another_node_wrong(history: History, checker: Checker, culprit: _Call) -> bool:
-    """Whether the first wrong response for another key came from another node while the culprit ran."""
+def _is_another_node_wrong(history: History, checker: Checker, decisive_op: _Call) -> bool:
+    """Whether the first wrong response for another key came from another node while the decisive operation ran."""
     operations = history.operations
-    is_meanwhile = (operations.status == OK) & (operations.invoke < culprit.end) & (operations.response > culprit.index)
+    is_meanwhile = (
+        (operations.status == OK) & (operations.invoke < decisive_op.end) & (operations.response > decisive_op.index)
+    )
     meanwhile = _read_rows(history, np.flatnonzero(is_meanwhile).tolist())
-    reads = [call for call in meanwhile if call.is_read and call.node not in ("", culprit.node)]
+    reads = [call for call in meanwhile if call.is_read and call.node not in ("", decisive_op.node)]
     for read in reads[:NEIGHBOURS_MAX]:
         other, _ = _find_anomaly(history, checker, _read_key(history, read.request.key))
         if other is not None and other.index == read.index:
@@ -219,49 +225,51 @@ def _find_anomaly_in_verdict(
     """Like `_find_anomaly`, from the checker's verdict; None unless a check of the nearby operations confirms it."""
     calls_by_index = {call.index: call for call in calls}
     known = [anomaly for verdict in verdicts if verdict.checker == checker.info.name for anomaly in verdict.anomalies]
-    on_key = [anomaly for anomaly in known if calls_by_index.keys() >= {anomaly.culprit, *anomaly.ops}]
+    on_key = [anomaly for anomaly in known if calls_by_index.keys() >= {anomaly.decisive_op, *anomaly.ops}]
     if len(on_key) != 1:
         return None
     [anomaly] = on_key
-    culprit = calls_by_index[anomaly.culprit or 0]
-    witnesses = [calls_by_index[index] for index in anomaly.ops] or [culprit]
-    nearby = _select_nearby(calls, culprit, witnesses)
-    if nearby and _find_anomaly(history, checker, _extract_subhistory(calls, nearby))[0] is culprit:
-        return culprit, witnesses
+    decisive_op = calls_by_index[anomaly.decisive_op or 0]
+    witnesses = [calls_by_index[index] for index in anomaly.ops] or [decisive_op]
+    nearby = _select_nearby(calls, decisive_op, witnesses)
+    if nearby and _find_anomaly(history, checker, _extract_subhistory(calls, nearby))[0] is decisive_op:
+        return decisive_op, witnesses
     return None
 
 
 def _find_anomaly(history: History, checker: Checker, calls: Sequence[_Call]) -> tuple[_Call | None, list[_Call]]:
-    """Return the culprit of the first anomaly, and all its operations; (None, []) if there is no such culprit."""
+    """Return the decisive op of the first anomaly, and all its operations; (None, []) if there is none."""
     if not calls:
         return None, []
     verdict, indexes = _check(history, checker, calls)
-    anomalies = [anomaly for anomaly in verdict.anomalies if anomaly.culprit is not None]
+    anomalies = [anomaly for anomaly in verdict.anomalies if anomaly.decisive_op is not None]
     if not anomalies:
         return None, []
-    anomaly = min(anomalies, key=lambda anomaly: anomaly.culprit or 0)
+    anomaly = min(anomalies, key=lambda anomaly: anomaly.decisive_op or 0)
     calls_by_index = {call.index: call for call in calls}
-    culprit = calls_by_index[indexes[anomaly.culprit or 0]]
-    if culprit.answer is None:
+    decisive_op = calls_by_index[indexes[anomaly.decisive_op or 0]]
+    if decisive_op.answer is None:
         return None, []
-    return culprit, [calls_by_index[indexes[index]] for index in anomaly.ops] or [culprit]
+    return decisive_op, [calls_by_index[indexes[index]] for index in anomaly.ops] or [decisive_op]
 
 
-def _find_missed(calls: Sequence[_Call], culprit: _Call, initial: Any) -> tuple[_Call | None, list[_Call]]:
-    """Return the one change that left what the culprit saw, and the later ones that had ended before it began."""
-    is_mismatch = culprit.request.f == "cas" and culprit.answer is not None and len(culprit.answer.value or ()) == 3
-    if culprit.request.f not in ("read", "get", "cas") or not (culprit.is_ok or is_mismatch):
+def _find_missed(calls: Sequence[_Call], decisive_op: _Call, initial: Any) -> tuple[_Call | None, list[_Call]]:
+    """Return the one change that left what the decisive op saw, and the later ones that had ended before it began."""
+    is_mismatch = (
+        decisive_op.request.f == "cas" and decisive_op.answer is not None and len(decisive_op.answer.value or ()) == 3
+    )
+    if decisive_op.request.f not in ("read", "get", "cas") or not (decisive_op.is_ok or is_mismatch):
         return None, []
-    changes = [call for call in calls if not call.is_read and call is not culprit]
-    finished = sorted((call for call in changes if call.end < culprit.index), key=lambda call: call.end)
-    if all(call.request.f in INSERTIONS for call in changes) and isinstance(culprit.seen, list | tuple | None):
-        return None, [call for call in finished if call.written not in (culprit.seen or ())]
+    changes = [call for call in calls if not call.is_read and call is not decisive_op]
+    finished = sorted((call for call in changes if call.end < decisive_op.index), key=lambda call: call.end)
+    if all(call.request.f in INSERTIONS for call in changes) and isinstance(decisive_op.seen, list | tuple | None):
+        return None, [call for call in finished if call.written not in (decisive_op.seen or ())]
     if any(call.request.f not in (*OVERWRITES, "cas") for call in changes):
         return None, []
 
-    seen = encode_canonical(culprit.seen)
-    sources = [call for call in changes if encode_canonical(call.written) == seen and call.index < culprit.end]
-    if not sources and culprit.seen == initial:
+    seen = encode_canonical(decisive_op.seen)
+    sources = [call for call in changes if encode_canonical(call.written) == seen and call.index < decisive_op.end]
+    if not sources and decisive_op.seen == initial:
         return None, finished
     if len(sources) != 1:
         return None, []
@@ -273,12 +281,12 @@ def _find_missed(calls: Sequence[_Call], culprit: _Call, initial: Any) -> tuple[
     return source, [call for call in finished if call.index > written_by]
 
 
-def _has_new_version(calls: Sequence[_Call], culprit: _Call, source: _Call, missed: Sequence[_Call]) -> bool | None:
+def _has_new_version(calls: Sequence[_Call], decisive_op: _Call, source: _Call, missed: Sequence[_Call]) -> bool | None:
     """Whether the old value that a read saw was written after the changes that it missed; None if that is unknown."""
     missed_versions = [call.version for call in missed if call.version is not None]
-    if not culprit.is_read or culprit.version is None or not missed_versions:
+    if not decisive_op.is_read or decisive_op.version is None or not missed_versions:
         return None
-    if culprit.version == source.version or culprit.version < max(missed_versions):
+    if decisive_op.version == source.version or decisive_op.version < max(missed_versions):
         return False
     # Some systems give a read the version of the whole store, which is always new.
     versions = {encode_canonical(call.written): call.version for call in calls if call.is_ok and not call.is_read}
@@ -289,21 +297,21 @@ def _has_new_version(calls: Sequence[_Call], culprit: _Call, source: _Call, miss
     return True if matches and all(matches) else None
 
 
-def _undo(calls: Sequence[_Call], source: _Call | None, missed: Sequence[_Call], culprit: _Call) -> list[_Call]:
-    """Leave out the missed changes, and the reads between them and the culprit. Other changes then may be lost too."""
+def _undo(calls: Sequence[_Call], source: _Call | None, missed: Sequence[_Call], decisive_op: _Call) -> list[_Call]:
+    """Leave out the missed changes, and the reads between them and the decisive op. Others then may be lost too."""
     since = min(call.index for call in missed)
     undone = {call.index for call in missed}
     kept = []
     for call in calls:
-        if call is source or call.end < since or call.index >= culprit.index:
+        if call is source or call.end < since or call.index >= decisive_op.index:
             kept.append(call)
         elif not call.is_read and call.index not in undone:
             kept.append(_Call(call.index, call.request))
     return kept
 
 
-def _has_survivor(history: History, missed: Sequence[_Call], culprit: _Call) -> bool:
-    """Whether the culprit's node later shows a change of another key that was made between two missed ones."""
+def _has_survivor(history: History, missed: Sequence[_Call], decisive_op: _Call) -> bool:
+    """Whether the decisive op's node later shows a change of another key that was made between two missed ones."""
     operations = history.operations
     is_ok = operations.status == OK
     is_between = is_ok & (operations.invoke > missed[0].end) & (operations.response < missed[-1].index)
@@ -312,12 +320,12 @@ def _has_survivor(history: History, missed: Sequence[_Call], culprit: _Call) -> 
     written = {
         encode_canonical([call.request.key, call.written])
         for call in between
-        if not call.is_read and call.node in nodes and call.request.key != culprit.request.key
+        if not call.is_read and call.node in nodes and call.request.key != decisive_op.request.key
     }
     if not written:
         return False
-    later = np.flatnonzero(is_ok & (operations.invoke > culprit.index))[-OPERATIONS_MAX:]
-    responded_there = [call for call in _read_rows(history, later.tolist()) if call.node == culprit.node]
+    later = np.flatnonzero(is_ok & (operations.invoke > decisive_op.index))[-OPERATIONS_MAX:]
+    responded_there = [call for call in _read_rows(history, later.tolist()) if call.node == decisive_op.node]
     return not written.isdisjoint(_list_values_read(responded_there))
 
 

@@ -15,14 +15,14 @@ from typing import TYPE_CHECKING, Final
 
 from splitbrain.guarantees.explain import Explanation, RunGuarantees
 from splitbrain.harness.health import replicas
-from splitbrain.harness.health.exemptions import END_OF_RUN, Exemption, leaves_no_majority, may_stay_down, to_ns
 from splitbrain.harness.health.log_pattern import LOG_PATTERN
+from splitbrain.harness.health.node_exemptions import END_OF_RUN, Exemption, leaves_no_majority, may_stay_down, to_ns
 from splitbrain.harness.health.recovery import LIVENESS
 from splitbrain.history import History
 from splitbrain.history.faults import FaultWindow
 from splitbrain.history.servers import STABILITY, Servers
 from splitbrain.verdicts.anomalies import count_findings, number_anomalies
-from splitbrain.verdicts.guarantees import EVENTUAL
+from splitbrain.verdicts.hierarchy import EVENTUAL
 from splitbrain.verdicts.result import Finding
 from splitbrain.verdicts.verdict import Anomaly, Verdict
 

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from splitbrain.guarantees.explain import Explanation
 from splitbrain.harness.analysis.exemptions import CheckedRun
-from splitbrain.harness.health.exemptions import Exemption, pick_exemption
+from splitbrain.harness.health.node_exemptions import Exemption, pick_exemption
 from splitbrain.verdicts.anomalies import (
     count_findings,
     count_symptoms,
@@ -17,7 +17,7 @@ from splitbrain.verdicts.anomalies import (
     number_anomalies,
     rank_by_guarantee,
 )
-from splitbrain.verdicts.guarantees import TRANSACTIONS
+from splitbrain.verdicts.hierarchy import TRANSACTIONS
 from splitbrain.verdicts.result import Finding
 from splitbrain.verdicts.verdict import Anomaly, Verdict, results_by_guarantee
 

@@ -153,4 +153,4 @@ def explain_empty_start(history: History, violation: Result, path: Path, check: 
 
 
 def _identify_anomalies(result: Result) -> set[tuple[str, int | None]]:
-    return {(numbered.anomaly.name, numbered.anomaly.culprit) for numbered in list_anomalies(result)}
+    return {(numbered.anomaly.name, numbered.anomaly.decisive_op) for numbered in list_anomalies(result)}

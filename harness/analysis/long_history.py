@@ -33,7 +33,7 @@ from splitbrain.harness.analysis.checker_selection import choose_unwrapped_check
 from splitbrain.harness.analysis.loading import read_within
 from splitbrain.harness.analysis.options import CheckOptions
 from splitbrain.harness.analysis.results import build_history_result, build_unchecked_result
-from splitbrain.harness.health.coverage import Activity, count_errors, find_most_common, write_reason
+from splitbrain.harness.health.activity import Activity, count_errors, find_most_common, write_reason
 from splitbrain.harness.health.statistics import Statistics, build_count_verdict
 from splitbrain.history import History
 from splitbrain.history.blocks import BlockReader, NeedsWholeFileError

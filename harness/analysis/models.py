@@ -13,7 +13,7 @@ from splitbrain.checkers.models import Model
 from splitbrain.harness.analysis.options import CheckOptions
 from splitbrain.history import History
 from splitbrain.history.validate import find_functions
-from splitbrain.verdicts.guarantees import level_of
+from splitbrain.verdicts.hierarchy import level_of
 
 
 def reject_ignored_options(options: CheckOptions, name: str) -> None:

@@ -6,7 +6,7 @@
     violation        an anomaly counts, or all are expected; even if coverage is insufficient
     infrastructure   the environment failed
     inconclusive     the proof of a checker failed its verification
-    untested         an anomaly is unclear, or evidence is missing, as when no fault took effect (`health/evidence.py`)
+    untested         an anomaly is unclear, or evidence is missing (`health/requirements.py`)
     untested         a required guarantee was not tested
     inconclusive     a checker could not decide, usually because it timed out
     valid            at least one guarantee was checked, and all held
@@ -22,7 +22,7 @@ from msgspec.structs import replace
 from splitbrain.base.output import escape_unencodable
 from splitbrain.base.words import join_words
 from splitbrain.harness.analysis.rows import Scope, build_rows
-from splitbrain.harness.health.coverage import Coverage, write_reason
+from splitbrain.harness.health.activity import Coverage, write_reason
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.verdicts.anomalies import count_anomalies
 from splitbrain.verdicts.result import (
@@ -78,7 +78,7 @@ def build_coverage_verdict(
         "faults_proven": sum(fault.proven for fault in run.faults),
         "operations_during_faults": run.during_faults,
         "changes_of_leader": run.changes_of_leader or 0,
-        "malformed_answers": len(run.malformed_answers),
+        "malformed_responses": len(run.malformed_responses),
         "nodes_that_answered": len(run.answering),
     }
     gaps = [gap for requirement in requirements for gap in requirement.gaps if not gap.is_tolerated]

@@ -23,7 +23,7 @@ from splitbrain.history.final_responses import served_concurrently
 from splitbrain.history.functions import is_read_only
 from splitbrain.history.op import FINAL_READS
 from splitbrain.verdicts.anomalies import describe_count_limit, explain_unclear, sort_worst_first
-from splitbrain.verdicts.guarantees import (
+from splitbrain.verdicts.hierarchy import (
     OBJECTS,
     OF_SESSIONS,
     find_covering,

@@ -16,7 +16,7 @@ from splitbrain.base import registry
 from splitbrain.base.errors import PlanError, find_closest_name, suggest_name
 from splitbrain.history import Header
 from splitbrain.plan import Plan
-from splitbrain.verdicts.guarantees import LEVELS, TRANSACTIONS, is_isolation_level
+from splitbrain.verdicts.hierarchy import LEVELS, TRANSACTIONS, is_isolation_level
 
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Checker

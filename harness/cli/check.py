@@ -33,7 +33,7 @@ from splitbrain.history.reader import list_histories
 from splitbrain.interfaces import arguments
 from splitbrain.interfaces.arguments import Parser
 from splitbrain.plan.flags import format_flag
-from splitbrain.verdicts.guarantees import is_isolation_level
+from splitbrain.verdicts.hierarchy import is_isolation_level
 
 if TYPE_CHECKING:
     from splitbrain.harness.analysis.by_key import Pool

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from splitbrain.archive.evidence import NightlyEvidence, find_problems
+from splitbrain.archive.completeness import NightlyEvidence, find_problems
 from splitbrain.archive.jobs import read_job
 from splitbrain.archive.known_findings import KNOWN, find_known_file, read_known_findings
 from splitbrain.archive.record import name_faults

@@ -23,14 +23,14 @@ from splitbrain.harness.cli import plan_arguments, run_options
 from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.cli.subject import Subject, find_subject
 from splitbrain.harness.clients.choices import reopen
-from splitbrain.harness.planning.guarantees import list_uncheckable
+from splitbrain.harness.planning.plan_guarantees import list_uncheckable
 from splitbrain.harness.planning.selection import select
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.finished import RunInterrupted
 from splitbrain.harness.runs.preparation import enter_namespace, prepare_test, require_available
 from splitbrain.interfaces.arguments import Parser
 from splitbrain.plan import Plan
-from splitbrain.verdicts.guarantees import format_options_to_test
+from splitbrain.verdicts.hierarchy import format_options_to_test
 
 if TYPE_CHECKING:
     from splitbrain.harness.publishing.saving import SavedRun

@@ -284,18 +284,18 @@ def print_short_help(parser: Parser, selection: Selection) -> None:
 
     A custom system is defined by its options, so all of them are shown.
     """
-    is_own = isinstance(selection.system, CustomServer)
+    is_custom = isinstance(selection.system, CustomServer)
     lines = [f"usage: {USAGE}", "", *EXAMPLES.splitlines()]
     for title, options in COMMON.items():
         lines += ["", f"{title}:"]
         for option in options:
-            lines += _format_option(parser, option, is_own=is_own)
+            lines += _format_option(parser, option, is_custom=is_custom)
 
     footer = [""]
     if selection.environment_options:
         names = ", ".join(format_flag(option.name) for option in selection.environment_options)
         text = f"options of {selection.plan.on}: {names}"
-        footer += textwrap.wrap(text, WIDTH, break_on_hyphens=False, max_lines=None if is_own else 2)
+        footer += textwrap.wrap(text, WIDTH, break_on_hyphens=False, max_lines=None if is_custom else 2)
     footer.append("--help-all shows all options, such as --store.")
 
     system_flags = [format_flag(option.name) for option in selection.system_options]
@@ -305,7 +305,7 @@ def print_short_help(parser: Parser, selection: Selection) -> None:
     for position, option in enumerate(system_flags):
         rows = _format_option(parser, option)
         remaining = system_flags[position:]
-        is_full = not is_own and len(lines) + len(rows) + len(footer) >= HELP_LINES
+        is_full = not is_custom and len(lines) + len(rows) + len(footer) >= HELP_LINES
         # A few lines more are better than hiding the last two options.
         if is_full and len(remaining) > 2:
             rest = f"and {len(remaining)} more: {', '.join(remaining)}"
@@ -315,15 +315,15 @@ def print_short_help(parser: Parser, selection: Selection) -> None:
     sys.stdout.write("\n".join([*lines, *footer]) + "\n")
 
 
-def _format_option(parser: Parser, option: str, *, is_own: bool = False) -> list[str]:
-    """The lines of one option. `is_own` is true for `run custom --help`, which explains --server in full."""
+def _format_option(parser: Parser, option: str, *, is_custom: bool = False) -> list[str]:
+    """The lines of one option. `is_custom` is true for `run custom --help`, which explains --server in full."""
     action = parser.find_option(option)
     assert action is not None, option
     label = ", ".join(action.option_strings)
     text = (action.help or "").replace("%%", "%")
     if option in _CUSTOM_SERVER_HELP:
         label += " URL|CMD" if option == "--client" else " CMD"
-        if not is_own:
+        if not is_custom:
             text = _CUSTOM_SERVER_HELP[option]
     elif action.choices and len(f"  {label} {'|'.join(action.choices)}") > WIDTH:
         label += " VALUE"

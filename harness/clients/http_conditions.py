@@ -5,7 +5,7 @@ requires whatever was the same in both. No field has a meaning because of its na
 
     {"errno": 0, "id": 7}, {"errno": 0, "id": 9}        body.errno == `0` && body.id != `null`, and no other field
 
-Limitations: the result is a guess. A leader's name is constant too, until a failover. So `harness/health/evidence.py`
+Limitations: the result is a guess. A leader's name is constant too, until a failover. So `health/requirements.py`
 makes a run untested if the condition rejects too much. An error that looks like a success is taken for one.
 """
 

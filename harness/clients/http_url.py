@@ -26,7 +26,7 @@ from splitbrain.harness.clients.urls import URL_READ_OPTION, ClientUrl, UrlClien
 from splitbrain.interfaces.protocols import Cluster
 from splitbrain.interfaces.system import Deployment
 from splitbrain.plan import Plan, Setting
-from splitbrain.verdicts.guarantees import find_covering
+from splitbrain.verdicts.hierarchy import find_covering
 
 WORKLOADS: Final = {"write": "register", "append": "append", "increment": "counter", "add": "set", "transfer": "bank"}
 """The default workload is that of the first of these operations that the plan declares."""

@@ -96,7 +96,7 @@ def validate_names(plan: Plan) -> None:
         PlanError: A name is unknown. The message suggests the closest one.
     """
     for name in plan.nemesis:
-        if find_fault(name).is_own and name not in plan.list_custom_faults():
+        if find_fault(name).is_custom and name not in plan.list_custom_faults():
             raise PlanError(f"There is no fault {name!r} in this plan's custom_faults.")
     if plan.partition not in SHAPES:
         raise PlanError(f"There is no partition shape {plan.partition!r}.{suggest_name(plan.partition, SHAPES)}")
@@ -118,8 +118,8 @@ def validate_faults(plan: Plan, offered: Set[str], lacking: Mapping[str, str] = 
     for name in plan.nemesis:
         _validate_needs(plan, name, offered, lacking)
         kind = find_fault(name)
-        if plan.nodes == 1 and plan.faults is None and not kind.is_own:  # one address may stand for many nodes
-            if kind.effect == "cuts":
+        if plan.nodes == 1 and plan.faults is None and not kind.is_custom:  # one address may stand for many nodes
+            if kind.effect == "partitions":
                 raise PlanError(f"A single node cannot be partitioned, so {name} cannot be injected.")
             if kind.effect == "fails over":
                 raise PlanError(f"The fault {name} promotes another node, so it needs --nodes 2 or more.")

@@ -89,7 +89,7 @@ class ConnectionFault:
         context = self._context
         if not context.plan.has_roles or context.target == "none":
             return []
-        named = [destination for _, destination in context.planned.cuts or ()] or context.target.split(",")
+        named = [destination for _, destination in context.planned.links or ()] or context.target.split(",")
         if any(name in context.cluster.nodes for name in named):
             return sorted(context.cluster.backend_nodes & set(named))
         is_sampled = context.target == "random" and context.random.random() < 0.5
@@ -172,7 +172,7 @@ class ConnectionFault:
         context = self._context
         share = sample_log_uniform(context.random, DEPENDENCY_SHARES)
         settings = self._settings._replace(share=share, key_prefix=context.cluster.key_prefix)
-        sources = [source for source, destination in context.planned.cuts or () if destination == node]
+        sources = [source for source, destination in context.planned.links or () if destination == node]
         self._dependencies.append(node)  # first, so that a failed attempt is undone too
         reset_count = await context.interface(InterceptsConnections).intercept(node, sources, settings)
         if reset_count is None:

@@ -176,7 +176,7 @@ class FaultKind:
         is_phase: Whether it makes servers do work that a crash can interrupt, such as a stop or a compaction. Its name
             is then a phase for crash points, which lasts until it is healed. Its injection may be cancelled.
         is_tailored: Whether it was written to show one known bug. A hunt samples it only if the user names it.
-        is_own: Whether it is a custom fault, which only the plan that declares it can use.
+        is_custom: Whether it is a custom fault, which only the plan that declares it can use.
         records_changes: Whether all that it changes is in the undo log, as when it acts only through the cluster's
             fault interfaces. If not, a killed run tells the user to check its nodes.
         timeout_s: The time limit for injecting or healing it, in seconds; 0 for the default.
@@ -200,7 +200,7 @@ class FaultKind:
     is_instant: bool = False
     is_phase: bool = False
     is_tailored: bool = False
-    is_own: bool = False
+    is_custom: bool = False
     records_changes: bool = False
     timeout_s: float = 0.0
     effect: Effect = "other"
@@ -257,7 +257,7 @@ class FaultKind:
     @property
     def is_partition(self) -> bool:
         """Whether it is a plain partition, in the shape that the plan names."""
-        return self.is_instant and self.effect == "cuts"
+        return self.is_instant and self.effect == "partitions"
 
     @property
     def is_plain_crash(self) -> bool:
@@ -277,7 +277,7 @@ class FaultKind:
     @property
     def is_condition(self) -> bool:
         """Whether it only makes the links, clocks, disks or machines worse, so that hunts overlay other faults."""
-        if self.is_own:
+        if self.is_custom:
             return False  # the user wants to see what it does by itself
         worsens_machine = self.effect == "other" and not self.needs.isdisjoint({"disk-failures", "limits"})
         return self.effect in ("degrades", "shifts clocks") or worsens_machine or self.damage == "permanent"

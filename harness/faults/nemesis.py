@@ -137,7 +137,7 @@ class FaultNemesis:
             with suppress(InfrastructureError):
                 await self._cluster.undo_faults()
         for runner in runners:
-            if (runner.kind.is_own or runner.change is not None) and not runner.has_failed_to_heal:
+            if (runner.kind.is_custom or runner.change is not None) and not runner.has_failed_to_heal:
                 with suppress(InfrastructureError):
                     await runner.heal_unverified()
 
@@ -270,7 +270,7 @@ class FaultNemesis:
     def _find_bystanders(self, runner: FaultRunner) -> set[str]:
         """Return the services that clients do not call, and that neither the plan nor this fault targets."""
         planned = runner.context.planned
-        named = {*runner.context.target.split(","), *(end for cut in planned.cuts or () for end in cut)}
+        named = {*runner.context.target.split(","), *(end for link in planned.links or () for end in link)}
         services = self._plan.find_services()
         return {node for node, service in services.items() if not service.is_called and not service.is_hit} - named
 
@@ -415,14 +415,14 @@ def _find_conflicting_fault(
 ) -> FaultRunner | None:
     """Return an active fault on a link that this partition will block. A fault with unknown links counts too."""
     assert isinstance(runner.fault, Partition) and runner.fault.exact_links is not None
-    cuts = resolve_links(runner.fault.exact_links, runner.fault.nodes, view)
-    if isinstance(cuts, str):  # no node has this role: the fault itself will raise `NotNow`
+    links = resolve_links(runner.fault.exact_links, runner.fault.nodes, view)
+    if isinstance(links, str):  # no node has this role: the fault itself will raise `NotNow`
         return None
-    links = {frozenset(cut) for cut in cuts}  # without direction
+    pairs = {frozenset(link) for link in links}  # without direction
     for conflict in conflicting:
-        if not isinstance(conflict.fault, Partition) or not conflict.fault.cuts:
+        if not isinstance(conflict.fault, Partition) or not conflict.fault.links:
             return conflict
-        if any(frozenset(cut) in links for cut in conflict.fault.cuts):
+        if any(frozenset(link) in pairs for link in conflict.fault.links):
             return conflict
     return None
 

@@ -17,7 +17,7 @@ BUGS: Final = {
     CRASH_POINTS: "Bugs that need a crash between two file operations",
 }
 """For each capability: the bugs that need it, as the subject of a sentence."""
-NEED_OF_EFFECT: Final = {"cuts": "net", "kills": "processes", "restarts": "processes", "shifts clocks": "clocks"}
+NEED_OF_EFFECT: Final = {"partitions": "net", "kills": "processes", "restarts": "processes", "shifts clocks": "clocks"}
 
 
 def list_not_tested(environment: Environment, options: Mapping[str, Any], kinds: Iterable[str] = ()) -> list[str]:

@@ -20,7 +20,7 @@ from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow, repeat_until_healed
 from splitbrain.harness.faults.shapes import Shape, sample_shape, shape_from_links
 from splitbrain.harness.faults.targets import ClusterView, resolve_links
-from splitbrain.interfaces.protocols import CutsPorts, Link, Net, ReadsFilters
+from splitbrain.interfaces.protocols import BlocksPorts, Link, Net, ReadsFilters
 from splitbrain.verdicts.fault_facts import Verbs
 
 HEAL_RETRIES: Final = 5
@@ -36,7 +36,7 @@ class Partition:
 
     Attributes:
         nodes: All nodes of the cluster.
-        cuts: The links that it blocks, as (source, destination).
+        links: The links that it blocks, as (source, destination).
         exact_links: The links in the plan, if it lists them. Either end may be a role, such as "leader".
         probing: Probes the partition in the background, if it is the first of its type.
         after_probes: Called when those probes are over.
@@ -45,8 +45,8 @@ class Partition:
     def __init__(self, context: FaultContext, net: Net | None = None, *, between_servers: bool = False) -> None:
         self.view = ClusterView()
         self.nodes = context.cluster.nodes
-        self.cuts: tuple[Link, ...] = ()
-        self.exact_links = context.planned.cuts
+        self.links: tuple[Link, ...] = ()
+        self.exact_links = context.planned.links
         self._net = net or context.interface(Net)
         self._context = context
         self._between_servers = between_servers
@@ -58,7 +58,7 @@ class Partition:
     def choose_targets(self) -> Nodes:
         """Choose which links to block now; returns the isolated nodes."""
         shape = self._choose_shape()
-        self.cuts = shape.cuts
+        self.links = shape.links
         self._detail = shape.detail
         if not self._links_with_power():
             raise NotNow(f"no link can be cut and probed: {shape.detail}")
@@ -66,7 +66,7 @@ class Partition:
 
     async def inject(self, nodes: Nodes) -> Evidence:
         links = self._links_with_power()
-        await self._net.cut(self.cuts)
+        await self._net.cut(self.links)
         filters = self._context.cluster.net
         if isinstance(filters, ReadsFilters):
             return await self._verify_by_filters(filters, links)
@@ -88,7 +88,7 @@ class Partition:
 
         figures = await self._end_probes()
         await self._net.heal()
-        blocked = await filters.read_cuts({destination for _, destination in links})
+        blocked = await filters.read_blocked_links({destination for _, destination in links})
         still_blocked = [link for link in links if link in blocked]
         if still_blocked:
             return Evidence(f"still blocked: {_format_links(still_blocked)}", proven=False, figures=figures)
@@ -99,7 +99,7 @@ class Partition:
 
     async def _verify_by_filters(self, filters: ReadsFilters, links: Sequence[Link]) -> Evidence:
         """Read the kernel's rules back. If no partition of this type has been probed yet, also start probes."""
-        blocked = await filters.read_cuts({destination for _, destination in links})
+        blocked = await filters.read_blocked_links({destination for _, destination in links})
         passing = [link for link in links if link not in blocked]
         if passing:
             return Evidence(f"still passing: {_format_links(passing)}", proven=False, detail=self._detail)
@@ -143,10 +143,10 @@ class Partition:
         context = self._context
         view = self.view
         if self.exact_links is not None:
-            cuts = resolve_links(self.exact_links, self.nodes, view)
-            if isinstance(cuts, str):
-                raise NotNow(f"the cluster has no {cuts}")
-            return shape_from_links(cuts, self.nodes)
+            links = resolve_links(self.exact_links, self.nodes, view)
+            if isinstance(links, str):
+                raise NotNow(f"the cluster has no {links}")
+            return shape_from_links(links, self.nodes)
         shape = context.planned.partition
         is_random = context.target == "random"
         if context.plan.services and len(context.plan.fault_targets()) < len(self.nodes):
@@ -165,7 +165,7 @@ class Partition:
         unreachable = self.view.offline
         if self._between_servers:
             unreachable |= self.view.held
-        return [link for link in self.cuts if unreachable.isdisjoint(link)]
+        return [link for link in self.links if unreachable.isdisjoint(link)]
 
     async def _probe(self, links: Sequence[Link]) -> tuple[list[Link], list[Link]]:
         """Probe all links concurrently. Returns those on which traffic arrives, and those that stay silent."""
@@ -188,10 +188,10 @@ class ResetNet:
     """A `Net` that rejects blocked packets with a TCP reset."""
 
     def __init__(self, context: FaultContext) -> None:
-        self._net = context.interface(CutsPorts)
+        self._net = context.interface(BlocksPorts)
 
-    async def cut(self, cuts: Iterable[Link]) -> None:
-        await self._net.resets(cuts)
+    async def cut(self, links: Iterable[Link]) -> None:
+        await self._net.resets(links)
 
     async def heal(self) -> None:
         await self._net.resets(())
@@ -205,13 +205,13 @@ class PortNet:
     """A `Net` that blocks only the port of the servers: half the time by reset, half the time by silence."""
 
     def __init__(self, context: FaultContext) -> None:
-        self._net = context.interface(CutsPorts)
+        self._net = context.interface(BlocksPorts)
         self._random = context.random
         cluster = context.cluster
         self._port = cluster.faulty_port or cluster.address(cluster.nodes[0])[1]  # an address is (host, port)
 
-    async def cut(self, cuts: Iterable[Link]) -> None:
-        await self._net.cut_port(cuts, self._port, reset=self._random.random() < 0.5)
+    async def cut(self, links: Iterable[Link]) -> None:
+        await self._net.cut_port(links, self._port, reset=self._random.random() < 0.5)
 
     async def heal(self) -> None:
         await self._net.cut_port((), self._port)
@@ -230,7 +230,7 @@ PARTITION: Final = FaultKind(
     slot="cut",
     has_shape=True,
     is_instant=True,
-    effect="cuts",
+    effect="partitions",
     noun="partition",
     real_event="A switch, a route or a firewall silently drops packets.",
     differs="Clients still reach every node. No interface goes down, and no ICMP error is sent.",
@@ -242,7 +242,7 @@ RESET: Final = FaultKind(
     make=lambda context: Partition(context, ResetNet(context)),
     slot="cut",
     has_shape=True,
-    effect="cuts",
+    effect="partitions",
     noun="connection reset",
     verbs=Verbs(start=("has connections reset", "have connections reset"), end=RECONNECTS),
     real_event="A firewall or a proxy has lost its state, and resets connections.",
@@ -255,7 +255,7 @@ PORT: Final = FaultKind(
     make=lambda context: Partition(context, PortNet(context), between_servers=True),
     slot="cut",
     has_shape=True,
-    effect="cuts",
+    effect="partitions",
     verbs=Verbs(start=("has its server's port blocked", "have their servers' ports blocked"), end=RECONNECTS),
     real_event="A wrong firewall rule blocks one port.",
     differs="Clients still reach every node.",

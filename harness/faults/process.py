@@ -129,8 +129,8 @@ class PowerFailure(Silenced):
             return Evidence(f"{evidence.text}; {UNUSED}, so this was only a kill", proven=False)
         bytes_lost = ", ".join(str(loss.lost_bytes) for loss in results)
         damage = [f"on {node}, {phrase}" for node, loss in zip(nodes, results, strict=True) for phrase in loss.damage]
-        blind_spots = sorted({loss.blind_spot for loss in results if loss.blind_spot})
-        text = "; ".join([evidence.text, f"bytes lost: {bytes_lost}", *damage, *blind_spots])
+        limitations = sorted({loss.limitation for loss in results if loss.limitation})
+        text = "; ".join([evidence.text, f"bytes lost: {bytes_lost}", *damage, *limitations])
         by_node = {node: list(loss.damage) for node, loss in zip(nodes, results, strict=True) if loss.damage}
         posix_only = [node for node, loss in zip(nodes, results, strict=True) if loss.is_posix_only]
         figures = {FILE_DAMAGE: by_node, POSIX_ONLY: posix_only} if by_node else {}

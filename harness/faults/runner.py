@@ -53,7 +53,7 @@ class FaultRunner:
         self.active: dict[str, Any] | None = None
         self.context = context
         self.outlasts_crashes = isinstance(self.fault, BrokenDisk) and self.fault.outlasts_crashes
-        self.outlives_run = kind.is_own or context.cluster.outlives_run
+        self.outlives_run = kind.is_custom or context.cluster.outlives_run
         self.change: Change | None = None
         self.has_failed_to_heal = False
 

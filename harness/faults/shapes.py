@@ -2,7 +2,7 @@
 
 >>> from splitbrain.randomness.streams import Streams
 >>> shape = sample_shape("isolate", ("n1", "n2", "n3"), ("n1",), Streams(0).stream("faults"))
->>> shape.detail, sorted(shape.cuts)[:2]
+>>> shape.detail, sorted(shape.links)[:2]
 ('n1 | n2 n3', [('n1', 'n2'), ('n1', 'n3')])
 """
 
@@ -36,7 +36,7 @@ class Shape:
 
     nodes: tuple[str, ...]
     detail: str
-    cuts: tuple[Link, ...]
+    links: tuple[Link, ...]
 
 
 def sample_shape(kind: str, nodes: Sequence[str], targets: Sequence[str], random: Random) -> Shape:
@@ -85,21 +85,21 @@ def sample_shape(kind: str, nodes: Sequence[str], targets: Sequence[str], random
     return _split_in_two(nodes, order[: len(nodes) // 2])
 
 
-def shape_from_links(cuts: Iterable[Link], nodes: Sequence[str]) -> Shape:
+def shape_from_links(links: Iterable[Link], nodes: Sequence[str]) -> Shape:
     """Return the partition that consists of exactly these blocked links. Its nodes are the sources of the links."""
-    cuts = tuple(cuts)
-    sources = {source for source, _ in cuts}
+    links = tuple(links)
+    sources = {source for source, _ in links}
     return Shape(
         nodes=tuple(node for node in nodes if node in sources),
-        detail=", ".join(f"{source}→{destination}" for source, destination in cuts),
-        cuts=cuts,
+        detail=", ".join(f"{source}→{destination}" for source, destination in links),
+        links=links,
     )
 
 
 def _split_in_two(nodes: Sequence[str], side: Sequence[str]) -> Shape:
     left = [node for node in nodes if node in side]
     right = [node for node in nodes if node not in side]
-    return Shape(nodes=tuple(left), detail=_format_groups([left, right]), cuts=_block_both_ways(left, right))
+    return Shape(nodes=tuple(left), detail=_format_groups([left, right]), links=_block_both_ways(left, right))
 
 
 def _split_into_blocks(nodes: Sequence[str], order: Sequence[str], count: int) -> Shape:
@@ -108,10 +108,10 @@ def _split_into_blocks(nodes: Sequence[str], order: Sequence[str], count: int) -
     for index in range(count):
         members = order[index::count]
         blocks.append([node for node in nodes if node in members])
-    cuts: list[Link] = []
+    links: list[Link] = []
     for left, right in combinations(blocks, 2):
-        cuts += _block_both_ways(left, right)
-    return Shape(nodes=tuple(blocks[0]), detail=_format_groups(blocks), cuts=tuple(cuts))
+        links += _block_both_ways(left, right)
+    return Shape(nodes=tuple(blocks[0]), detail=_format_groups(blocks), links=tuple(links))
 
 
 def _block_one_way(nodes: Sequence[str], targets: Sequence[str], *, deaf: bool) -> Shape:
@@ -121,8 +121,8 @@ def _block_one_way(nodes: Sequence[str], targets: Sequence[str], *, deaf: bool) 
     outgoing = tuple(product(targets, others))
     if deaf:
         incoming = tuple((other, target) for target, other in outgoing)
-        return Shape(nodes=targets, detail=f"{' '.join(targets)} cannot hear", cuts=incoming)
-    return Shape(nodes=targets, detail=f"no node hears {' '.join(targets)}", cuts=outgoing)
+        return Shape(nodes=targets, detail=f"{' '.join(targets)} cannot hear", links=incoming)
+    return Shape(nodes=targets, detail=f"no node hears {' '.join(targets)}", links=outgoing)
 
 
 def _build_bridge(nodes: Sequence[str], middle: str, others: Sequence[str]) -> Shape:
@@ -130,7 +130,7 @@ def _build_bridge(nodes: Sequence[str], middle: str, others: Sequence[str]) -> S
     left = [node for node in nodes if node in others[:half]]
     right = [node for node in nodes if node in others[half:]]
     detail = f"{_format_groups([left, right])}, both see {middle}"
-    return Shape(nodes=(middle,), detail=detail, cuts=_block_both_ways(left, right))
+    return Shape(nodes=(middle,), detail=detail, links=_block_both_ways(left, right))
 
 
 def _build_majorities_ring(nodes: Sequence[str], order: Sequence[str]) -> Shape:
@@ -138,22 +138,22 @@ def _build_majorities_ring(nodes: Sequence[str], order: Sequence[str]) -> Shape:
     count = len(order)
     # With five nodes, the reach is 1: each node sees itself and two neighbours, which is three of five.
     reach = max(1, (count // 2 + 1) // 2)
-    cuts: list[Link] = []
+    links: list[Link] = []
     if count == 3:
         # In a ring of three, all nodes are neighbours. So open the ring into a chain.
-        cuts += _block_both_ways([order[0]], [order[2]])
+        links += _block_both_ways([order[0]], [order[2]])
     for first, second in combinations(range(count), 2):
         distance = min(second - first, count - (second - first))
         if distance > reach:
-            cuts += _block_both_ways([order[first]], [order[second]])
-    return Shape(nodes=tuple(nodes), detail=f"ring of majorities {' '.join(order)}", cuts=tuple(cuts))
+            links += _block_both_ways([order[first]], [order[second]])
+    return Shape(nodes=tuple(nodes), detail=f"ring of majorities {' '.join(order)}", links=tuple(links))
 
 
 def _block_both_ways(left: Sequence[str], right: Sequence[str]) -> tuple[Link, ...]:
-    cuts = []
+    links = []
     for left_node, right_node in product(left, right):
-        cuts += [(left_node, right_node), (right_node, left_node)]
-    return tuple(cuts)
+        links += [(left_node, right_node), (right_node, left_node)]
+    return tuple(links)
 
 
 def _format_groups(groups: Iterable[Sequence[str]]) -> str:

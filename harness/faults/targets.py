@@ -89,7 +89,7 @@ def list_dependencies(plan: Plan) -> list[str]:
 
 
 def expand_service_targets(fault: PlannedFault, plan: Plan) -> PlannedFault:
-    """Return the fault with nodes in place of the services that its target, its trigger and its `cuts` name.
+    """Return the fault with nodes in place of the services that its target, its trigger and its `links` name.
 
     Raises:
         PlanError: Its trigger names a service that does not exist, or has several nodes.
@@ -97,16 +97,16 @@ def expand_service_targets(fault: PlannedFault, plan: Plan) -> PlannedFault:
     fault = replace(fault, target=_expand_target(fault.target, plan))
     if plan.services and fault.after is not None and fault.after.node not in ("", "leader"):
         fault = replace(fault, after=replace(fault.after, node=_find_trigger_node(fault.after.node, plan)))
-    if not fault.cuts:
+    if not fault.links:
         return fault
-    cuts: list[Link] = []
-    for source, destination in fault.cuts:
-        cuts += product(expand_service(source, plan), expand_service(destination, plan))
-    return replace(fault, cuts=tuple(cuts))
+    links: list[Link] = []
+    for source, destination in fault.links:
+        links += product(expand_service(source, plan), expand_service(destination, plan))
+    return replace(fault, links=tuple(links))
 
 
 def with_nodes_for_services(plan: Plan) -> Plan:
-    """Return the plan with nodes in place of the services that its targets, triggers and `cuts` name."""
+    """Return the plan with nodes in place of the services that its targets, triggers and `links` name."""
     if not plan.services:
         return plan
     plan = replace(plan, target=_expand_target(plan.target, plan))
@@ -144,10 +144,10 @@ def _expand_target(target: str, plan: Plan) -> str:
 
 
 def needs_leader(fault: PlannedFault) -> bool:
-    """Whether the fault's target, `cuts` or trigger depend on which node is the leader."""
+    """Whether the fault's target, `links` or trigger depend on which node is the leader."""
     target, _ = split_target(fault.target)
     names = target.split(",")
-    for cut in fault.cuts or ():
+    for cut in fault.links or ():
         names += cut
     if fault.after is not None:
         names += [fault.after.node, fault.after.event]
@@ -169,18 +169,18 @@ def _names_one_node(name: str, nodes: Sequence[str]) -> bool:
     return match is not None and int(match[1]) < len(nodes)
 
 
-def resolve_links(cuts: Iterable[Link], nodes: Sequence[str], view: ClusterView) -> tuple[Link, ...] | str:
-    """Replace the roles in `cuts` with the nodes that hold them now.
+def resolve_links(links: Iterable[Link], nodes: Sequence[str], view: ClusterView) -> tuple[Link, ...] | str:
+    """Replace the roles in `links` with the nodes that hold them now.
 
     Args:
-        cuts: (source, destination) pairs of node names or roles.
+        links: (source, destination) pairs of node names or roles.
         nodes: All nodes, in cluster order.
 
     Returns:
         The resolved links, or the first role that no node holds.
     """
     resolved = []
-    for source_name, destination_name in cuts:
+    for source_name, destination_name in links:
         source = _find_node(source_name, nodes, view)
         if source is None:
             return source_name

@@ -151,12 +151,12 @@ class Availability:
     def _check_success_share(self, history: History, share: float) -> list[Anomaly]:
         if self.ok_share_min is None or share >= self.ok_share_min:
             return []
-        culprit = next(call for call in iterate_calls(history) if not call.ok)
+        decisive_op = next(call for call in iterate_calls(history) if not call.ok)
         sentence = (
             f"{100 * share:.1f} % of {len(history.operations):,} operations succeeded; "
             f"{100 * self.ok_share_min:g} % were guaranteed."
         )
-        return [record_anomaly("unavailable", "availability:share", [], culprit, sentence, least=self.ok_share_min)]
+        return [record_anomaly("unavailable", "availability:share", [], decisive_op, sentence, least=self.ok_share_min)]
 
     def _check_outages(self, unserved: Times, problem: str) -> list[Anomaly]:
         limit_s = self.unavailable_s_max

@@ -2,7 +2,7 @@
 
     n2: the server exited with code 1 at 4.2 s, and never ran again: IndexError: list index out of range
 
-An exit that an exemption covers (`exemptions.py`) is not an anomaly, and is only reported.
+An exit that an exemption covers (`node_exemptions.py`) is not an anomaly, and is only reported.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from splitbrain.base.words import format_count
 from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.checkers.core.verdict_facts import with_checker_info
-from splitbrain.harness.health.exemptions import (
+from splitbrain.harness.health.node_exemptions import (
     GRACE_S,
     SERVER_EXIT,
     find_exit_exemption,

@@ -60,7 +60,7 @@ def check_data_exists(history: History, faults: Sequence[FaultWindow], node_coun
         guarantee="durability",
         sentence=sentence,
         ops=(last_success, denial.read.index),
-        culprit=denial.read.index,
+        decisive_op=denial.read.index,
     )
     verdict = Verdict(
         checker=INFO.name,

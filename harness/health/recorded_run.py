@@ -12,8 +12,8 @@ from typing import Final, NamedTuple
 import numpy as np
 import numpy.typing as npt
 
-from splitbrain.harness.health.coverage import count_errors
-from splitbrain.harness.health.exemptions import may_stay_down
+from splitbrain.harness.health.activity import count_errors
+from splitbrain.harness.health.node_exemptions import may_stay_down
 from splitbrain.harness.health.recovery_times import (
     FaultRecovery,
     HealedPeriod,
@@ -217,7 +217,7 @@ class RecordedRun:
         return count_errors(self.history)
 
     @cached_property
-    def malformed_answers(self) -> list[Op]:
+    def malformed_responses(self) -> list[Op]:
         """The completions that record malformed responses, except those that only a derived condition rejects."""
         return [op for op in self.history.events if op.reason is Reason.MALFORMED and not op.unmet]
 

@@ -1,4 +1,4 @@
-"""Decides whether a cluster recovered, from what its probes recorded (`harness/runs/recovery.py`).
+"""Decides whether a cluster recovered, from what its probes recorded (`harness/runs/probe_loop.py`).
 
 One table, `_classify_probe`, applies to every required probe that never passed:
 
@@ -35,7 +35,6 @@ from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.checkers.core.verdict_facts import with_checker_info
 from splitbrain.harness.health import outages
-from splitbrain.harness.health.exemptions import SERVER_NOT_BACK, Exemption, find_exit_exemption, find_probe_exemption
 from splitbrain.harness.health.exits import (
     AFTER_UPGRADE,
     TOO_SLOW,
@@ -44,6 +43,12 @@ from splitbrain.harness.health.exits import (
     find_crash_before,
     keep_tail,
     list_causes,
+)
+from splitbrain.harness.health.node_exemptions import (
+    SERVER_NOT_BACK,
+    Exemption,
+    find_exit_exemption,
+    find_probe_exemption,
 )
 from splitbrain.harness.health.recorded_run import (
     ADVICE_RERUN,

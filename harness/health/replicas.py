@@ -20,12 +20,12 @@ from splitbrain.base.words import format_count, join_words
 from splitbrain.checkers.core.examples import EXAMPLES_MAX
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.checkers.core.verdict_facts import with_checker_info
-from splitbrain.harness.health.exemptions import may_stay_down, to_ns
+from splitbrain.harness.health.node_exemptions import may_stay_down, to_ns
 from splitbrain.history import History
 from splitbrain.history.audits import Audit, Difference
 from splitbrain.history.faults import FaultWindow
 from splitbrain.history.servers import AGREES, Servers
-from splitbrain.verdicts.guarantees import CONVERGENCE
+from splitbrain.verdicts.hierarchy import CONVERGENCE
 from splitbrain.verdicts.result import CoverageGap
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 

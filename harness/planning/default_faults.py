@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.schedule.scenarios import SCENARIOS, find_scenario, list_feasible
-from splitbrain.harness.planning.guarantees import find_guaranteed, may_kill_all
+from splitbrain.harness.planning.plan_guarantees import find_guaranteed, may_kill_all
 from splitbrain.harness.planning.test import Test
 from splitbrain.interfaces.protocols import CLIENTS
 from splitbrain.plan import Plan

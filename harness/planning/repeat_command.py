@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from splitbrain.base import registry
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.clients.urls import is_url
-from splitbrain.harness.planning.guarantees import uses_data_directory
+from splitbrain.harness.planning.plan_guarantees import uses_data_directory
 from splitbrain.harness.planning.resolve import find_level
 from splitbrain.harness.planning.selection import select
 from splitbrain.harness.planning.spec import find_changed_fields, find_unused

@@ -23,7 +23,7 @@ from splitbrain.harness.faults.catalogue import (
 )
 from splitbrain.harness.faults.schedule.validation import check_programs, check_targets
 from splitbrain.harness.faults.targets import with_nodes_for_services
-from splitbrain.harness.planning import guarantees
+from splitbrain.harness.planning import plan_guarantees
 from splitbrain.harness.planning.default_faults import (
     KINDS,
     choose_other_kinds,
@@ -86,7 +86,7 @@ def resolve(selection: Selection, survey: Survey) -> Test:
         clients=clients,
         workload=selection.workload,
         environment=selection.environment,
-        checkers=guarantees.choose_checkers(plan, selection.workload, clients.find_operations()),
+        checkers=plan_guarantees.choose_checkers(plan, selection.workload, clients.find_operations()),
         # The scenarios of a whole plan are defaults or were sampled by a hunt, so no user asked for them.
         may_skip_clocks=bool(plan.scenarios) if selection.given is None else not names_faults(selection.given),
     )
@@ -109,13 +109,13 @@ def _complete_plan(selection: Selection, survey: Survey) -> Plan:
     plan = sample_choices(with_nodes_for_services(plan))
     _check_numbers(plan)
     _check_passwords(plan)
-    guarantees.check_names(plan)
+    plan_guarantees.check_names(plan)
     return msgspec.structs.replace(plan, level=find_level(plan, selection))
 
 
 def find_level(plan: Plan, selection: Selection) -> str:
     """Return the isolation level at which the plan's transactions are checked; "" for the strongest, or for none."""
-    level = guarantees.choose_level(plan, selection.system, selection.workload)
+    level = plan_guarantees.choose_level(plan, selection.system, selection.workload)
     is_declared = bool(level or plan.check) or selection.system.guarantees is not None
     if is_declared or not selection.url_clients or not suites.is_transactional(selection.workload.header(plan).model):
         return level

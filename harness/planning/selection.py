@@ -30,7 +30,7 @@ from splitbrain.interfaces.upgrades import UPGRADE_TO
 from splitbrain.plan import Plan, Setting
 from splitbrain.plan.flags import format_flag
 from splitbrain.plan.plan import MOVE_FIELD, Fields, build_plan, replace_fault_aliases
-from splitbrain.verdicts.guarantees import choose_workload
+from splitbrain.verdicts.hierarchy import choose_workload
 
 if TYPE_CHECKING:
     from splitbrain.workloads.protocol import Workload

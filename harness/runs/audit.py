@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Any, Final
 from msgspec.structs import replace
 
 from splitbrain.base.redaction import redact_report
-from splitbrain.harness.health.exemptions import may_stay_down
+from splitbrain.harness.health.node_exemptions import may_stay_down
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.background import run_in_background
 from splitbrain.harness.runs.replicas import (
@@ -54,7 +54,7 @@ from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.interfaces.protocols import ChangesMembers, Cluster
 from splitbrain.interfaces.system import Deployment
 from splitbrain.plan import Plan
-from splitbrain.verdicts.guarantees import EVENTUAL
+from splitbrain.verdicts.hierarchy import EVENTUAL
 
 if TYPE_CHECKING:
     from splitbrain.workloads.protocol import Workload
@@ -256,7 +256,7 @@ class Auditor:
                 self._auditing.cancel()
         elif event.stops and event.type != "invoke":
             facts = [fault.facts for fault in self._list_faults() if fault.stop_index is None]
-            if not any(each.effect == "cuts" or each.interrupts for each in facts):
+            if not any(each.effect == "partitions" or each.interrupts for each in facts):
                 self._wake_up.set()
 
     def _list_faults(self) -> list[FaultWindow]:

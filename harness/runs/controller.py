@@ -27,9 +27,9 @@ from splitbrain.harness.runs.driver import Driver, PlanDriver
 from splitbrain.harness.runs.interrupts import Interrupts
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.observer import Observer
+from splitbrain.harness.runs.probe_loop import Phase, Recovery
 from splitbrain.harness.runs.probes import PROBES
 from splitbrain.harness.runs.provisioning import collect_logs, provision, reporting_full_disk
-from splitbrain.harness.runs.recovery import Phase, Recovery
 from splitbrain.harness.runs.set_up import SetUp
 from splitbrain.history.op import ENDED_EARLY, FINAL_READS, INTERRUPTED, NEMESIS, Op
 from splitbrain.interfaces.environment_kind import Environment

@@ -8,7 +8,7 @@
 those of the run's own plan.
 
 The healing command is written to the undo log before the fault is injected, and removed once it has succeeded and
-`prove` fails. So it runs however the run ends, or else in `splitbrain cleanup` or the next run.
+`verify` fails. So it runs however the run ends, or else in `splitbrain cleanup` or the next run.
 """
 
 from __future__ import annotations
@@ -56,10 +56,10 @@ THIS_PROCESS: Final = secrets.token_hex(8)
 """Unlike a process id, this differs between two containers."""
 TARGET_VARIABLES: Final = ("KUBECONFIG", "DOCKER_HOST", "DOCKER_CONTEXT", "COMPOSE_PROJECT_NAME", "AWS_PROFILE")
 """Variables that choose the system on which common tools act, although no command names them."""
-SPARES_SERVERS: Final = ("cuts", "degrades", "pauses", "shifts clocks", "disturbs clients")
+SPARES_SERVERS: Final = ("partitions", "degrades", "pauses", "shifts clocks", "disturbs clients")
 """The effects under which no server may exit. Any other command may kill one, which is then not the server's fault."""
 VERBS: Final = {
-    "cuts": Verbs(start=("is isolated", "are isolated"), end=("is connected again", "are connected again")),
+    "partitions": Verbs(start=("is isolated", "are isolated"), end=("is connected again", "are connected again")),
     "restarts": Verbs(start=("is restarted", "are restarted"), end=("is back", "are back")),
 }
 
@@ -95,7 +95,7 @@ def _build_kind(name: str, custom: CustomFault) -> FaultKind:
         holds=effect in ("kills", "pauses"),
         slot=f"own {name}",
         target=custom.target,
-        is_own=True,
+        is_custom=True,
         records_changes=True,
         timeout_s=custom.timeout_s,
         effect=effect,
@@ -159,14 +159,14 @@ class CommandFault:
         deadline_s = asyncio.get_running_loop().time() + custom.timeout_s
         if failure := await self._record_and_inject(nodes, deadline_s):
             return Evidence(f"`inject` {failure}", proven=False)
-        if not custom.prove:
-            text = "`inject` succeeded; the plan has no `prove`"
+        if not custom.verify:
+            text = "`inject` succeeded; the plan has no `verify`"
             return Evidence(text, proven=True, figures={WITHOUT_PROOF: True})
         if failure := await _await_verification(
-            self._fill(custom.prove, nodes), deadline_s, lambda status: status == 0
+            self._fill(custom.verify, nodes), deadline_s, lambda status: status == 0
         ):
-            return Evidence(f"`inject` succeeded, but after {custom.timeout_s:g} s `prove` {failure}", proven=False)
-        return Evidence("`inject` and `prove` succeeded", proven=True)
+            return Evidence(f"`inject` succeeded, but after {custom.timeout_s:g} s `verify` {failure}", proven=False)
+        return Evidence("`inject` and `verify` succeeded", proven=True)
 
     async def heal(self, nodes: Nodes) -> Evidence:
         """Raises `UndoError` if that fails, so that the fault stays active and is healed again.
@@ -174,9 +174,9 @@ class CommandFault:
         The commands run on threads, so cancelling the run does not interrupt them.
         """
         await asyncio.gather(*(asyncio.to_thread(change.undo) for change in self._changes))
-        if not self._custom.prove:
+        if not self._custom.verify:
             return Evidence("`heal` succeeded", proven=True)
-        return Evidence("`heal` succeeded, and `prove` no longer does", proven=True)
+        return Evidence("`heal` succeeded, and `verify` no longer does", proven=True)
 
     def _fill(self, command: str, nodes: Nodes) -> list[str]:
         """Return the command for each of these nodes, without repetitions. Without nodes, return that of the first."""
@@ -208,22 +208,22 @@ class CommandFault:
                 await asyncio.wait([injecting])
 
     def _build_entries(self, nodes: Nodes) -> Iterator[UndoEntry]:
-        """Yield one entry for each distinct healing command, with the `prove` commands of the nodes that it heals."""
+        """Yield one entry for each distinct healing command, with the `verify` commands of the nodes that it heals."""
         custom = self._custom
         directory = str(Path.cwd())
-        variables = fingerprint_variables(f"{custom.heal}\n{custom.prove}", TARGET_VARIABLES)
+        variables = fingerprint_variables(f"{custom.heal}\n{custom.verify}", TARGET_VARIABLES)
         details = {"directory": directory, "timeout_s": str(custom.timeout_s), "process": THIS_PROCESS}
         for heal in self._fill(custom.heal, nodes):
             healed = [node for node in nodes if self._fill(custom.heal, [node]) == [heal]]
-            verify_commands = self._fill(custom.prove, healed) if custom.prove else []
-            texts = {"heal": heal} | {f"prove {number}": command for number, command in enumerate(verify_commands)}
+            verify_commands = self._fill(custom.verify, healed) if custom.verify else []
+            texts = {"heal": heal} | {f"verify {number}": command for number, command in enumerate(verify_commands)}
             is_list = any(separator in heal for separator in (";", "\n", "||"))  # `&&` would guard only its first part
             remedy = f"cd {shlex.quote(directory)} && " + (f"({heal}\n)" if is_list else heal)
             yield UndoEntry("fault", self._context.kind, remedy, details, texts, variables)
 
 
 def heal_fault(entry: UndoEntry) -> bool:
-    """The undo log's undo function for a fault: run its `heal`, and wait until its `prove` fails.
+    """The undo log's undo function for a fault: run its `heal`, and wait until its `verify` fails.
 
     Raises:
         InfrastructureError: The fault may still be in effect.
@@ -232,7 +232,7 @@ def heal_fault(entry: UndoEntry) -> bool:
     if is_second_heal:
         _wait_for_late_effect(float(entry.details["not_before"]))
     is_same_process = entry.details["process"] == THIS_PROCESS
-    # In the run itself, a `prove` that cannot start is an error in the plan, which its report names. Elsewhere, it
+    # In the run itself, a `verify` that cannot start is an error in the plan, which its report names. Elsewhere, it
     # shows that a tool is missing, which `heal` may need too.
     in_effect = (0,) if is_same_process else (0, *CANNOT_RUN)
     heal, *verify_commands = entry.commands.values()
@@ -248,7 +248,7 @@ def heal_fault(entry: UndoEntry) -> bool:
         if failure := await _await_verification(
             verify_commands, deadline_s, lambda status: status not in in_effect, shell
         ):
-            raise InfrastructureError(f"`heal` succeeded, but after {timeout_s:g} s `prove` {failure}.")
+            raise InfrastructureError(f"`heal` succeeded, but after {timeout_s:g} s `verify` {failure}.")
 
     asyncio.run(run_commands())
     return not is_second_heal

@@ -19,7 +19,7 @@ from splitbrain.harness.faults.catalogue import (
     validate_faults,
 )
 from splitbrain.harness.faults.schedule.validation import check_lists
-from splitbrain.harness.planning import guarantees
+from splitbrain.harness.planning import plan_guarantees
 from splitbrain.harness.planning.default_faults import (
     NEEDED,
     names_faults,
@@ -94,7 +94,9 @@ def resolve_stored(run: Run) -> Test:
     declare_custom_faults(plan)
     system = find_system(plan.system).with_lifecycle(plan.options)
     workload = registry.load("workloads", plan.workload)
-    return Test(plan, system, system, workload, environment_traits(plan.on), guarantees.choose_checkers(plan, workload))
+    return Test(
+        plan, system, system, workload, environment_traits(plan.on), plan_guarantees.choose_checkers(plan, workload)
+    )
 
 
 def require_available(test: Test) -> None:

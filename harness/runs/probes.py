@@ -9,7 +9,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from splitbrain.base.errors import InfrastructureError
-from splitbrain.harness.runs.recovery import PermanentProbeError, Probe
+from splitbrain.harness.runs.probe_loop import PermanentProbeError, Probe
 from splitbrain.history.final_responses import any_final_read_succeeded
 from splitbrain.history.servers import CLUSTER, LISTENS, READY, RUNNING, RUNS, find_unready
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from splitbrain.archive.store import BLIND_SPOTS_FILE, OMITTED_FILE, Run
+from splitbrain.archive.store import LIMITATIONS_FILE, OMITTED_FILE, Run
 from splitbrain.base.output import escape_unencodable
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.analysis.analyze import analyze
 from splitbrain.harness.analysis.loading import read_within
 from splitbrain.harness.analysis.results import build_failed_result
 from splitbrain.harness.analysis.run_facts import Failure, read_run_facts
-from splitbrain.harness.planning.guarantees import guarantees_of
+from splitbrain.harness.planning.plan_guarantees import guarantees_of
 from splitbrain.harness.planning.repeat_command import repeat_command
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.monitors.catalogue import choose_monitors
@@ -45,7 +45,7 @@ def read_and_check(
         return None, result_of_failure(test, failure)
     budget = budget or Budget(test.plan.check_timeout_s)
     history = read_within(budget, run.history_path, read_history, run.history_path)
-    not_tested = run.read_optional(BLIND_SPOTS_FILE).decode(errors="replace").splitlines()
+    not_tested = run.read_optional(LIMITATIONS_FILE).decode(errors="replace").splitlines()
     facts = replace(
         read_run_facts(run, test.plan, test.system, history, failure),
         guarantees=guarantees_of(test.plan, test.system),

@@ -6,7 +6,7 @@ from functools import partial
 
 from splitbrain.harness.clients.fresh_keys import UNSUPPORTED, FreshKeys
 from splitbrain.harness.clients.urls import is_program
-from splitbrain.harness.planning.guarantees import checks_sessions
+from splitbrain.harness.planning.plan_guarantees import checks_sessions
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.clients_by_node import ClientsByNode
 from splitbrain.harness.runs.unrecorded import UnrecordedClients

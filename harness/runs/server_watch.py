@@ -17,7 +17,7 @@ import msgspec
 
 from splitbrain.base import redaction
 from splitbrain.base.errors import InfrastructureError, SetupError
-from splitbrain.harness.health.exemptions import find_exit_exemption, leaves_no_majority
+from splitbrain.harness.health.node_exemptions import find_exit_exemption, leaves_no_majority
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.deadlines import QUERY_S, READY_GRACE_S, deadline
 from splitbrain.history.circumstances import ClusterStatus

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
-from splitbrain.archive.store import BLIND_SPOTS_FILE, OMITTED_FILE, Run
+from splitbrain.archive.store import LIMITATIONS_FILE, OMITTED_FILE, Run
 from splitbrain.base.errors import PlanError, SetupError
 from splitbrain.harness.clients.fresh_keys import record_key_prefix
 from splitbrain.harness.clients.urls import is_program
@@ -169,7 +169,7 @@ class SetUp:
             omitted.append("No large values were sent: the preflight check could not write one and read it back.")
         if unsupported:
             omitted.append(_describe_unsupported(plan, unsupported))
-        for name, lines in {BLIND_SPOTS_FILE: sentences, OMITTED_FILE: omitted}.items():
+        for name, lines in {LIMITATIONS_FILE: sentences, OMITTED_FILE: omitted}.items():
             if lines:
                 self.directory.write(name, "\n".join(lines).encode())
 

@@ -24,7 +24,7 @@ from typing import Final
 from splitbrain.base.errors import PlanError, SetupError
 from splitbrain.harness.faults.leaders import FindClusterStatus
 from splitbrain.harness.faults.nemesis import FaultNemesis
-from splitbrain.harness.planning.guarantees import may_kill_all
+from splitbrain.harness.planning.plan_guarantees import may_kill_all
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.products.custom_server import CANNOT_RUN_STATUSES, CustomServer
 from splitbrain.history.circumstances import LEADER
@@ -61,15 +61,15 @@ def check_upgrade(test: Test) -> None:
         return
     option = format_flag(plan.upgrade_options[0])
     version = str(plan.options.get("upgrade_to", ""))
-    is_own = isinstance(test.system, CustomServer)
+    is_custom = isinstance(test.system, CustomServer)
     environment = environment_traits(plan.on)
     if environment.attaches or environment.is_simulated:
         raise PlanError(f"{option} replaces real servers that splitbrain has started, which --on {plan.on} does not.")
-    if is_own and version:
+    if is_custom and version:
         raise PlanError(
             "A custom system has no versions: specify the new one with --upgrade-server or --upgrade-image."
         )
-    if is_own and plan.scenarios and not may_kill_all(test):
+    if is_custom and plan.scenarios and not may_kill_all(test):
         raise PlanError(
             "An upgrade restarts servers during faults, which a server without persistent data may not survive:"
             " give the server the directory {data}, add durability to --check, or choose the faults with --nemesis."

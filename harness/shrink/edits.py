@@ -107,11 +107,11 @@ def with_nodes(plan: Plan, count: int) -> Plan:
         targets = fault.target.split(",")
         if any(target in plan.node_names() for target in targets):  # it names nodes, not roles
             targets = [target for target in targets if target in remaining_nodes]
-        cuts = fault.cuts
-        if cuts is not None:
-            cuts = tuple(cut for cut in cuts if remaining_nodes.issuperset(cut))
-        if targets and cuts != ():
-            faults.append(replace(fault, target=",".join(targets), cuts=cuts, hit=""))
+        links = fault.links
+        if links is not None:
+            links = tuple(link for link in links if remaining_nodes.issuperset(link))
+        if targets and links != ():
+            faults.append(replace(fault, target=",".join(targets), links=links, hit=""))
     ops = [op if op.node in remaining_nodes else replace(op, node=None) for op in list_operations(plan)]
     return _with_elements(smaller, faults, ops)
 
@@ -326,7 +326,7 @@ def _rank_complexity(fault: PlannedFault, plan: Plan) -> tuple[float, ...]:
     if fault.target in simple_targets:
         target_rank = simple_targets.index(fault.target)
     return (
-        fault.cuts is not None,
+        fault.links is not None,
         shape_rank,
         target_rank,
         fault.draw != 0 or fault.hit != "",
@@ -339,7 +339,7 @@ def _simplify_fault(fault: PlannedFault, plan: Plan) -> Iterator[PlannedFault]:
     unit = unit_s(plan)
     for target in _list_simple_targets(plan):
         if find_fault(fault.kind).is_partition:
-            yield replace(fault, partition="isolate", target=target, cuts=None, draw=0, hit="")
+            yield replace(fault, partition="isolate", target=target, links=None, draw=0, hit="")
         else:
             yield replace(fault, target=target, draw=0, hit="")
     yield replace(fault, draw=0, hit="")

@@ -254,7 +254,7 @@ def _needs_role_target(suspect: Suspect, positions: Container[int]) -> bool:
     target, _ = split_target(fault.target)
     if target == SAME_NODE and fault.after is None:
         return suspect.position - 1 not in positions
-    return fault.cuts is None and target not in _BY_ROLE and not FOLLOWER.fullmatch(target)
+    return fault.links is None and target not in _BY_ROLE and not FOLLOWER.fullmatch(target)
 
 
 def _knows_roles(suspect: Suspect, nodes: Sequence[str]) -> bool:
@@ -305,10 +305,10 @@ def describe_fault(fault: PlannedFault) -> str:
     target = _describe_target(nodes)
     if fault.target == SAME_NODE and fault.scenario:
         target = "the same node"
-    if fault.cuts is not None and len(fault.cuts) > 2:
-        text = f"{noun} of {len(fault.cuts)} one-way links"
-    elif fault.cuts is not None:
-        links = ", ".join(f"{source}→{destination}" for source, destination in fault.cuts)
+    if fault.links is not None and len(fault.links) > 2:
+        text = f"{noun} of {len(fault.links)} one-way links"
+    elif fault.links is not None:
+        links = ", ".join(f"{source}→{destination}" for source, destination in fault.links)
         text = f"{noun} of the links {links}"
     elif not target:
         text = noun

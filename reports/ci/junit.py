@@ -31,7 +31,12 @@ from splitbrain.reports.summary import (
     summarize_faults,
     summarize_verdict,
 )
-from splitbrain.reports.terminal.coverage import FIGURES, describe_roles_and_phase, format_figures, list_coverage_lines
+from splitbrain.reports.terminal.fault_coverage import (
+    FIGURES,
+    describe_roles_and_phase,
+    format_figures,
+    list_coverage_lines,
+)
 from splitbrain.reports.terminal.report import format_counterexample
 from splitbrain.reports.text import (
     LABEL_LIMIT,

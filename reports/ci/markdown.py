@@ -31,7 +31,7 @@ from splitbrain.reports.summary import (
     summarize_faults,
     summarize_verdict,
 )
-from splitbrain.reports.terminal.coverage import (
+from splitbrain.reports.terminal.fault_coverage import (
     FIGURES,
     describe_roles_and_phase,
     format_figures,

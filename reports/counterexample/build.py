@@ -402,7 +402,7 @@ def _mark_ambiguous_time(step: Step) -> Step:
 def _find_other_cause(result: Result, example: AnomalyExample) -> str:
     """Return what else may have caused the anomaly according to its checker, such as a client that retries."""
     for numbered in list_anomalies(result):
-        if numbered.anomaly.culprit == example.decisive.index and numbered.anomaly.other_cause:
+        if numbered.anomaly.decisive_op == example.decisive.index and numbered.anomaly.other_cause:
             return sanitize(numbered.anomaly.other_cause)
     return ""
 

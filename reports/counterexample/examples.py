@@ -313,8 +313,8 @@ def example_from_anomaly(operations: Operations, anomaly: Anomaly, kind: Anomaly
     rows = find_rows(operations, anomaly.ops)
     if not rows:
         return None
-    culprit_rows = [] if anomaly.culprit is None else find_rows(operations, [anomaly.culprit])
-    decisive_row = culprit_rows[0] if culprit_rows else rows[-1]
+    decisive_rows = [] if anomaly.decisive_op is None else find_rows(operations, [anomaly.decisive_op])
+    decisive_row = decisive_rows[0] if decisive_rows else rows[-1]
     decisive = read_call(operations, decisive_row)
     others = [read_call(operations, row) for row in rows if row != decisive_row]
 

@@ -107,17 +107,17 @@ def _show_repetition(deviation: Deviation, operations: Operations) -> AnomalyExa
     assert deviation.source is not None
     write = _read(operations, deviation.source)
     covered = _read(operations, deviation.missed[-1])
-    culprit = _read(operations, deviation.culprit)
+    decisive_op = _read(operations, deviation.decisive_op)
     value = format_call_value(write.argument)
     summary = (
         f"{write.client}'s write of {value} was overwritten with {format_call_value(written_value(covered))}."
-        f" {describe_delay(covered, culprit)} {culprit.client} found {value} again."
+        f" {describe_delay(covered, decisive_op)} {decisive_op.client} found {value} again."
     )
     return AnomalyExample(
-        calls=sort_calls([write, covered, culprit]),
-        decisive=culprit,
+        calls=sort_calls([write, covered, decisive_op]),
+        decisive=decisive_op,
         summary=summary,
-        ending=f": {value} again." if culprit.is_read else "",
+        ending=f": {value} again." if decisive_op.is_read else "",
         repeated=write,
     )
 

@@ -105,7 +105,7 @@ def _describe_damage(fault: FaultEvidence) -> str:
 
 def _is_plain_partition(fault: FaultEvidence) -> bool:
     """Whether a fault is a partition that declares no custom wording."""
-    return fault.facts.effect == "cuts" and fault.facts.verbs is None
+    return fault.facts.effect == "partitions" and fault.facts.verbs is None
 
 
 def _is_plain_skew(fault: FaultEvidence) -> bool:

@@ -46,7 +46,7 @@ def find_condition(fault: FaultEvidence) -> str:
         return "paused"
     if fault.facts.crashes and not fault.program:
         return "off"
-    if fault.facts.effect == "cuts" and find_sides(fault):
+    if fault.facts.effect == "partitions" and find_sides(fault):
         return "cut off"
     return sanitize(fault.kind, WORD_LIMIT)
 

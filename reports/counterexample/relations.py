@@ -528,7 +528,7 @@ class Relations:
 
     def _is_late_partition(self, fault: FaultEvidence) -> bool:
         """Whether a partition began long after the follower that responded should have had the origin's change."""
-        if fault.facts.effect != "cuts" or self.origin is None or not self._is_read_of_follower:
+        if fault.facts.effect != "partitions" or self.origin is None or not self._is_read_of_follower:
             return False
         return fault.start_ns > response_ns(self.origin) + NOTICE_NS
 
@@ -547,7 +547,7 @@ class Relations:
         # The log of a node whose clock was changed is not read. Only a fault on the leader may show that it has led.
         on_a_leader = [fault for fault in faults if fault.roles == ("leader",) and fault.start_ns > former.time_ns]
         if on_a_leader and former.node not in on_a_leader[-1].nodes and not election.shard:
-            ending = [fault for fault in on_a_leader if fault.facts.effect == "cuts" or fault.facts.interrupts]
+            ending = [fault for fault in on_a_leader if fault.facts.effect == "partitions" or fault.facts.interrupts]
             return (ending or on_a_leader)[-1:]
 
         # The former leadership lasted until its node stepped down, or else until the election.
@@ -563,7 +563,7 @@ class Relations:
             if not _overlaps(fault, former.time_ns, ended_ns):
                 continue
             if former.node not in fault.nodes:
-                hides_follower = fault.facts.effect == "cuts" or fault.facts.interrupts
+                hides_follower = fault.facts.effect == "partitions" or fault.facts.interrupts
                 if hides_follower and _overlaps(fault, ended_ns, ended_ns):
                     faults_on_others.append(fault)
             elif fault.facts.crashes:

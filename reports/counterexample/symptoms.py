@@ -77,7 +77,7 @@ def _with_examples(
 
 
 def _list_examples(operations: Operations, symptom: Symptom, anomalies: Sequence[Anomaly]) -> Iterator[AnomalyExample]:
-    """Yield an example for each case whose culprit is in the history.
+    """Yield an example for each case whose decisive operation is in the history.
 
     Args:
         anomalies: Those of the result. If the symptom splits them, each example refers to its own.
@@ -88,27 +88,29 @@ def _list_examples(operations: Operations, symptom: Symptom, anomalies: Sequence
         check_deadline()
         call = read_call(operations, row)
         calls[call.index] = call
-    anomalies_by_culprit = {}
+    anomalies_by_decisive_op = {}
     if symptom.relation == "splits":
-        anomalies_by_culprit = {anomaly.culprit: anomaly for anomaly in anomalies if anomaly.name == symptom.anomaly}
+        anomalies_by_decisive_op = {
+            anomaly.decisive_op: anomaly for anomaly in anomalies if anomaly.name == symptom.anomaly
+        }
 
     for case in symptom.cases:
         check_deadline()
-        if case.culprit not in calls:
+        if case.decisive_op not in calls:
             continue
-        culprit = calls[case.culprit]
+        decisive_op = calls[case.decisive_op]
         earlier = None if case.earlier is None else calls.get(case.earlier)
-        words = _choose_substitutions(case, culprit, earlier)
+        words = _choose_substitutions(case, decisive_op, earlier)
         endings = {}
         if case.context is not None and symptom.context_ending:
             endings[case.context] = _fill_in(symptom.context_ending, words)
         yield AnomalyExample(
             calls=sort_calls(calls[index] for index in _list_invocations(case) if index in calls),
-            decisive=culprit,
+            decisive=decisive_op,
             summary=_fill_in(symptom.summary, words),
             ending=_fill_in(symptom.ending, words),
             endings=endings,
-            anomaly=anomalies_by_culprit.get(case.culprit),
+            anomaly=anomalies_by_decisive_op.get(case.decisive_op),
             missed=earlier if symptom.shows_missing_value else None,
             value=words["value"] if symptom.shows_missing_value else "",
             keys=(case.key,) if symptom.shows_missing_value else (),
@@ -116,16 +118,16 @@ def _list_examples(operations: Operations, symptom: Symptom, anomalies: Sequence
 
 
 def _list_invocations(case: SymptomCase) -> list[int]:
-    return [index for index in (case.earlier, case.context, case.culprit) if index is not None]
+    return [index for index in (case.earlier, case.context, case.decisive_op) if index is not None]
 
 
-def _choose_substitutions(case: SymptomCase, culprit: ClientCall, earlier: ClientCall | None) -> dict[str, str]:
+def _choose_substitutions(case: SymptomCase, decisive_op: ClientCall, earlier: ClientCall | None) -> dict[str, str]:
     """Return the substitution for each placeholder in the sentences of a `Symptom`."""
     return {
-        "client": culprit.client,
-        "answer": format_call_value(culprit.result),
+        "client": decisive_op.client,
+        "answer": format_call_value(decisive_op.result),
         "earlier_client": "" if earlier is None else earlier.client,
-        "delay": "" if earlier is None else describe_delay(earlier, culprit),
+        "delay": "" if earlier is None else describe_delay(earlier, decisive_op),
         "value": format_call_value(case.value),
         "key": "the key" if case.key is None else format_key(case.key),
         "name": format_name(case.key, 24),

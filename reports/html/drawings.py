@@ -23,7 +23,7 @@ from splitbrain.reports.html.svg import element, group, join_classes
 from splitbrain.reports.levels import BOXES, Box
 from splitbrain.reports.rows import CertifiedDependency, find_rows, list_dependencies
 from splitbrain.reports.text import format_name, format_time, sanitize
-from splitbrain.verdicts.guarantees import Lattice
+from splitbrain.verdicts.hierarchy import Lattice
 from splitbrain.verdicts.result import FaultEvidence
 from splitbrain.verdicts.states import IMPLIED, LevelState
 from splitbrain.verdicts.verdict import Anomaly

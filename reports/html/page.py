@@ -40,7 +40,7 @@ from splitbrain.reports.summary import (
     summarize_faults,
     summarize_verdict,
 )
-from splitbrain.reports.terminal.coverage import FIGURES, describe_roles_and_phase, format_figures
+from splitbrain.reports.terminal.fault_coverage import FIGURES, describe_roles_and_phase, format_figures
 from splitbrain.reports.terminal.report import format_counterexample
 from splitbrain.reports.text import (
     LABEL_LIMIT,
@@ -55,7 +55,7 @@ from splitbrain.reports.text import (
     sanitize,
 )
 from splitbrain.verdicts.anomalies import NumberedAnomaly, list_anomalies, sort_worst_first
-from splitbrain.verdicts.guarantees import OF_SESSIONS, list_implied
+from splitbrain.verdicts.hierarchy import OF_SESSIONS, list_implied
 from splitbrain.verdicts.result import CoverageGap, FaultEvidence, Result
 from splitbrain.verdicts.states import LevelState, choose_lattice, find_level_states
 from splitbrain.verdicts.verdict import Anomaly, Outcome, Verdict
@@ -407,7 +407,7 @@ def _describe_group(
 
 
 def _describe_example(anomaly: Anomaly, history: History | None) -> dict[str, Any]:
-    index = anomaly.culprit
+    index = anomaly.decisive_op
     if index is None and anomaly.ops:
         index = anomaly.ops[0]
     cycle = draw_cycle(anomaly, history.operations) if history else None

@@ -46,7 +46,7 @@ class MarkedAnomaly(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=Tru
     """An anomaly that a reader can step to on the timeline.
 
     Attributes:
-        ops, culprit: Invocation indices, as in `Anomaly`.
+        ops, decisive_op: Invocation indices, as in `Anomaly`.
         finding: Its `NumberedAnomaly.number`; None if the counterexample found it by itself.
     """
 
@@ -54,7 +54,7 @@ class MarkedAnomaly(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=Tru
     guarantee: str
     sentence: str
     ops: tuple[int, ...]
-    culprit: int | None
+    decisive_op: int | None
     finding: int | None = None
 
 
@@ -105,14 +105,14 @@ def build_timeline_data(
 
 
 def list_further_anomalies(counterexample: Counterexample, examples: Sequence[MarkedAnomaly]) -> list[FurtherAnomalies]:
-    """Return the anomalous operations that are not the culprit of one of these examples."""
-    culprits = {(example.name, example.culprit) for example in examples}
+    """Return the anomalous operations that are not the decisive operation of one of these examples."""
+    decisive_ops = {(example.name, example.decisive_op) for example in examples}
     return [
         FurtherAnomalies(
             name=sanitize(group.name, NAME_LIMIT),
             guarantee=sanitize(group.guarantee, NAME_LIMIT),
             sentence=f"{group.headline}.",
-            ops=tuple(index for index in group.ops if (group.name, index) not in culprits),
+            ops=tuple(index for index in group.ops if (group.name, index) not in decisive_ops),
         )
         for group in counterexample.groups
     ]
@@ -126,7 +126,7 @@ def list_examples(counterexample: Counterexample, numbered_anomalies: Sequence[N
             guarantee=sanitize(numbered.anomaly.guarantee, NAME_LIMIT),
             sentence=sanitize(numbered.anomaly.sentence, PARAGRAPH_LIMIT),
             ops=tuple(numbered.anomaly.ops[:MARKED_OPS_MAX]),
-            culprit=numbered.anomaly.culprit,
+            decisive_op=numbered.anomaly.decisive_op,
             finding=numbered.number,
         )
         for numbered in numbered_anomalies
@@ -138,7 +138,7 @@ def list_examples(counterexample: Counterexample, numbered_anomalies: Sequence[N
         (operation.index for operation in counterexample.operations if operation.decisive), counterexample_ops[-1]
     )
     for anomaly in anomalies:
-        if anomaly.culprit == decisive and set(counterexample_ops) <= set(anomaly.ops):
+        if anomaly.decisive_op == decisive and set(counterexample_ops) <= set(anomaly.ops):
             anomalies.remove(anomaly)
             return [anomaly, *anomalies]
     # No checker reported the counterexample's example.
@@ -147,7 +147,7 @@ def list_examples(counterexample: Counterexample, numbered_anomalies: Sequence[N
         guarantee=sanitize(counterexample.groups[0].guarantee, NAME_LIMIT),
         sentence=counterexample.summary,
         ops=counterexample_ops,
-        culprit=decisive,
+        decisive_op=decisive,
     )
     return [example, *anomalies]
 

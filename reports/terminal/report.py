@@ -58,7 +58,7 @@ from splitbrain.reports.summary import (
     summarize_verdict,
 )
 from splitbrain.reports.terminal.console import make_console
-from splitbrain.reports.terminal.coverage import list_coverage_lines, summarize_coverage
+from splitbrain.reports.terminal.fault_coverage import list_coverage_lines, summarize_coverage
 from splitbrain.reports.terminal.staleness import format_staleness_table
 from splitbrain.reports.text import (
     LABEL_LIMIT,
@@ -528,7 +528,7 @@ class _ReportWriter:
         wrap = self._wrapper.wrap
         yield from wrap(" ", sanitize(result.headline, SENTENCE_LIMIT))
         for verdict in list_shown_verdicts(result):
-            if not (verdict.role == "coverage" and verdict.answer == "valid" and result.claims):  # see "observed"
+            if not (verdict.role == "coverage" and verdict.answer == "valid" and result.requirements):  # see "observed"
                 yield from self._format_verdict(verdict)
         yield from wrap(" run  ", f"{describe_outcomes(result)}; {summarize_faults(result)}")
         yield from self._format_run_details()

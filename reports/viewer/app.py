@@ -151,9 +151,9 @@ class RunScreen(TabScreen):
         self._shown = "Counterexample"
         self.tab = self._tabs["Counterexample"]
         self._window = Viewport(run.end_ns)
-        culprits = [example.culprit for example in run.examples if example.culprit is not None]
-        self._culprits = list(dict.fromkeys(culprits))
-        self._operations.move(self._culprits[0] if self._culprits else 0)
+        decisive_ops = [example.decisive_op for example in run.examples if example.decisive_op is not None]
+        self._decisive_ops = list(dict.fromkeys(decisive_ops))
+        self._operations.move(self._decisive_ops[0] if self._decisive_ops else 0)
         self._select_log(self.tab.current)
 
     @property
@@ -269,13 +269,13 @@ class RunScreen(TabScreen):
 
     def action_anomaly(self, step: int) -> None:
         row = self.tab.current.row
-        culprits = self._culprits
-        if not culprits:
+        decisive_ops = self._decisive_ops
+        if not decisive_ops:
             self.say("No operation of this run shows an anomaly.")
-        elif self.tab is self._operations and row in culprits:
-            self._show_operation(culprits[(culprits.index(row) + step) % len(culprits)])
+        elif self.tab is self._operations and row in decisive_ops:
+            self._show_operation(decisive_ops[(decisive_ops.index(row) + step) % len(decisive_ops)])
         else:
-            self._show_operation(culprits[0])
+            self._show_operation(decisive_ops[0])
 
     def action_failure(self, step: int) -> None:
         tab = self._operations

@@ -20,13 +20,13 @@ from splitbrain.verdicts.result import Result
 
 
 class LoadedAnomaly(NamedTuple):
-    """An anomaly. `rows` are its operations, and `culprit` is the row that reveals it; None if it has none."""
+    """An anomaly. `rows` are its operations, and `decisive_op` is the row that reveals it; None if it has none."""
 
     name: str
     guarantee: str
     sentence: str
     rows: list[int]
-    culprit: int | None
+    decisive_op: int | None
 
 
 class LoadedRun:
@@ -64,7 +64,9 @@ class LoadedRun:
         examples = list_examples(counterexample, list_anomalies(result))
         self.examples = [self._locate(anomaly) for anomaly in examples]
         self.further = [
-            LoadedAnomaly(kind.name, kind.guarantee, kind.sentence, find_rows(self.operations, kind.ops), culprit=None)
+            LoadedAnomaly(
+                kind.name, kind.guarantee, kind.sentence, find_rows(self.operations, kind.ops), decisive_op=None
+            )
             for kind in list_further_anomalies(counterexample, examples)
         ]
         self.anomaly_rows = [row for anomaly in (*self.examples, *self.further) for row in anomaly.rows]
@@ -84,9 +86,13 @@ class LoadedRun:
 
     def _locate(self, anomaly: MarkedAnomaly) -> LoadedAnomaly:
         rows = find_rows(self.operations, anomaly.ops)
-        culprit = self.find_row(anomaly.culprit)
-        if culprit is None and rows:
-            culprit = rows[-1]
+        decisive_op = self.find_row(anomaly.decisive_op)
+        if decisive_op is None and rows:
+            decisive_op = rows[-1]
         return LoadedAnomaly(
-            name=anomaly.name, guarantee=anomaly.guarantee, sentence=anomaly.sentence, rows=rows, culprit=culprit
+            name=anomaly.name,
+            guarantee=anomaly.guarantee,
+            sentence=anomaly.sentence,
+            rows=rows,
+            decisive_op=decisive_op,
         )

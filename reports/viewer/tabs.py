@@ -230,12 +230,12 @@ def list_findings(run: LoadedRun) -> Tab:
     """List each anomaly type, then the stored examples by type, then each checker's summary."""
     examples_by_kind: dict[str, list[Item]] = {}
     for number, example in enumerate(run.examples, 1):
-        time_ns = None if example.culprit is None else int(run.start_ns[example.culprit])
+        time_ns = None if example.decisive_op is None else int(run.start_ns[example.decisive_op])
         item = Item(
             text=f"{_format_time(time_ns)}  {example.name}: {example.sentence}",
             details=[f"Anomaly {number}: {example.name}, violates {example.guarantee}", example.sentence],
             time_ns=time_ns,
-            row=example.culprit,
+            row=example.decisive_op,
         )
         examples_by_kind.setdefault(example.name, []).append(item)
 

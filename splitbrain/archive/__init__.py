@@ -10,7 +10,7 @@
 | `merging.py` | how the stores of several CI jobs become one nightly run |
 | `manifests.py` | what a campaign plans, written before it starts |
 | `jobs.py` | what the store of one job holds, and which jobs earlier summaries counted |
-| `evidence.py` | finds the missing or failed jobs, shards and runs of a nightly run |
+| `completeness.py` | finds the missing or failed jobs, shards and runs of a nightly run |
 | `known_findings.py` | `known.toml`: findings that were triaged as known |
 | `trust.py` | which commands the user has run, so that an untrusted stored run starts no others |
 """

@@ -1,7 +1,7 @@
 """Campaign manifests: the planned runs, written at the start, and the executed runs and exit code, added at the end.
 
 Each campaign, and each shard of one, leaves `manifests/<utc time>-<id>/manifest.json` in its store. The manifest is
-stored like a run, since CI templates upload only run directories. `evidence.py` compares it with what is there.
+stored like a run, since CI templates upload only run directories. `completeness.py` compares it with what is there.
 """
 
 from __future__ import annotations

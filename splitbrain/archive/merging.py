@@ -1,7 +1,7 @@
 """Copies the runs of several stores into one, so that the jobs of a CI pipeline get one summary.
 
 A job's store may be reused every night, and a summary may be repeated. So this module decides which
-directories of each job belong to the nightly run, and which jobs are stale or absent. `evidence.py` checks the result.
+directories of each job belong to the nightly run, and which jobs are stale or absent. `completeness.py` checks that.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from pathlib import Path
 import msgspec
 
 from splitbrain.archive import index
-from splitbrain.archive.evidence import NightlyEvidence, NightlyProblem, find_problems
+from splitbrain.archive.completeness import NightlyEvidence, NightlyProblem, find_problems
 from splitbrain.archive.jobs import (
     CountedJob,
     Job,

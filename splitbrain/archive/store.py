@@ -51,7 +51,7 @@ from splitbrain.plan import Plan
 from splitbrain.verdicts.result import Result
 
 T = TypeVar("T")
-FORMAT: Final = 4
+FORMAT: Final = 5
 """The version of a run directory's files. Raise it when a change would misread the runs that are already stored."""
 FORMAT_FILE: Final = "format"
 """Holds that number. A run directory without this file has format 1."""
@@ -63,7 +63,7 @@ NO_ACCESS_TO_LOGS: Final = "no-access-to-logs"
 MISSING_LOG: Final = "missing.txt"
 """Takes the place of a node's log that could not be collected, and holds the reason."""
 OMITTED_FILE: Final = "omitted.txt"
-BLIND_SPOTS_FILE: Final = "blind_spots.txt"
+LIMITATIONS_FILE: Final = "limitations.txt"
 """Lists what the run could not test, one sentence per line. Another machine may check the run again."""
 
 

@@ -19,7 +19,7 @@ from splitbrain.guarantees.table import Configuration, Faults, GuaranteeStatus, 
 from splitbrain.plan import Setting
 from splitbrain.plan.flags import format_flag, format_setting
 from splitbrain.verdicts.fault_facts import FaultFacts, find_facts
-from splitbrain.verdicts.guarantees import (
+from splitbrain.verdicts.hierarchy import (
     TRANSACTIONS,
     find_covering,
     is_only_presumed,

@@ -20,7 +20,7 @@ import msgspec
 from splitbrain.base.errors import PlanError
 from splitbrain.plan import Setting
 from splitbrain.plan.plan import FAULT_ALIASES
-from splitbrain.verdicts.guarantees import STRICT, Level, level_of
+from splitbrain.verdicts.hierarchy import STRICT, Level, level_of
 from splitbrain.verdicts.verdict import AnomalyKind
 
 GUARANTEES: Final = ("linearizability", "durability", "read-your-writes", "monotonic-reads", "transactions")

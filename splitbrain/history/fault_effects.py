@@ -6,7 +6,7 @@
 - Packets of bystanders show that a fault reached the system only if it affected the clients, with more errors or higher
   latency than outside the faults. What they saw while another fault was in force does not count.
 
-`harness/health/evidence.py` decides what that means for the run.
+`harness/health/requirements.py` decides what that means for the run.
 
 Limitations: operations that do not name the node that responded refute nothing, and a fault of one program cannot be
 refuted.

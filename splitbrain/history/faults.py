@@ -130,7 +130,7 @@ class FaultWindow:
     @property
     def is_transient(self) -> bool:
         """Whether it acts only while it lasts, unlike a kill."""
-        return self.facts.effect in ("cuts", "degrades", "pauses", "shifts clocks")
+        return self.facts.effect in ("partitions", "degrades", "pauses", "shifts clocks")
 
     @property
     def is_brief(self) -> bool:

@@ -2,7 +2,7 @@
 
 Such a response says nothing about the system, and a checker could mistake it for a success. So it is recorded as
 `info`, because it is unknown what the operation did, with an error that describes the problem.
-`harness.health.evidence` reports it as an error of the client.
+`harness.health.requirements` reports it as an error of the client.
 
     check = ResponseCheck(Header(1, "counter"))
     check.sanitize(read, read.ok("nonsense"))   info, "malformed-response: the value of a read ..."

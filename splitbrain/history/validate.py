@@ -35,7 +35,7 @@ from splitbrain.history.op import NEMESIS, Op, OpType
 from splitbrain.history.outcomes import AmbiguousResultError, OutcomeReader, is_plain
 from splitbrain.history.repeated_names import find_other_names, find_repeated_name
 from splitbrain.history.scans import COMPARISONS, SCANS, list_queries
-from splitbrain.verdicts.guarantees import describe_unknown, level_of
+from splitbrain.verdicts.hierarchy import describe_unknown, level_of
 
 _Struct = TypeVar("_Struct", bound=msgspec.Struct)
 UNREADABLE: Final = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)

@@ -69,7 +69,7 @@ ProcessState = Literal["running", "paused", "stopped", "partly running"]
 class Net(Protocol):
     """Fault interface: the network between nodes. It does not affect clients."""
 
-    async def cut(self, cuts: Iterable[Link]) -> None:
+    async def cut(self, links: Iterable[Link]) -> None:
         """Block exactly these one-way links, each (source, destination), and unblock all others."""
 
     async def heal(self) -> None:
@@ -203,13 +203,13 @@ class ClogsLinks(Net, Protocol):
 
 
 @runtime_checkable
-class CutsPorts(Net, Protocol):
+class BlocksPorts(Net, Protocol):
     """On `net`: partitions of a single port, and partitions that send TCP resets instead of dropping packets."""
 
-    async def cut_port(self, cuts: Iterable[Link], port: int, *, reset: bool = False) -> None:
+    async def cut_port(self, links: Iterable[Link], port: int, *, reset: bool = False) -> None:
         """Block a TCP `port` on exactly these links. Packets are dropped, or get a TCP reset if `reset` is set."""
 
-    async def resets(self, cuts: Iterable[Link]) -> None:
+    async def resets(self, links: Iterable[Link]) -> None:
         """As `Net.cut`, but each connection gets a TCP reset; () heals all links."""
 
     async def connects(self, source: str, destination: str, port: int) -> Literal["open", "refused", "silent"]:
@@ -227,7 +227,7 @@ class Traffic(msgspec.Struct, frozen=True):
 class ReadsFilters(Protocol):
     """On `net`: packet filters that can be read. That is much faster than a probe, which has to time out."""
 
-    async def read_cuts(self, destinations: Iterable[str]) -> frozenset[Link]:
+    async def read_blocked_links(self, destinations: Iterable[str]) -> frozenset[Link]:
         """Return the links to these nodes on which the kernel now blocks packets, of all ports or of some."""
 
     async def count_traffic(self) -> Mapping[Link, Traffic]:
@@ -342,13 +342,13 @@ class PowerLoss(NamedTuple):
     Attributes:
         lost_bytes: The total over all files, each counted from its first lost byte to its end.
         damage: The files that lost writes and the directory changes that were rolled back, each as a phrase.
-        blind_spot: The part of the power loss that could not be simulated, and why; "" if none.
+        limitation: The part of the power loss that could not be simulated, and why; "" if none.
         is_posix_only: Whether some of the damage is allowed by POSIX, but not caused by ext4.
     """
 
     lost_bytes: int
     damage: Sequence[str] = ()
-    blind_spot: str = ""
+    limitation: str = ""
     is_posix_only: bool = False
 
 
@@ -415,7 +415,7 @@ def list_capabilities(*interfaces: type) -> frozenset[str]:
 CAPABILITIES: Final[Mapping[str, type]] = {
     "shapes": ShapesLinks,
     "clogs": ClogsLinks,
-    "ports": CutsPorts,
+    "ports": BlocksPorts,
     "connections": InterceptsConnections,
     "stops": StopsProcesses,
     "limits": LimitsProcesses,
@@ -562,7 +562,7 @@ class ObservesNodes(Protocol):
     def crash_now(self, node: str, *, power: bool) -> None:
         """Kill the node's process in the middle of its current step; with `power`, also lose unsynced data."""
 
-    def block_links_now(self, cuts: Iterable[Link]) -> None:
+    def block_links_now(self, links: Iterable[Link]) -> None:
         """Block these links immediately, until the next `Net.cut`."""
 
 

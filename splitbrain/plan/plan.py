@@ -77,7 +77,7 @@ class CustomFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
 
     Attributes:
         inject, heal: The commands. They run on this machine, and may have placeholders such as {node}.
-        prove: A command that succeeds while the fault is in force, and only then; "" if there is none.
+        verify: A command that succeeds while the fault is in force, and only then; "" if there is none.
         target: The nodes that it always targets, regardless of the plan's target; "" for none.
         effect, summary: As in `FaultFacts`.
         timeout_s: How long `inject` or `heal` may take, including verification.
@@ -85,7 +85,7 @@ class CustomFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
 
     inject: str
     heal: str
-    prove: str = ""
+    verify: str = ""
     target: str = ""
     effect: str = "other"
     summary: str = ""
@@ -93,7 +93,7 @@ class CustomFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
 
     def list_commands(self) -> dict[str, str]:
         """Return its commands by the name of their field."""
-        return {"inject": self.inject, "heal": self.heal, "prove": self.prove}
+        return {"inject": self.inject, "heal": self.heal, "verify": self.verify}
 
     def masked(self) -> CustomFault:
         """Return it with the passwords in its commands masked."""

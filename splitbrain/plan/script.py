@@ -21,7 +21,7 @@ A trigger can wait for these events:
 - a message that a node is about to send ("send") or has sent ("sent")
 - "acknowledged": a client has learned that its operation succeeded
 
-At a disk or message event, a kill, a power loss or a partition with explicit `cuts` takes effect immediately. A kill at
+At a disk or message event, a kill, a power loss or a partition with explicit `links` takes effect at once. A kill at
 "sync" falls between an append and its fsync; a partition at "send" drops that very message.
 
 A fault at one of FILE_SYSCALLS is a crash point. These work on real servers, too:
@@ -238,7 +238,7 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
         duration_s: Seconds from when it took effect until it is healed; None to keep it until the final heal.
         target: As in a plan, or `SAME_NODE`.
         partition: The shape, as in a plan.
-        cuts: The blocked one-way links of a partition, reset or port fault, instead of target and shape. Each end is a
+        links: The blocked one-way links of a partition, reset or port fault, instead of target and shape. Each end is a
             node, or a role that is resolved when the fault fires ("leader", "follower-2"). If faults may overlap, these
             three types can be active concurrently on different links.
         offset_ms: How far a clock jumps; None for a random offset.
@@ -264,7 +264,7 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
     duration_s: float | None = None
     target: str = "random"
     partition: str = "auto"
-    cuts: tuple[tuple[str, str], ...] | None = None
+    links: tuple[tuple[str, str], ...] | None = None
     offset_ms: float | None = None
     delay_ms: float | None = None
     draw: int = 0

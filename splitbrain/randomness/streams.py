@@ -28,7 +28,10 @@ if TYPE_CHECKING:
 __all__ = ["Random", "Streams"]
 
 NUMBERED = ("node/", "blows/")
-"""The prefixes of streams whose names may end with the number of a restart or a kill."""
+"""The prefixes of streams whose names may end with the number of a restart or a kill ("blows/").
+
+Names are hashed into the seeds, so renaming a stream would change every simulated run.
+"""
 
 
 class Streams:

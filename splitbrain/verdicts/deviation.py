@@ -14,14 +14,14 @@ class Deviation(NamedTuple):
     Attributes:
         form: "repeated write": `source` took effect a second time. "stale node": the reads of `node` are wrong.
             "lost writes": the changes in `missed` were undone.
-        culprit: The first operation whose result is wrong without the deviation.
-        source: The change that left the value which the culprit saw; None if there is no single one.
-        missed: The acknowledged changes that the culprit should have seen, in completion order.
-        node: The node that served the culprit, or the stale one; "" if that is unknown.
+        decisive_op: The first operation whose result is wrong without the deviation.
+        source: The change that left the value which the decisive operation saw; None if there is no single one.
+        missed: The acknowledged changes that the decisive operation should have seen, in completion order.
+        node: The node that served the decisive operation, or the stale one; "" if that is unknown.
     """
 
     form: Literal["repeated write", "stale node", "lost writes"]
-    culprit: int
+    decisive_op: int
     source: int | None
     missed: tuple[int, ...]
     node: str = ""

@@ -26,12 +26,12 @@ from splitbrain.plan.plan import FAULT_ALIASES
 FAULTS_FILE: Final = "faults.json"
 
 Effect = Literal[
-    "cuts", "degrades", "kills", "restarts", "pauses", "shifts clocks", "fails over", "disturbs clients", "other"
+    "partitions", "degrades", "kills", "restarts", "pauses", "shifts clocks", "fails over", "disturbs clients", "other"
 ]
 Family = Literal["partition", "network", "client", "crash", "pause", "clock", "disk", "resources", "other"]
 """The faults that a timeline draws alike."""
 _FAMILIES: Final[Mapping[Effect, Family]] = {
-    "cuts": "partition",
+    "partitions": "partition",
     "degrades": "network",
     "disturbs clients": "client",
     "kills": "crash",
@@ -69,7 +69,7 @@ class FaultFacts(msgspec.Struct, frozen=True, omit_defaults=True):
 
     Attributes:
         summary: A description in a few words.
-        effect: "cuts": nodes cannot talk to each other. "degrades": links are slow or unreliable. "kills": servers are
+        effect: "partitions": links are blocked. "degrades": links are slow or unreliable. "kills": servers are
             down until it is healed. "restarts": servers exit and restart while it lasts. "pauses": servers are
             suspended until it is healed. "shifts clocks": wall clocks are wrong. "fails over": another node is
             promoted. "disturbs clients": messages between clients and servers are lost or late.
@@ -101,7 +101,7 @@ class FaultFacts(msgspec.Struct, frozen=True, omit_defaults=True):
     @property
     def hits_network(self) -> bool:
         """Whether it changes links, and nothing else."""
-        return self.effect in ("cuts", "degrades")
+        return self.effect in ("partitions", "degrades")
 
     @property
     def crashes(self) -> bool:
@@ -136,8 +136,8 @@ class FaultFacts(msgspec.Struct, frozen=True, omit_defaults=True):
         if other.loses_unsynced:
             return self.loses_unsynced or self.damage in ("until restarted", "permanent")
         if self.effect == "disturbs clients":
-            return other.effect in ("cuts", "pauses")
-        if other.effect == "cuts":
+            return other.effect in ("partitions", "pauses")
+        if other.effect == "partitions":
             return self.hits_network or self.damage == "while recovering"
         if other.effect == "kills":
             return self.crashes or self.damage != "none"

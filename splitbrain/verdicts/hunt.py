@@ -158,8 +158,8 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
         columns, rows: The coverage grid.
         values: Everything but faults that runs could sample, including the columns.
         faults_noun: What the rows of faults are: "fault scenarios" or "fault types"; "" if there is no list to try.
-        blind_spots: The classes of bugs that it could not detect, and how to change that, as sentences.
-        not_tested: The main `blind_spots`, in a few words each.
+        limitations: The classes of bugs that it could not detect, and how to change that, as sentences.
+        not_tested: The main `limitations`, in a few words each.
         untested: The required guarantees that no valid run tested.
         common_gaps: The coverage gaps that every valid run had, as sentences.
         warnings: The first warning of each type in any run, such as a service that crashed during a fault.
@@ -190,7 +190,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
     rows: tuple[HuntRow, ...]
     values: tuple[HuntValue, ...] = ()
     faults_noun: str = ""
-    blind_spots: tuple[str, ...]
+    limitations: tuple[str, ...]
     not_tested: tuple[str, ...] = ()
     untested: tuple[str, ...] = ()
     common_gaps: tuple[str, ...] = ()
@@ -296,7 +296,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
         if self.ended_at_finding or not self.operations:  # then only the finding or the error matters
             return []
         if not self.decided:  # the headline says that nothing was tested
-            return list(self.blind_spots)
+            return list(self.limitations)
         rows = [row for row in self.rows if row.group != "crash point"]
         unsampled = [row.label for row in self.fault_rows if not row.sampled]
         unsampled_conditions = [row.name for row in rows if row.group == "condition" and not row.sampled]
@@ -318,7 +318,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
             sentences.append(f"Untried crash points: {missed_points} of {len(points)}.")
         if self.common_gaps:
             sentences.append(f"In every valid run: {' '.join(self.common_gaps)}")
-        return [*sentences, *self.blind_spots]
+        return [*sentences, *self.limitations]
 
     def group_values(self) -> dict[str, dict[str, list[HuntValue]]]:
         """Group the values by their workload, which is "" for most, and then by their name.

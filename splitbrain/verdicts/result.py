@@ -101,7 +101,7 @@ class Counts(msgspec.Struct, frozen=True):
 
 
 class CoverageGap(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A coverage gap: missing evidence for a coverage requirement; see `harness/health/evidence.py`.
+    """A coverage gap: missing evidence for a coverage requirement; see `harness/health/requirements.py`.
 
     Attributes:
         detail: A sentence about what was not tested.
@@ -243,11 +243,11 @@ class Result(msgspec.Struct, frozen=True):
         faults: Every fault with its evidence, in order.
         coverage: The fault count for every combination of fault type (planned or injected), role and phase; empty if
             there were none, or if the circumstances are unknown.
-        claims: The coverage requirements, met or not; empty for a foreign history.
+        requirements: The coverage requirements, met or not; empty for a foreign history.
         guarantees: One row for each guarantee. Unlike the answer of a verdict, it says whether that was tested.
         exit_count: How often a server exited.
         omitted: The workload's operations that the client does not support, as sentences.
-        blind_spots: The classes of bugs that the run's environment cannot detect, and how to test for them, as
+        limitations: The classes of bugs that the run's environment cannot detect, and how to test for them, as
             sentences.
         errors: For an untested run, the three commonest errors of its operations.
         verdicts: One per checker, in the requested order.
@@ -274,11 +274,11 @@ class Result(msgspec.Struct, frozen=True):
     repeat: str = ""
     faults: tuple[FaultEvidence, ...] = ()
     coverage: tuple[FaultHits, ...] = ()
-    claims: tuple[RequirementResult, ...] = ()
+    requirements: tuple[RequirementResult, ...] = ()
     guarantees: tuple[GuaranteeRow, ...] = ()
     exit_count: int = 0
     omitted: tuple[str, ...] = ()
-    blind_spots: tuple[str, ...] = ()
+    limitations: tuple[str, ...] = ()
     errors: tuple[ErrorCount, ...] = ()
     truncated: str = ""
     interrupted: bool = False
@@ -301,7 +301,7 @@ class Result(msgspec.Struct, frozen=True):
     @property
     def gaps(self) -> list[CoverageGap]:
         """All coverage gaps, tolerated or not."""
-        return [gap for claim in self.claims for gap in claim.gaps]
+        return [gap for requirement in self.requirements for gap in requirement.gaps]
 
     def to_json(self) -> bytes:
         """Encode the result and its exit code as JSON, with sorted keys."""

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, Literal, NamedTuple
 
 from splitbrain.base.words import format_count, format_number
-from splitbrain.verdicts.guarantees import ISOLATION, OBJECTS, TRANSACTIONS, Lattice
+from splitbrain.verdicts.hierarchy import ISOLATION, OBJECTS, TRANSACTIONS, Lattice
 from splitbrain.verdicts.verdict import Verdict, flatten_verdicts, results_by_guarantee
 
 State = Literal["held", "broken", "unknown"]

@@ -127,7 +127,7 @@ class Anomaly(msgspec.Struct, frozen=True, omit_defaults=True):
         key: The object, where there are several.
         ops: Indices (`Op.index`) of the invocations of the operations that demonstrate it: a small set, in history
             order.
-        culprit: Index of the invocation of the operation that exposes it; one of `ops`.
+        decisive_op: Index of the invocation of the operation that exposes it; one of `ops`.
         before: The only states possible when the window opens, in words ("3", "1 or 2"); "" where that means nothing.
         rule: The rule of the certificate, for the checker's verifier, see `checkers.certificates`.
         certificate: JSON data from which that verifier re-derives the violation on raw events.
@@ -144,7 +144,7 @@ class Anomaly(msgspec.Struct, frozen=True, omit_defaults=True):
     sentence: str
     key: Any = None
     ops: tuple[int, ...] = ()
-    culprit: int | None = None
+    decisive_op: int | None = None
     before: str = ""
     rule: str = ""
     certificate: dict[str, Any] = msgspec.field(default_factory=dict)
@@ -162,9 +162,9 @@ class Anomaly(msgspec.Struct, frozen=True, omit_defaults=True):
         """Return the invocation index at which reports plot it, or NO_OPERATION. `witness` is that of its kind."""
         if not self.ops:
             return NO_OPERATION
-        if witness == "lost change" or self.culprit is None:
+        if witness == "lost change" or self.decisive_op is None:
             return self.ops[0]  # the lost change itself, not the read that misses it
-        return self.culprit
+        return self.decisive_op
 
 
 def name_finding(name: str, signature: str) -> str:
@@ -176,14 +176,14 @@ class SymptomCase(msgspec.Struct, frozen=True, omit_defaults=True):
     """The few operations that show a symptom once. Each is named by the index of its invocation.
 
     Attributes:
-        culprit: The operation whose result is wrong.
+        decisive_op: The operation whose result is wrong.
         earlier: The operation that this result contradicts; None if there is none.
         context: One more operation that helps to understand the case; None if there is none.
         key: The object.
         value: The value that `earlier` wrote, if it matters.
     """
 
-    culprit: int
+    decisive_op: int
     earlier: int | None = None
     context: int | None = None
     key: Any = None
@@ -196,7 +196,7 @@ class Symptom(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     A checker reports what its algorithm finds, such as a cycle of transactions. The same history often shows
     something simpler, such as an appended value that is gone. No verifier checks it, so it decides no verdict.
 
-    In its sentences, reports fill in `$client` and `$answer` of the culprit, `$earlier_client`, the `$delay` between
+    Reports fill in `$client` and `$answer` of the decisive op, `$earlier_client`, the `$delay` between
     the two ("35 ms later"), `$value`, `$key` ("key 7") and `$name` ("7").
 
     Attributes:
@@ -209,9 +209,9 @@ class Symptom(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         guarantee: If it adds, the guarantee that it violates.
         out_of: The total, as in "8 of 29 appended values are gone"; 0 if there is none.
         yields_to: The name of an anomaly that is more informative than this symptom, and so comes before it.
-        shows_missing_value: Whether the culprit misses the value that `earlier` wrote.
+        shows_missing_value: Whether the decisive operation misses the value that `earlier` wrote.
         summary: One case in words.
-        ending: The end of the sentence about the culprit; "" for its plain result.
+        ending: The end of the sentence about the decisive operation; "" for its plain result.
         context_ending: The same for the operation `context`.
     """
 

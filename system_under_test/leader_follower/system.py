@@ -21,7 +21,7 @@ from .client import StoreClient
 from .configuration import CHOICES, Configuration
 from .connection import request_once
 from .core.commands import ARGUMENTS, STRING_CHARACTERS_MAX
-from .guarantees import GUARANTEES
+from .guarantee_table import GUARANTEES
 from .server.server import serve
 
 STATUS_TIMEOUT_S = 0.25

@@ -166,7 +166,7 @@ def two_anomalies(history: History, invocations: list[int]) -> list[Anomaly]:
         sentence="p902 read 3 after p907 had read 5.",
         key="k17",
         ops=tuple(invocations),
-        culprit=invocations[-1],
+        decisive_op=invocations[-1],
         before="3",
         rule="register-order",
         certificate={"ops": invocations},
@@ -179,7 +179,7 @@ def two_anomalies(history: History, invocations: list[int]) -> list[Anomaly]:
         sentence="It took 3 s until k3 was served again.",
         key="k3",
         ops=tuple(delayed),
-        culprit=delayed[-1],
+        decisive_op=delayed[-1],
     )
     return [stale_read, slow_recovery]
 

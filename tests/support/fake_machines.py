@@ -24,7 +24,7 @@ class FakeMachines(Cluster):
     def __init__(self, *ignored: str) -> None:
         self.ignored = set(ignored)
         self.net = self.processes = self.disks = self.clocks = self
-        self.cuts: set[Any] = set()
+        self.partitioned: set[Any] = set()
         self.reset: set[Any] = set()
         self.port_cuts: set[Any] = set()
         self.shaped: dict[Any, LinkShape] = {}
@@ -47,23 +47,23 @@ class FakeMachines(Cluster):
 
     # net
 
-    async def cut(self, cuts: Any) -> None:
-        self.cuts = set(cuts)
+    async def cut(self, links: Any) -> None:
+        self.partitioned = set(links)
 
     async def heal(self) -> None:
-        self.cuts = set()
+        self.partitioned = set()
 
-    async def resets(self, cuts: Any) -> None:
+    async def resets(self, links: Any) -> None:
         if self.obeys("resets"):
-            self.reset = set(cuts)
+            self.reset = set(links)
 
-    async def cut_port(self, cuts: Any, port: int, *, reset: bool = False) -> None:
+    async def cut_port(self, links: Any, port: int, *, reset: bool = False) -> None:
         assert port == 7000
         if self.obeys("cut_port"):
-            self.port_cuts = set(cuts)
+            self.port_cuts = set(links)
 
     async def reaches(self, source: str, destination: str) -> bool:
-        return (source, destination) not in self.cuts | self.reset | self.clogged
+        return (source, destination) not in self.partitioned | self.reset | self.clogged
 
     async def connects(self, source: str, destination: str, port: int) -> str:
         return "silent" if (source, destination) in self.port_cuts else "open"

@@ -232,7 +232,7 @@ def compare_html(run: Path, truth: Truth) -> None:
     _compare_fault_spans(timeline, truth)
     groups = re.findall(r'<b class="count">([\d,]+\+?)</b>.*?<small>(.*?)</small>(.*?)</summary>', body)
     for guarantee, reads in truth.stale.items():
-        marked = {anomaly["culprit"] for anomaly in timeline["anomalies"] if anomaly["name"] == guarantee}
+        marked = {anomaly["decisive_op"] for anomaly in timeline["anomalies"] if anomaly["name"] == guarantee}
         marked.update(index for kind in timeline["further"] if kind["name"] == guarantee for index in kind["ops"])
         assert marked == {read["index"] for read in reads}
         if reads:

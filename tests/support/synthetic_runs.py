@@ -171,14 +171,14 @@ def stale_history(value_of: Any = lambda value: value, key: Any = "k17") -> Hist
 
 def stale_anomaly(history: History, key: Any = "k17", sentence: str = "") -> Anomaly:
     invocations = [op.index for op in history.events if op.type == "invoke"]
-    culprit = max(invocations)
+    decisive_op = max(invocations)
     return Anomaly(
         name="non-linearizable",
         guarantee="linearizability",
         sentence=sentence or "p2 read 3 after p7 had read 5, although nothing wrote 3 again in between.",
         key=key,
         ops=tuple(invocations),
-        culprit=culprit,
+        decisive_op=decisive_op,
         before="3",
         rule="register-order",
         certificate={"ops": invocations},

@@ -46,7 +46,7 @@ from splitbrain.harness.campaigns.planned_runs import WorkerResult
 from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.tally import INCONCLUSIVE_CODE, CampaignResult, RunTally
 from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.harness.planning.guarantees import uses_data_directory
+from splitbrain.harness.planning.plan_guarantees import uses_data_directory
 from splitbrain.harness.publishing.records import read_counterexample
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import Fields
@@ -527,7 +527,7 @@ class Hunt(Campaign):
             rows=self._list_rows(columns),
             values=values,
             faults_noun=self.swarm.space.faults_noun,
-            blind_spots=tuple(self.swarm.describe_undetectable_bugs()),
+            limitations=tuple(self.swarm.describe_undetectable_bugs()),
             not_tested=tuple(self.swarm.space.list_not_tested()),
             untested=tuple(self._missing),
             common_gaps=(*(self._common_gaps or {}).values(), *dict.fromkeys(self._missing.values())),

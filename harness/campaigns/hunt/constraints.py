@@ -13,11 +13,11 @@ from splitbrain.harness.campaigns.hunt.dimensions import CALM, FAST, STEADY, Cho
 from splitbrain.harness.campaigns.hunt.subject import Subject
 from splitbrain.harness.faults.schedule.scenarios import BREAK_CONNECTIONS, SCENARIOS
 from splitbrain.harness.planning.default_faults import FIRST_SCENARIOS
-from splitbrain.harness.planning.guarantees import checks_sessions, find_checked
+from splitbrain.harness.planning.plan_guarantees import checks_sessions, find_checked
 from splitbrain.interfaces.clients import LARGE_VALUE, RANGE_READ, SLOW_REQUEST
 from splitbrain.interfaces.protocols import TRACER
 from splitbrain.plan.script import CATCH_UP, SERVING
-from splitbrain.verdicts.guarantees import OF_SESSIONS
+from splitbrain.verdicts.hierarchy import OF_SESSIONS
 from splitbrain.workloads.data import VALUE_BYTES
 
 Rule = Callable[[Subject, Choice], bool]

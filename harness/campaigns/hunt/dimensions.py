@@ -254,7 +254,7 @@ def _weigh_fault(subject: Subject, name: str) -> float:
         return BASIC_FAULT
     if kind.damage == "until restarted" and subject.uses_scenarios:
         return DISK_ERRORS / sum(other.damage == kind.damage for other in subject.list_faults(subject.scenarios))
-    if kind.system_needs or kind.is_own:
+    if kind.system_needs or kind.is_custom:
         return PRODUCTIVE
     if subject.test.environment.attaches and CLIENTS in kind.needs:  # often an application, whose callers retry
         return 1.0

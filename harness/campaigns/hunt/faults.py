@@ -9,7 +9,7 @@ from splitbrain.base.words import join_words
 from splitbrain.harness.faults.catalogue import find_fault, system_faults, usable_faults
 from splitbrain.harness.faults.schedule.scenarios import find_scenario
 from splitbrain.harness.planning.default_faults import drop_unrequested_kills
-from splitbrain.harness.planning.guarantees import keeps_data
+from splitbrain.harness.planning.plan_guarantees import keeps_data
 from splitbrain.harness.planning.test import Test
 from splitbrain.interfaces.protocols import CLIENTS, Tunable
 

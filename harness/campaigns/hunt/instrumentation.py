@@ -20,9 +20,9 @@ from splitbrain.base.errors import SplitbrainError
 from splitbrain.base.words import join_words
 from splitbrain.harness.campaigns.planned_runs import WorkerContext
 from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.harness.health.exemptions import find_exit_exemption
 from splitbrain.harness.health.exits import find_crash_before
 from splitbrain.harness.health.log_pattern import LOG_PATTERN
+from splitbrain.harness.health.node_exemptions import find_exit_exemption
 from splitbrain.harness.health.recovery import LIVENESS
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.preparation import prepare_test

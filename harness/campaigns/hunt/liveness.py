@@ -21,11 +21,11 @@ from splitbrain.base import shutdown
 from splitbrain.base.errors import SplitbrainError
 from splitbrain.base.words import format_count, join_words
 from splitbrain.harness.campaigns.planned_runs import WorkerContext
-from splitbrain.harness.health.exemptions import leaves_no_majority
 from splitbrain.harness.health.log_pattern import LOG_PATTERN
+from splitbrain.harness.health.node_exemptions import leaves_no_majority
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.health.recovery import LIVENESS, list_timed_out
-from splitbrain.harness.planning.guarantees import guarantees_of, may_kill_all
+from splitbrain.harness.planning.plan_guarantees import guarantees_of, may_kill_all
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.preparation import prepare_test
@@ -34,7 +34,7 @@ from splitbrain.history.faults import FaultWindow
 from splitbrain.history.servers import ProbeResult
 from splitbrain.interfaces.lifecycle import LIMIT_S_MAX, Lifecycle
 from splitbrain.plan import Plan
-from splitbrain.verdicts.guarantees import CONVERGENCE, EVENTUAL
+from splitbrain.verdicts.hierarchy import CONVERGENCE, EVENTUAL
 from splitbrain.verdicts.result import CoverageGap
 
 LIMIT_FACTOR: Final = 3
@@ -85,7 +85,13 @@ class Confirmation(NamedTuple):
 def find_recovery_gap(finished: FinishedRun) -> CoverageGap | None:
     """Return the coverage gap of a failure to recover; None if the cluster recovered, need not, or had no time."""
     result = finished.result
-    gaps = [gap for claim in result.claims if claim.name == "recovery" for gap in claim.gaps if not gap.is_tolerated]
+    gaps = [
+        gap
+        for requirement in result.requirements
+        if requirement.name == "recovery"
+        for gap in requirement.gaps
+        if not gap.is_tolerated
+    ]
     if not gaps or not _was_probed(finished) or _read(finished).may_stay_down:
         return None
     return gaps[0]

@@ -19,7 +19,7 @@ from splitbrain.harness.clients.choices import reopen
 from splitbrain.harness.faults.catalogue import available_faults, find_fault
 from splitbrain.harness.faults.fault import FaultKind
 from splitbrain.harness.faults.schedule.scenarios import SCENARIOS, find_scenario, list_feasible
-from splitbrain.harness.planning.guarantees import find_guaranteed, keeps_data, may_kill_all
+from splitbrain.harness.planning.plan_guarantees import find_guaranteed, keeps_data, may_kill_all
 from splitbrain.harness.planning.selection import select
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.preparation import prepare_test
@@ -119,7 +119,9 @@ class Subject:
         selection = select(fields)
         can_kill = "processes" in selection.environment(selection.plan.seed, base_image).faults
         if selection.plan.nodes == 1 and can_kill and FAULT_FIELDS.isdisjoint(fields):
-            fields["nemesis"] = tuple(kind for kind in selection.plan.nemesis if find_fault(kind).effect != "cuts")
+            fields["nemesis"] = tuple(
+                kind for kind in selection.plan.nemesis if find_fault(kind).effect != "partitions"
+            )
         test = prepare_test(fields, base_image=base_image)
         self.fixed_fields = {*self.fields, *test.system.defaults}
         self.spares_majority = FAULT_TUNING_FIELDS.isdisjoint(fields) and not test.system.lifecycle.may_lose_majority

@@ -249,5 +249,5 @@ class Trials:
 
 def _takes_any_target(kind: FaultKind) -> bool:
     """Whether a fault type makes sense on any group of nodes, and for any duration."""
-    is_general = not kind.system_needs and not kind.is_own and kind.damage != "permanent"
+    is_general = not kind.system_needs and not kind.is_custom and kind.damage != "permanent"
     return is_general and (kind.holds or kind.is_partition)

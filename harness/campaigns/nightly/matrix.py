@@ -52,7 +52,7 @@ class MatrixRun(ConfigurationRun):
     def compare(self, result: Result, worker_result: WorkerResult[None]) -> WorkerResult[None]:
         worker_result = replace(super().compare(result, worker_result), is_decided=self._is_decided(result))
         # No row allows responses that do not match their requests.
-        if any(verdict.counts.get("malformed_answers") for verdict in result.verdicts):
+        if any(verdict.counts.get("malformed_responses") for verdict in result.verdicts):
             return replace(worker_result, is_unexpected=True)
         if worker_result.is_decided and worker_result.outcome not in DECIDED:
             return replace(
@@ -66,7 +66,7 @@ class MatrixRun(ConfigurationRun):
         if result.outcome == "violation" and not self.guaranteed:
             return True
         # A configuration that sends every read to the leader is tested, too, although its sessions never switch nodes.
-        is_tested = bool(result.claims) and all(gap.is_tolerated for gap in result.gaps)
+        is_tested = bool(result.requirements) and all(gap.is_tolerated for gap in result.gaps)
         answers = results_by_guarantee(result.verdicts)
         return is_tested and all(answers.get(guarantee) == "valid" for guarantee in self.guaranteed)
 

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from splitbrain.archive import index
-from splitbrain.archive.evidence import NightlyProblem
+from splitbrain.archive.completeness import NightlyProblem
 from splitbrain.archive.known_findings import read_known_findings
 from splitbrain.archive.pruning import parse_limit
 from splitbrain.archive.store import Run, default_store

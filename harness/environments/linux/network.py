@@ -63,7 +63,7 @@ UNSHAPED: Final = LinkShape()
 
 
 class IptablesNet(CountsPackets):
-    """Implements `Net` and its capabilities: `ShapesLinks`, `ClogsLinks`, `CutsPorts`, `ReadsFilters`.
+    """Implements `Net` and its capabilities: `ShapesLinks`, `ClogsLinks`, `BlocksPorts`, `ReadsFilters`.
 
     Args:
         control: Runs commands on the nodes.
@@ -82,23 +82,23 @@ class IptablesNet(CountsPackets):
         self._shapes: dict[Link, LinkShape] = {}
         self._clogged: frozenset[Link] = frozenset()
 
-    async def cut(self, cuts: Iterable[Link]) -> None:
+    async def cut(self, links: Iterable[Link]) -> None:
         """Replace the partitions on every node.
 
         Raises:
             InfrastructureError: A node rejected its rules. The other nodes were updated.
         """
-        await self._apply_faults(replace(self._faults, cut=frozenset(cuts)))
+        await self._apply_faults(replace(self._faults, cut=frozenset(links)))
 
     async def heal(self) -> None:
         await self.cut(())
 
-    async def resets(self, cuts: Iterable[Link]) -> None:
-        await self._apply_faults(replace(self._faults, reset=frozenset(cuts)))
+    async def resets(self, links: Iterable[Link]) -> None:
+        await self._apply_faults(replace(self._faults, reset=frozenset(links)))
 
-    async def cut_port(self, cuts: Iterable[Link], port: int, *, reset: bool = False) -> None:
+    async def cut_port(self, links: Iterable[Link], port: int, *, reset: bool = False) -> None:
         ports = set()
-        for source, destination in cuts:
+        for source, destination in links:
             ports.add(((source, destination), self._find_port(destination, port), reset))
         await self._apply_faults(replace(self._faults, ports=frozenset(ports)))
 
@@ -208,16 +208,16 @@ class IptablesNet(CountsPackets):
         outputs = await self._read_rules(node for node in self._control.nodes if node not in nodes)
         return [drop_rules_for(saved, left_out) for saved in outputs]
 
-    async def read_cuts(self, destinations: Iterable[str]) -> frozenset[Link]:
+    async def read_blocked_links(self, destinations: Iterable[str]) -> frozenset[Link]:
         nodes = sorted(destinations)
         outputs = await self._check_on_all(nodes, SAVE_FILTER)
-        cuts = set()
+        links = set()
         for node, saved in zip(nodes, outputs, strict=True):
             blocked = find_blocked(saved)
             for source, address in self._control.addresses.items():
                 if address in blocked:
-                    cuts.add((source, node))
-        return frozenset(cuts)
+                    links.add((source, node))
+        return frozenset(links)
 
     async def count_traffic(self) -> Mapping[Link, Traffic]:
         if not self._faults.is_counted:

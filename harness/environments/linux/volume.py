@@ -235,7 +235,7 @@ class Volume:
         """Keep a random part of the unsynced writes and directory changes; the server must be dead."""
         streams = Streams(seed)
         undoes_names = streams.stream("disks/names").random() < REVERT_PROBABILITY
-        undone, blind_spot = self._undo_names(seed) if undoes_names else ([], "")
+        undone, limitation = self._undo_names(seed) if undoes_names else ([], "")
         random = streams.stream(f"disks/writes/{self.node}")
         before = self._read_files()
         self._shut_down()
@@ -271,7 +271,7 @@ class Volume:
         lost_bytes = self._count_lost_bytes(before)
         self.resume_watcher()
         phrases = [escape_unencodable(phrase) for phrase in (*undone[:PHRASES_MAX], *(torn + dropped)[:PHRASES_MAX])]
-        return PowerLoss(lost_bytes, phrases, blind_spot, posix_only)
+        return PowerLoss(lost_bytes, phrases, limitation, posix_only)
 
     def fill(self) -> None:
         """Allocate all free space to a filler file."""

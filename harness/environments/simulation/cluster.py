@@ -59,8 +59,8 @@ class SimCluster(Cluster):
     def crash_now(self, node: str, *, power: bool) -> None:
         self._hosts[node].crash_now(power=power)
 
-    def block_links_now(self, cuts: Iterable[Link]) -> None:
-        self._loop.network.add_partitioned(cuts)
+    def block_links_now(self, links: Iterable[Link]) -> None:
+        self._loop.network.add_partitioned(links)
 
     def list_exits(self) -> list[ServerExit]:
         return [server_exit for host in self._hosts.values() for server_exit in host.exits]

@@ -23,7 +23,7 @@ DAMAGES: Final = ("truncate", "bitflip")
 
 
 class SimNet:
-    """Implements `Net`, `ShapesLinks`, `ClogsLinks` and `CutsPorts`."""
+    """Implements `Net`, `ShapesLinks`, `ClogsLinks` and `BlocksPorts`."""
 
     encounter = "server-to-server messages affected: {}"
     no_encounter = "no server-to-server message was affected (they may use other ports)"
@@ -32,8 +32,8 @@ class SimNet:
         self._loop = loop
         self._network = loop.network
 
-    async def cut(self, cuts: Iterable[Link]) -> None:
-        self._network.set_partitioned(self._record_links("cut", cuts))
+    async def cut(self, links: Iterable[Link]) -> None:
+        self._network.set_partitioned(self._record_links("cut", links))
 
     async def heal(self) -> None:
         self._network.set_partitioned(self._record_links("cut", ()))
@@ -61,11 +61,11 @@ class SimNet:
     async def clog(self, links: Iterable[Link]) -> None:
         self._network.set_clogs(self._record_links("clog", links))
 
-    async def cut_port(self, cuts: Iterable[Link], port: int, *, reset: bool = False) -> None:
-        self._network.set_blocked_ports(self._record_links(f"cut port {port}", cuts), port, reset=reset)
+    async def cut_port(self, links: Iterable[Link], port: int, *, reset: bool = False) -> None:
+        self._network.set_blocked_ports(self._record_links(f"cut port {port}", links), port, reset=reset)
 
-    async def resets(self, cuts: Iterable[Link]) -> None:
-        self._network.set_resets(self._record_links("reset", cuts))
+    async def resets(self, links: Iterable[Link]) -> None:
+        self._network.set_resets(self._record_links("reset", links))
 
     async def count_encounters(self, nodes: Sequence[str]) -> int:
         return self._network.count_encounters()
@@ -76,8 +76,8 @@ class SimNet:
     async def connects(self, source: str, destination: str, port: int) -> Literal["open", "refused", "silent"]:
         return await self._network.try_port(source, destination, port)
 
-    def _record_links(self, what: str, cuts: Iterable[Link]) -> list[Link]:
-        links_in_order = sorted(cuts)
+    def _record_links(self, what: str, links: Iterable[Link]) -> list[Link]:
+        links_in_order = sorted(links)
         links = ", ".join(f"{source}>{destination}" for source, destination in links_in_order) or "none"
         self._loop.note("net", "control", f"{what}: {links}")
         return links_in_order

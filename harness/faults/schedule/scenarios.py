@@ -574,7 +574,7 @@ def find_scenario(name: str) -> Scenario:
 
     ends_process = kind.facts.crashes or (kind.holds and kind.effect != "pauses")
     loses_node = kind.changes_members or (kind.effect == "kills" and kind.damage == "permanent")
-    nodes_min = 2 if "net" in kind.needs or (kind.effect == "fails over" and not kind.is_own) else 1
+    nodes_min = 2 if "net" in kind.needs or (kind.effect == "fails over" and not kind.is_custom) else 1
     return Scenario(
         kinds=frozenset({name}),
         build=sample_single_fault,

@@ -178,10 +178,10 @@ class TriggerWatch:
         if kind.is_plain_crash:
             self._observed.crash_now(node, power=kind.loses_unsynced)
             return True
-        if kind.is_partition and fault.cuts is not None:
-            ends = chain.from_iterable(fault.cuts)
+        if kind.is_partition and fault.links is not None:
+            ends = chain.from_iterable(fault.links)
             if self._nodes.issuperset(ends):  # only the nemesis can resolve a role, such as "leader"
-                self._observed.block_links_now(fault.cuts)
+                self._observed.block_links_now(fault.links)
                 return True
         return False
 

@@ -132,7 +132,7 @@ def _check_fault(plan: Plan, fault: PlannedFault) -> None:
         validate(fault.target, plan.node_names())
     if fault.partition not in SHAPES:
         raise PlanError(f"there is no partition shape {fault.partition!r}.{suggest_name(fault.partition, SHAPES)}")
-    for cut in fault.cuts or ():
+    for cut in fault.links or ():
         for end in cut:
             validate_end(end, plan.node_names())
     if fault.after is not None and fault.after.count < 1:

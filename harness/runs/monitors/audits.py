@@ -8,7 +8,7 @@ from contextlib import AbstractAsyncContextManager, nullcontext
 from splitbrain.harness.runs.audit import Auditor, can_audit, limit_final_audit_s
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.monitors.monitor import Monitor
-from splitbrain.harness.runs.recovery import Probe
+from splitbrain.harness.runs.probe_loop import Probe
 from splitbrain.history.servers import AGREES
 
 

@@ -20,7 +20,7 @@ import msgspec
 
 from splitbrain.base.workers import open_pool
 from splitbrain.checkers.core.watching import Watcher, follow_file
-from splitbrain.harness.planning.guarantees import find_guaranteed
+from splitbrain.harness.planning.plan_guarantees import find_guaranteed
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.history.op import Op

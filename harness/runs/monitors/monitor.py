@@ -8,7 +8,7 @@ from typing import ClassVar
 
 from splitbrain.harness.health.recorded_run import CoverageRequirement
 from splitbrain.harness.runs.controls import Controls
-from splitbrain.harness.runs.recovery import Probe
+from splitbrain.harness.runs.probe_loop import Probe
 from splitbrain.plan import Plan
 
 

@@ -23,8 +23,8 @@ from splitbrain.harness.health.traffic import Traffic, collect_traffic, group_by
 from splitbrain.harness.runs.background import run_in_background
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.monitors.monitor import Monitor
+from splitbrain.harness.runs.probe_loop import InconclusiveProbeError, Probe
 from splitbrain.harness.runs.prober import Prober
-from splitbrain.harness.runs.recovery import InconclusiveProbeError, Probe
 from splitbrain.history.functions import ACCESSES, Access, find_access
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.servers import CLUSTER, Series, to_event

@@ -11,7 +11,7 @@ from splitbrain.harness.health.recorded_run import CoverageRequirement
 from splitbrain.harness.health.upgrade import UPGRADED
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.monitors.monitor import Monitor
-from splitbrain.harness.runs.recovery import Probe
+from splitbrain.harness.runs.probe_loop import Probe
 from splitbrain.harness.runs.upgrade import RollingUpgrade
 from splitbrain.plan import Plan
 

@@ -209,14 +209,14 @@ function findLongOperations(model) {
  * its decisive row. model.anomalyOf maps rows back to anomalies.
  */
 function indexAnomalies(model) {
-  const further = model.further.flatMap((kind) => kind.ops.map((index) => ({ ...kind, ops: [index], culprit: index })));
+  const further = model.further.flatMap((kind) => kind.ops.map((index) => ({ ...kind, ops: [index], decisive_op: index })));
   model.allAnomalies = [...model.anomalies, ...further];
   model.anomalyOf = new Map();
   for (const [position, anomaly] of model.allAnomalies.entries()) {
     anomaly.number = position + 1;
     anomaly.rows = anomaly.ops.map((index) => findRow(model, index)).filter((row) => row >= 0);
-    if (anomaly.culprit === null) anomaly.row = anomaly.rows[0] ?? -1;
-    else anomaly.row = findRow(model, anomaly.culprit);
+    if (anomaly.decisive_op === null) anomaly.row = anomaly.rows[0] ?? -1;
+    else anomaly.row = findRow(model, anomaly.decisive_op);
     for (const row of anomaly.rows) {
       // A row belongs to the first anomaly that it is decisive for, or else to the first that contains it.
       const earlier = model.anomalyOf.get(row);

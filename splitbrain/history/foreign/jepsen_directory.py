@@ -17,7 +17,7 @@ import msgspec
 
 from splitbrain.history.files import open_history
 from splitbrain.history.foreign.edn import EdnError, read_edn
-from splitbrain.verdicts.guarantees import NEXT_WEAKER, level_of
+from splitbrain.verdicts.hierarchy import NEXT_WEAKER, level_of
 
 LOG: Final = "jepsen.log"
 RESULTS: Final = "results.edn"

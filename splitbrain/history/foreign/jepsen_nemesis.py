@@ -39,7 +39,7 @@ _ACTIONS: Final = {
 }
 _KINDS_BY_RESULT: Final = {"isolated": "partition", "Cut off": "partition", "killed": "kill", "paused": "pause"}
 _FACTS: Final = {
-    "partition": FaultFacts(effect="cuts", noun="partition"),
+    "partition": FaultFacts(effect="partitions", noun="partition"),
     "kill": FaultFacts(effect="kills", noun="kill"),
     "pause": FaultFacts(effect="pauses", noun="pause"),
     "clock-skew": FaultFacts(effect="shifts clocks", noun="clock skew"),
@@ -177,5 +177,5 @@ def _describe_partition(grudge: dict[str, set[str]]) -> dict[str, Any]:
         sides = sorted(heard, key=lambda side: (len(side), side))
         return {"nodes": list(sides[0]), "detail": " | ".join(" ".join(side) for side in sides)}
     deaf = sorted(node for node in grudge if grudge[node])
-    cuts = [f"{node} does not hear {' '.join(sorted(grudge[node]))}" for node in deaf]
-    return {"nodes": deaf, "detail": "; ".join(cuts)}
+    links = [f"{node} does not hear {' '.join(sorted(grudge[node]))}" for node in deaf]
+    return {"nodes": deaf, "detail": "; ".join(links)}

@@ -9,12 +9,12 @@ from typing import ClassVar
 from splitbrain import run_plan
 from splitbrain.harness.analysis import exemptions
 from splitbrain.harness.analysis.exemptions import CheckedRun
-from splitbrain.harness.health.exemptions import Exemption
+from splitbrain.harness.health.node_exemptions import Exemption
 from splitbrain.harness.health.recorded_run import CoverageRequirement, RecordedRun
 from splitbrain.harness.runs import controller
 from splitbrain.harness.runs.monitors import catalogue
 from splitbrain.harness.runs.monitors.monitor import Monitor
-from splitbrain.harness.runs.recovery import Probe
+from splitbrain.harness.runs.probe_loop import Probe
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.plan import Plan
 from splitbrain.verdicts.result import CoverageGap

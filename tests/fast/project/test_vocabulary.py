@@ -36,6 +36,8 @@ INSTEAD = {
     r"mend(?:s|ed)?": "repair, or fix",
     r"unasked": "unexpectedly",
     r"whole again": "healed",
+    r"culprits?": "decisive operation",
+    r"blind[ _]spots?": "limitation",
     r"strangers?": "untrusted",
 }
 """Old words, and what to write for them."""

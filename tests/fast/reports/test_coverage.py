@@ -13,7 +13,7 @@ from splitbrain.reports.ci.markdown import render_markdown
 from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
 from splitbrain.reports.coverage import list_untested
 from splitbrain.reports.html import Content, render_html
-from splitbrain.reports.terminal.coverage import (
+from splitbrain.reports.terminal.fault_coverage import (
     format_figures,
     list_coverage_lines,
     list_coverage_rows,
@@ -119,17 +119,19 @@ def test_nothing_is_said_about_the_roles_that_a_crash_point_spared() -> None:
 
 
 def test_the_terminal_truncates_neither_coverage_requirements_nor_gaps() -> None:
-    shown = "Something was shown. " * 20 + "This is the last claim."
+    shown = "Something was shown. " * 20 + "This is the last requirement."
     gap = CoverageGap("Something never happened. " * 20 + "This is the last limit.", is_tolerated=True)
-    result = replace(RESULT, claims=(RequirementResult("faults", shown=shown), RequirementResult("plan", gaps=(gap,))))
+    result = replace(
+        RESULT, requirements=(RequirementResult("faults", shown=shown), RequirementResult("plan", gaps=(gap,)))
+    )
     terminal = render_terminal(result, width=60)
     assert shown in render_terminal(result, width=60, details=True)
     assert gap.detail in terminal
 
 
 def test_a_run_that_was_interrupted_gets_no_advice_to_change_its_plan() -> None:
-    claim = RequirementResult("faults", gaps=(CoverageGap("No kill was injected.", "Raise --time-limit."),))
-    result = replace(RESULT, outcome="untested", claims=(claim,))
+    requirement = RequirementResult("faults", gaps=(CoverageGap("No kill was injected.", "Raise --time-limit."),))
+    result = replace(RESULT, outcome="untested", requirements=(requirement,))
     assert "Raise --time-limit." in render_terminal(result, width=100)
     assert "next Let the run finish." in render_terminal(replace(result, interrupted=True), width=100)
 

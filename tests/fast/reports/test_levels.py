@@ -9,7 +9,7 @@ from splitbrain.checkers.core.compose import run_checker
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.reports.html.drawings import draw_levels
 from splitbrain.reports.levels import BOXES
-from splitbrain.verdicts.guarantees import BY_NAME, ISOLATION, OBJECTS, Lattice
+from splitbrain.verdicts.hierarchy import BY_NAME, ISOLATION, OBJECTS, Lattice
 from splitbrain.verdicts.states import choose_lattice, find_level_states, find_undecided
 from splitbrain.verdicts.verdict import Verdict
 from tests.support.synthetic_runs import about

@@ -8,7 +8,7 @@ from splitbrain import resolve, run_plan
 from splitbrain.checkers.transactions.bank import KINDS
 from splitbrain.generator import clients, limit
 from splitbrain.generator.simulate import quick
-from splitbrain.harness.planning.guarantees import guarantees_of
+from splitbrain.harness.planning.plan_guarantees import guarantees_of
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from splitbrain.workloads.bank import AMOUNT_MAX, BankOps
 

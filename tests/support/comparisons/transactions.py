@@ -5,7 +5,7 @@ from collections import Counter
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.history import Header, History
-from splitbrain.verdicts import guarantees as levels
+from splitbrain.verdicts import hierarchy as levels
 from tests.support.oracle import random_registers
 from tests.support.oracle import transactions as oracle
 from tests.support.oracle.random_transactions import made

@@ -98,7 +98,7 @@ class Pump:
         self.heap = []
 
         # Faults. `run` samples the probabilities.
-        self.cuts: set[tuple[str, str]] = set()
+        self.partitioned: set[tuple[str, str]] = set()
         self.faults_enabled = True
         self.drop_chance = self.duplicate_chance = self.crash_chance = 0.0
         self.sync_ms = 6
@@ -144,7 +144,7 @@ class Pump:
         self.after(1, self.client, trouble_ms * MS)
         self.until(trouble_ms * MS)
         self.drop_chance = self.duplicate_chance = self.crash_chance = 0.0
-        self.cuts = set()
+        self.partitioned = set()
         self.faults_enabled = False
         for name in self.names:
             if self.hosts[name].node is None:
@@ -166,16 +166,16 @@ class Pump:
         if not self.faults_enabled:
             return
         kind = self.random.choice(["none", "one-way", "isolate", "halves"])
-        self.cuts = set()
+        self.partitioned = set()
         sender, receiver = self.random.sample(self.names, 2)
         if kind == "isolate":
             side = {sender}
         else:
             side = {name for name in self.names if self.random.random() < 0.5}
         if kind == "one-way":
-            self.cuts = {(sender, receiver)}
+            self.partitioned = {(sender, receiver)}
         elif kind != "none":
-            self.cuts = {(a, b) for a in self.names for b in self.names if (a in side) != (b in side)}
+            self.partitioned = {(a, b) for a in self.names for b in self.names if (a in side) != (b in side)}
         self.after(self.random.randrange(100, 600) * MS, self.new_cuts)
 
     def new_fault(self) -> None:
@@ -268,7 +268,7 @@ class Pump:
             case Send(to, message):
                 copies = 2 if self.random.random() < self.duplicate_chance else 1
                 for _ in range(copies):
-                    if self.random.random() >= self.drop_chance and (name, to) not in self.cuts:
+                    if self.random.random() >= self.drop_chance and (name, to) not in self.partitioned:
                         self.after(self.random.randrange(MS // 10, 12 * MS), self.deliver, name, to, message)
             case Reply((_, reference), answer):
                 self.on_reply(reference, answer)
@@ -289,7 +289,7 @@ class Pump:
             self.after(max(0, true_due - self.now), self.tick, name, host.incarnation, due)
 
     def deliver(self, source: str, to: str, message) -> None:
-        if (source, to) not in self.cuts:
+        if (source, to) not in self.partitioned:
             self.handle(to, Received(source, message))
 
     def flush(self, name: str, incarnation: int) -> None:

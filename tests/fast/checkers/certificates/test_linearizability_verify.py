@@ -116,7 +116,7 @@ def test_an_anomaly_in_a_valid_history_is_rejected(rule: str, ops: list[int | No
         guarantee="linearizability",
         sentence="x",
         ops=witness,
-        culprit=witness[-1],
+        decisive_op=witness[-1],
         rule=rule,
         certificate={"ops": ops},
     )
@@ -127,7 +127,13 @@ def test_an_anomaly_in_a_valid_history_is_rejected(rule: str, ops: list[int | No
 def test_a_search_witness_in_a_valid_history_is_rejected(since: int, until: int) -> None:
     certificate = {"ops": [8], "since": since, "until": until}
     anomaly = Anomaly(
-        name="x", guarantee="linearizability", sentence="x", ops=(8,), culprit=8, rule="search", certificate=certificate
+        name="x",
+        guarantee="linearizability",
+        sentence="x",
+        ops=(8,),
+        decisive_op=8,
+        rule="search",
+        certificate=certificate,
     )
     assert len(verify(VALID, Verdict("linearizability", "invalid", anomalies=(anomaly,)))) == 1
 

@@ -467,7 +467,7 @@ def test_a_seeded_bug_gets_a_small_witness_and_an_explanation(name):
     anomaly = by_name[case.anomaly]
     assert case.phrase in anomaly.sentence
     assert len(anomaly.ops) == case.witness_size
-    assert anomaly.culprit in anomaly.ops
+    assert anomaly.decisive_op in anomaly.ops
     assert verdict.counts["anomalies"] == len(verdict.anomalies)
 
 
@@ -503,7 +503,7 @@ def test_the_verifier_rejects_empty_and_malformed_certificates(checker):
             sentence="z",
             key="k",
             ops=(0,),
-            culprit=0,
+            decisive_op=0,
             before="",
             rule=rule,
             certificate={"ops": [77], "pairs": [[77, 78]], "edges": [[1]]},

@@ -38,7 +38,7 @@ def test_an_acknowledged_write_that_no_final_read_shows_is_lost():
     assert anomaly.guarantee == "durability"
     assert anomaly.key == "k"
     assert anomaly.ops == (write, finals[0])
-    assert anomaly.culprit == finals[0]
+    assert anomaly.decisive_op == finals[0]
     assert anomaly.sentence == (
         "p4's write of 17 (version 1.9) to k was acknowledged at 0.003 s, then lost. All later reads return older "
         "values, at best 12 (version 1.4) from n1."

@@ -44,7 +44,7 @@ def only_anomaly(lines: list[Line], **header: Any) -> Anomaly:
     assert verdict.answer == "invalid"
     [anomaly] = verdict.anomalies
     assert anomaly.guarantee == "linearizability"
-    assert anomaly.culprit in anomaly.ops
+    assert anomaly.decisive_op in anomaly.ops
     return anomaly
 
 
@@ -117,7 +117,7 @@ def test_a_stale_read_is_reported_with_the_write_that_it_missed() -> None:
     anomaly = only_anomaly(operation(0, "write", 1) + operation(1, "write", 2) + operation(2, "read", 1))
     assert anomaly.name == "stale-read"
     assert anomaly.ops == (0, 2, 4)
-    assert anomaly.culprit == 4
+    assert anomaly.decisive_op == 4
     assert anomaly.before == "null"
     sentence = "p2 read 1 after p1 had written 2, but p0 had written 1 before that, and each value was written once."
     assert anomaly.sentence.startswith(sentence)
@@ -138,7 +138,7 @@ def test_a_stale_read_of_the_initial_value() -> None:
     anomaly = only_anomaly(operation(0, "write", 1) + operation(1, "read", 1) + operation(2, "read", None))
     assert anomaly.name == "stale-read"
     assert anomaly.rule == "blocks"
-    assert anomaly.culprit == 4
+    assert anomaly.decisive_op == 4
     assert "p2 read null after p0 had written 1" in anomaly.sentence
 
 
@@ -151,7 +151,7 @@ def test_two_readers_that_see_two_writes_in_different_orders() -> None:
 def test_a_read_from_the_future() -> None:
     anomaly = only_anomaly(operation(0, "read", 1) + operation(1, "write", 1))
     assert anomaly.name == "future-read"
-    assert anomaly.culprit == 0
+    assert anomaly.decisive_op == 0
     assert anomaly.sentence == "p0 read 1 before p1 began to write 1."
 
 
@@ -184,7 +184,7 @@ def test_a_read_of_a_value_that_was_changed_before() -> None:
     anomaly = only_anomaly(operation(0, "write", 1) + operation(1, "cas", [1, 2]) + operation(2, "read", 1))
     assert anomaly.name == "stale-read"
     assert anomaly.rule == "chain-order"
-    assert anomaly.culprit == 4
+    assert anomaly.decisive_op == 4
     assert anomaly.sentence == "p2 still read 1 after p1 had changed 1 to 2."
 
 

@@ -69,7 +69,7 @@ def test_a_client_that_reads_two_writes_backwards_violates_monotonic_reads():
     anomaly = only_anomaly(Sessions(), script)
     assert anomaly.guarantee == "monotonic-reads"
     assert anomaly.ops == (*writes, *reads)
-    assert anomaly.culprit == reads[1]
+    assert anomaly.decisive_op == reads[1]
     assert anomaly.sentence == ("p1 read 2, then the older 1. The write of 1 completed before the write of 2 began.")
 
 
@@ -152,7 +152,7 @@ def test_a_session_that_misses_its_write_is_shown_by_two_operations():
     read = script.read(3, 9, (1, 8), node="n4")
     anomaly = only_anomaly(RYW, script)
     assert anomaly.ops == (write, read)
-    assert anomaly.culprit == read
+    assert anomaly.decisive_op == read
     assert anomaly.key == "k"
     assert anomaly.sentence == "p3 wrote 17 (version 1.12), then read the older 9 (version 1.8) from n4."
     assert check(MR, script).answer == "valid"
@@ -268,7 +268,7 @@ def test_every_checker_finds_garbage_aborted_and_future_reads(checker):
     future = script.read(1, 7)
     script.write(2, 7)
     anomalies = list_anomalies(check(checker, script))
-    assert {anomaly.name: anomaly.culprit for anomaly in anomalies} == {
+    assert {anomaly.name: anomaly.decisive_op for anomaly in anomalies} == {
         "garbage-read": garbage,
         "aborted-read": aborted,
         "future-read": future,
@@ -282,7 +282,7 @@ def test_a_single_read_of_an_unwritten_value_is_a_violation(checker, failed_writ
     if failed_write:
         script.write(0, 3, end="fail")
     read = script.read(1, 3)
-    assert only_anomaly(checker, script).culprit == read
+    assert only_anomaly(checker, script).decisive_op == read
 
 
 # ── which writes are visible ─────────────────────────────────────────────────────────────────────────────────────────
@@ -324,7 +324,7 @@ def test_a_compare_and_set_writes_and_a_failed_one_reads_where_the_header_says_s
     cas = script.cas(1, 9, 17)
     failed = script.cas(1, 3, 4, end="fail", current=[9])
     anomaly = only_anomaly(RYW, script)
-    assert anomaly.culprit == failed
+    assert anomaly.decisive_op == failed
     assert set(anomaly.ops) >= {cas, failed}
     without_returned_state = Script(fail_cas="mismatch")
     without_returned_state.events = script.events

@@ -28,10 +28,10 @@ def read(script, value, version, applied, token=None):
 def test_a_node_that_responds_before_it_has_reached_the_token_ignores_it():
     script = Script()
     script.write(1, 5, (1, 4))
-    culprit = read(script, 5, (1, 4), (1, 8), token=(1, 9))
+    decisive_op = read(script, 5, (1, 4), (1, 8), token=(1, 9))
     (anomaly,) = check(script).anomalies
     assert anomaly.name == "token-ignored"
-    assert anomaly.culprit == culprit
+    assert anomaly.decisive_op == decisive_op
     assert anomaly.sentence == "At k, n3 served a read that carried the token 1.9 when it was only at 1.8."
 
 
@@ -39,10 +39,10 @@ def test_a_node_that_returns_an_older_version_than_it_claims_to_have_is_dishones
     script = Script()
     script.write(1, 5, (1, 4))
     newer = script.write(1, 6, (1, 7))
-    culprit = read(script, 5, (1, 4), (1, 9), token=(1, 7))
+    decisive_op = read(script, 5, (1, 4), (1, 9), token=(1, 7))
     (anomaly,) = check(script).anomalies
     assert anomaly.name == "token-dishonest"
-    assert anomaly.ops == (newer, culprit)
+    assert anomaly.ops == (newer, decisive_op)
     assert anomaly.sentence == (
         "At k, n3 reported version 1.9, but returned 5 (1.4), although the key was written at 1.7."
     )
@@ -95,7 +95,7 @@ def test_many_random_reads_are_checked_as_the_definition_says():
             versions[value] = version_at(value)
             script.write(1, value, versions[value])
 
-        culprits = set()
+        decisive_ops = set()
         for _ in range(2):
             value = draw_below(len(versions)) or None
             applied = version_at(2 + draw_below(4))
@@ -103,10 +103,10 @@ def test_many_random_reads_are_checked_as_the_definition_says():
             begin = read(script, value, versions[value], applied, token)
             newest = max(version for version in versions.values() if version <= applied)
             if applied < token or newest > versions[value]:
-                culprits.add(begin)
+                decisive_ops.add(begin)
 
-        assert {anomaly.culprit for anomaly in check(script).anomalies} == culprits
-        violations += bool(culprits)
+        assert {anomaly.decisive_op for anomaly in check(script).anomalies} == decisive_ops
+        violations += bool(decisive_ops)
     assert 500 < violations < 2990
 
 

@@ -59,7 +59,7 @@ def test_a_bound_on_k_turns_the_measure_into_a_verdict():
         " before; the newest is 3 (version 1.3)."
     )
     assert anomaly.ops == (2, 4, 6)
-    assert anomaly.culprit == 6
+    assert anomaly.decisive_op == 6
     assert check(script, k_max=3).answer == "valid"
 
 

@@ -18,7 +18,7 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
-from splitbrain.verdicts.guarantees import BY_NAME, LEVELS, NEXT_WEAKER, SYNONYMS
+from splitbrain.verdicts.hierarchy import BY_NAME, LEVELS, NEXT_WEAKER, SYNONYMS
 from splitbrain.verdicts.verdict import Anomaly, Verdict
 from tests.support.oracle.verification import verify
 
@@ -369,7 +369,7 @@ def test_a_seeded_bug_gets_a_small_witness_and_an_explanation(name):
     assert case.phrase in anomaly.sentence
     assert anomaly.guarantee == case.level
     assert len(anomaly.ops) == case.witness_size
-    assert anomaly.culprit in anomaly.ops
+    assert anomaly.decisive_op in anomaly.ops
 
 
 @pytest.mark.parametrize("name", PLANTED)
@@ -414,7 +414,7 @@ def test_the_verifier_rejects_empty_and_malformed_certificates():
         sentence="z",
         key="k",
         ops=(0,),
-        culprit=0,
+        decisive_op=0,
         before="",
         rule="txn-cycle",
         certificate={"ops": [77], "edges": [[1]]},

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from splitbrain.harness.planning.guarantees import guarantees_of
+from splitbrain.harness.planning.plan_guarantees import guarantees_of
 from splitbrain.plan import Plan
 from splitbrain.system_under_test.leader_follower.system import SYSTEM as STORE
 from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES

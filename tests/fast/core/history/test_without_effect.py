@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.health.evidence import check_requirements
 from splitbrain.harness.health.recorded_run import RecordedRun
+from splitbrain.harness.health.requirements import check_requirements
 from splitbrain.harness.runs.custom_faults import declare_custom_faults
 from splitbrain.history import Header, History
 from splitbrain.history.fault_effects import assess_faults
@@ -40,8 +40,8 @@ def make_history(*events: Op) -> History:
 
 def list_reasons(*events: Op) -> list[str]:
     kinds = tuple({op.value["kind"] for op in events if op.process == NEMESIS and op.value})
-    claims = check_requirements(RecordedRun(make_history(*events), Plan(nemesis=kinds), None))
-    [gaps] = [claim.gaps for claim in claims if claim.name == "faults"]
+    requirements = check_requirements(RecordedRun(make_history(*events), Plan(nemesis=kinds), None))
+    [gaps] = [requirement.gaps for requirement in requirements if requirement.name == "faults"]
     return [gap.detail for gap in gaps if gap.rule != "operations_during_faults"]
 
 
@@ -119,8 +119,8 @@ def test_brief_partitions_without_traffic_leave_a_run_untested_if_there_was_no_o
 def test_the_advice_for_a_refuted_fault_of_the_plan_is_about_its_commands() -> None:
     plan = Plan(nemesis=("nap",), custom_faults={"nap": CustomFault(inject="true", heal="true", effect="pauses")})
     declare_custom_faults(plan)
-    claims = check_requirements(RecordedRun(make_history(*fault("nap", 1, operation())), plan, None))
-    [advice] = [gap.advice for claim in claims for gap in claim.gaps if "did not stop" in gap.detail]
+    requirements = check_requirements(RecordedRun(make_history(*fault("nap", 1, operation())), plan, None))
+    [advice] = [gap.advice for requirement in requirements for gap in requirement.gaps if "did not stop" in gap.detail]
     assert advice.startswith("Check custom_faults.nap: `inject`")
 
 

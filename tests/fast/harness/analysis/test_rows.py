@@ -33,7 +33,9 @@ def build_history(writer, *readers, value=5):
 
 def decide_run(history, named=BOTH, **fields):
     plan = Plan(**{"nodes": 3, "workload": "session", **fields})
-    servers = make_servers(events=len(history.events), only_leader_answers=True)  # the system's claim is not enough
+    servers = make_servers(
+        events=len(history.events), only_leader_answers=True
+    )  # the system's requirement is not enough
     durability = Verdict("durability", "valid", guarantees={"durability": "valid"})
     verdicts = [Sessions(BOTH).check(history, Budget()), durability]
     return decide(verdicts, [], scope=Scope(named, run=RecordedRun(history, plan, servers)))
@@ -95,7 +97,7 @@ def test_a_file_in_which_no_writer_reads_does_not_test_read_your_writes(names, c
 )
 def test_a_run_of_a_search_counts_if_it_tested_some_guarantee(readers, rule, outcome):
     result = analyze(build_history("n1", *readers), [Sessions(BOTH)], Budget(), named=BOTH)
-    result = replace(result, claims=(RequirementResult("operations", gaps=(CoverageGap("", rule=rule),)),))
+    result = replace(result, requirements=(RequirementResult("operations", gaps=(CoverageGap("", rule=rule),)),))
     assert (result.for_campaigns.outcome, decide_for_search(result).outcome) == ("untested", outcome)
 
 

@@ -54,7 +54,7 @@ def test_a_stale_read_exits_1_and_shows_both_operations(tmp_path, capsys):
     assert result["exit_code"] == 1
     (anomaly,) = result["verdicts"][0]["anomalies"]
     assert anomaly["ops"] == [0, 2]
-    assert anomaly["culprit"] == 2
+    assert anomaly["decisive_op"] == 2
 
 
 def test_the_model_on_the_command_line_wins(tmp_path):

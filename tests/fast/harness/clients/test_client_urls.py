@@ -286,7 +286,7 @@ def test_parameters_that_may_be_empty_or_repeated_are_accepted(url: str) -> None
 
 
 def test_a_custom_partition_applies_behind_one_address() -> None:
-    cut = {"inject": "true", "heal": "true", "effect": "cuts"}
+    cut = {"inject": "true", "heal": "true", "effect": "partitions"}
     assert prepare_test({"options": {"client": "redis://db"}, "custom_faults": {"cut": cut}}).plan.nemesis == ("cut",)
 
 

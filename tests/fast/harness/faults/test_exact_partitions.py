@@ -37,14 +37,14 @@ def run_steps(machines: FakeMachines, faults: list[PlannedFault], *steps: str, l
     return run_virtual(main())  # type: ignore[no-any-return]  # any result
 
 
-def cut_fault(kind: str, *cuts: tuple[str, str]) -> PlannedFault:
-    return PlannedFault(kind=kind, cuts=cuts)
+def cut_fault(kind: str, *links: tuple[str, str]) -> PlannedFault:
+    return PlannedFault(kind=kind, links=links)
 
 
 def test_an_endpoint_of_a_partition_may_be_a_role() -> None:
     machines = FakeMachines()
     (start,) = run_steps(machines, [cut_fault("partition", ("leader", "follower-2"), ("n1", "leader"))], "start 0")
-    assert machines.cuts == {("n2", "n3"), ("n1", "n2")}
+    assert machines.partitioned == {("n2", "n3"), ("n1", "n2")}
     assert start.value["detail"] == "n2→n3, n1→n2"
 
 
@@ -59,12 +59,12 @@ def test_exact_partitions_of_different_types_are_active_together_on_different_li
     machines = FakeMachines()
     completions = run_steps(machines, faults, "start 0", "start 1")
     assert [op.value["proven"] for op in completions] == [True, True]
-    assert (machines.reset, machines.cuts) == ({("n1", "n2")}, {("n2", "n3"), ("n3", "n2")})
+    assert (machines.reset, machines.partitioned) == ({("n1", "n2")}, {("n2", "n3"), ("n3", "n2")})
 
     machines = FakeMachines()
     completions = run_steps(machines, faults, "start 0", "start 1", "stop 0", "stop 1")
     assert [op.value["proven"] for op in completions] == [True] * 4
-    assert (machines.reset, machines.cuts) == (set(), set())
+    assert (machines.reset, machines.partitioned) == (set(), set())
 
 
 @pytest.mark.parametrize(

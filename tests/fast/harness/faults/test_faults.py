@@ -23,19 +23,19 @@ from tests.support.oracle.single_faults import SingleFaults
 
 class FakeNet:
     def __init__(self, works=True, heals=True):
-        self.cuts = set()
+        self.partitioned = set()
         self.works = works
         self.heals = heals
 
-    async def cut(self, cuts):
-        self.cuts = set(cuts) if self.works else set()
+    async def cut(self, links):
+        self.partitioned = set(links) if self.works else set()
 
     async def heal(self):
         if self.heals:
-            self.cuts = set()
+            self.partitioned = set()
 
     async def reaches(self, source, destination):
-        return (source, destination) not in self.cuts
+        return (source, destination) not in self.partitioned
 
 
 class FakeProcesses:
@@ -119,7 +119,7 @@ def test_injection_and_healing_of_a_partition_are_both_verified():
     assert start.value["proven"]
     assert stop.value["proven"]
     assert start.value["fault"] == stop.value["fault"] == "partition-1"
-    assert cluster.net.cuts == set()
+    assert cluster.net.partitioned == set()
 
 
 def test_a_partition_that_silently_does_nothing_is_not_verified():
@@ -296,7 +296,7 @@ def test_a_partition_is_not_healed_while_its_links_cannot_be_probed():
     assert (early.type, early.error) == ("fail", "not-now: every cut link has an end without power")
     assert (again.type, again.error) == ("fail", "in-force: partition-1 is not healed yet")
     assert late.value["proven"]
-    assert cluster.net.cuts == set()
+    assert cluster.net.partitioned == set()
 
 
 def test_power_comes_back_before_links_are_probed():

@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from splitbrain.harness.health.exemptions import may_stay_down
 from splitbrain.harness.health.exits import check_servers
+from splitbrain.harness.health.node_exemptions import may_stay_down
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.runs.read_back import read_and_check
@@ -189,7 +189,7 @@ def test_an_exit_that_the_system_declares_is_only_reported(tmp_path):
     system.lifecycle = replace(system.lifecycle, normal_exits=(1,))
     finished = run(system, tmp_path)
     finished.assert_valid()
-    assert finished.result.claims[-1].shown.startswith("One server exited as the system declares")
+    assert finished.result.requirements[-1].shown.startswith("One server exited as the system declares")
 
 
 def test_a_server_that_hangs_after_a_restart_did_not_come_back(tmp_path):

@@ -3,9 +3,9 @@
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.health.coverage import Coverage
-from splitbrain.harness.health.evidence import SUCCESSES_MIN, check_requirements
+from splitbrain.harness.health.activity import Coverage
 from splitbrain.harness.health.recorded_run import RecordedRun
+from splitbrain.harness.health.requirements import SUCCESSES_MIN, check_requirements
 from splitbrain.harness.runs.monitors.cpu_load import CpuLoadMonitor
 from splitbrain.history.op import CPU_LOAD, FINAL_READS, INTERRUPTED, LEADER_SEEN, NEMESIS
 from splitbrain.plan import Plan
@@ -23,17 +23,19 @@ def weigh(
     )
     servers = make_servers(events=len(script.events), only_leader_answers=only_leader_answers)
     return {
-        claim.name: claim
-        for claim in check_requirements(RecordedRun(history=script.history(), plan=plan, servers=servers, **evidence))
+        requirement.name: requirement
+        for requirement in check_requirements(
+            RecordedRun(history=script.history(), plan=plan, servers=servers, **evidence)
+        )
     }
 
 
-def describe_gaps(claim_name, script, **options):
+def describe_gaps(requirement_name, script, **options):
     """Return the gaps in one requirement's evidence that keep the run from being valid, or "" if there are none."""
-    claim = weigh(script, **options).get(claim_name)
-    if claim is None:
+    requirement = weigh(script, **options).get(requirement_name)
+    if requirement is None:
         return ""
-    return " ".join(gap.detail for gap in claim.gaps if not gap.is_tolerated)
+    return " ".join(gap.detail for gap in requirement.gaps if not gap.is_tolerated)
 
 
 def add_writes(script, seconds, end="ok"):
@@ -59,8 +61,8 @@ def test_a_run_with_all_its_evidence_reports_its_coverage():
     script = covered_script()
     add_writes(script, 2)
     script.event(NEMESIS, "info", FINAL_READS)
-    claims = weigh(script, faults=("partition",), nodes=3, workload="session")
-    assert [claim.shown or claim.gaps[0].detail for claim in claims.values()] == [
+    requirements = weigh(script, faults=("partition",), nodes=3, workload="session")
+    assert [requirement.shown or requirement.gaps[0].detail for requirement in requirements.values()] == [
         "24 of 24 operations succeeded.",
         "1 fault took effect; 3 operations ran during faults. Successes by fault type: partition 3.",
         "No leader change was observed.",

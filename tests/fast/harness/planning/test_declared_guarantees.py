@@ -13,13 +13,13 @@ from splitbrain.archive.store import create_run
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.analysis.anomaly_types import list_anomaly_types
 from splitbrain.harness.cli import plan_arguments
-from splitbrain.harness.planning.guarantees import find_guaranteed, guarantees_of, list_uncheckable, may_kill_all
+from splitbrain.harness.planning.plan_guarantees import find_guaranteed, guarantees_of, list_uncheckable, may_kill_all
 from splitbrain.harness.planning.repeat_command import repeat_command
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.publishing import counterexamples
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.runs.read_back import read_and_check
-from splitbrain.verdicts.guarantees import format_options_to_test
+from splitbrain.verdicts.hierarchy import format_options_to_test
 
 OWN = "--on running --addresses 127.0.0.1:1 --client ask --nemesis none"
 

@@ -10,7 +10,7 @@ import pytest
 
 from splitbrain.archive.record import RunConfiguration
 from splitbrain.checkers.core.kinds import COMMON_KINDS
-from splitbrain.harness.planning.guarantees import guarantees_of
+from splitbrain.harness.planning.plan_guarantees import guarantees_of
 from splitbrain.harness.planning.selection import find_system
 from splitbrain.harness.publishing.records import configuration_of, versions_of
 from splitbrain.plan import Plan, Thresholds

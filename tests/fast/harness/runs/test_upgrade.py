@@ -8,9 +8,9 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain.base.errors import PlanError, SetupError
-from splitbrain.harness.health.evidence import check_requirements
 from splitbrain.harness.health.exits import check_servers
 from splitbrain.harness.health.recorded_run import RecordedRun
+from splitbrain.harness.health.requirements import check_requirements
 from splitbrain.harness.health.upgrade import UPGRADED
 from splitbrain.harness.planning.repeat_command import repeat_command
 from splitbrain.harness.products.custom_server import CustomServer
@@ -340,15 +340,15 @@ def make_history(last_steps, *, serves=True):
     return counterexample.history()
 
 
-def find_upgrade_claim(history):
-    claims = check_requirements(RecordedRun(history, PLAN, None), [("upgrade", UPGRADED)])
-    return next(claim for claim in claims if claim.name == "upgrade")
+def find_upgrade_requirement(history):
+    requirements = check_requirements(RecordedRun(history, PLAN, None), [("upgrade", UPGRADED)])
+    return next(requirement for requirement in requirements if requirement.name == "upgrade")
 
 
-def describe_claim(history):
-    claim = find_upgrade_claim(history)
-    assert not any(gap.is_tolerated for gap in claim.gaps)
-    return claim.shown or " ".join(gap.detail for gap in claim.gaps)
+def describe_requirement(history):
+    requirement = find_upgrade_requirement(history)
+    assert not any(gap.is_tolerated for gap in requirement.gaps)
+    return requirement.shown or " ".join(gap.detail for gap in requirement.gaps)
 
 
 @pytest.mark.parametrize(
@@ -361,17 +361,17 @@ def describe_claim(history):
     ],
 )
 def test_a_run_must_show_that_every_node_ran_the_new_version(last_steps, sentence):
-    assert describe_claim(make_history(last_steps)) == sentence
+    assert describe_requirement(make_history(last_steps)) == sentence
 
 
 def test_a_run_without_the_events_of_its_upgrade_shows_none():
     counterexample = Script()
     counterexample.write(1, 7)
-    assert describe_claim(counterexample.history()) == "The upgrade never reached n1, n2, n3."
+    assert describe_requirement(counterexample.history()) == "The upgrade never reached n1, n2, n3."
 
 
 def test_a_run_must_serve_while_the_versions_are_mixed():
-    assert "different versions" in describe_claim(make_history(("confirmed",) * 3, serves=False))
+    assert "different versions" in describe_requirement(make_history(("confirmed",) * 3, serves=False))
 
 
 @pytest.mark.parametrize(
@@ -396,8 +396,8 @@ def test_both_versions_must_serve_in_one_mix(serving, has_fault, tolerated):
             counterexample.fault("start")
         for step in ("stopping", "started", "confirmed"):
             counterexample.event(NEMESIS, "info", UPGRADE, make_upgrade_event(replaced, step, "1.1").value)
-    claim = find_upgrade_claim(counterexample.history())
-    assert [gap.is_tolerated for gap in claim.gaps] == tolerated
+    requirement = find_upgrade_requirement(counterexample.history())
+    assert [gap.is_tolerated for gap in requirement.gaps] == tolerated
 
 
 @pytest.mark.parametrize(("started_s", "is_new"), [(0.5, False), (1.5, True)])

@@ -151,7 +151,7 @@ def test_no_value_breaks_the_file() -> None:
         sentence=hostile * 50,
         key=hostile,
         ops=stale_anomaly(history).ops,
-        culprit=stale_anomaly(history).culprit,
+        decisive_op=stale_anomaly(history).decisive_op,
         before=hostile,
     )
     verdicts = (Verdict(hostile, "invalid", hostile, (anomaly,)), Verdict(hostile, "unknown", hostile, reason=hostile))

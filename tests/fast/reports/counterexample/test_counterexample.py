@@ -31,7 +31,7 @@ from splitbrain.reports.counterexample.nodes import build_node_rows
 from splitbrain.reports.counterexample.picture import draw_run
 from splitbrain.reports.counterexample.structure import LogLine, NodeFault, NodeRow, RoleSpan, Why
 from splitbrain.reports.terminal.report import format_counterexample
-from splitbrain.system_under_test.leader_follower.guarantees import GUARANTEES
+from splitbrain.system_under_test.leader_follower.guarantee_table import GUARANTEES
 from splitbrain.system_under_test.leader_follower.system import EVENTS
 from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES
 from splitbrain.verdicts.anomalies import merge_symptoms
@@ -228,7 +228,7 @@ def test_the_verdict_carries_a_symptom_and_the_check_says_whether_it_is_a_bug() 
     checked = with_findings(check_by_model(lost_append()), guarantees)
     result = msgspec.json.decode(checked.to_json(), type=Result)
     [symptom] = result.verdicts[0].symptoms
-    assert [(case.earlier, case.culprit, case.key, case.value) for case in symptom.cases] == [(0, 2, "k", 1)]
+    assert [(case.earlier, case.decisive_op, case.key, case.value) for case in symptom.cases] == [(0, 2, "k", 1)]
     assert [(finding.kind.name, finding.guaranteed) for finding in result.symptoms] == [("lost-append", True)]
     assert "lost-append" not in [finding.kind.name for finding in result.findings]
     assert [finding.kind.name for finding in merge_symptoms(result)] == ["lost-append", result.findings[0].kind.name]
@@ -248,7 +248,7 @@ def test_a_stored_symptom_cannot_control_the_terminal_or_name_operations_that_do
     stored = msgspec.json.decode(check_by_model(lost_append()).to_json())
     [symptom] = stored["verdicts"][0]["symptoms"]
     symptom["summary"] = "\x1b[2J$client $unknown"
-    symptom["cases"].append({"culprit": 99, "earlier": 77})
+    symptom["cases"].append({"decisive_op": 99, "earlier": 77})
     counterexample = build_counterexample(msgspec.convert(stored, Result), CounterexampleSources(lost_append()))
     assert counterexample.summary == "\\u001b[2Jp1 $unknown"
 

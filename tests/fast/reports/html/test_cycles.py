@@ -37,7 +37,7 @@ def test_arrows_end_at_the_micro_ops_that_cause_them() -> None:
             sentence="",
             key="x",
             ops=(0, 1),
-            culprit=1,
+            decisive_op=1,
             certificate={"edges": [forward_edge, backward_edge]},
         )
         cycle = draw_cycle(anomaly, operations)

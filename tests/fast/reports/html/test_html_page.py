@@ -143,7 +143,7 @@ def test_the_embedded_data_matches_the_result(page: str) -> None:
     assert block
     data = json.loads(block[1])
     assert data["rows"] == data["total"] == 5
-    assert [entry["culprit"] for entry in data["anomalies"]] == [stale_anomaly(history).culprit]
+    assert [entry["decisive_op"] for entry in data["anomalies"]] == [stale_anomaly(history).decisive_op]
     assert [entry["stop"] for entry in data["faults"]] == [9_000_000, 14_000_000, None]
 
 

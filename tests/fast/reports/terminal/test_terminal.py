@@ -140,10 +140,12 @@ def test_a_long_headline_wraps_instead_of_being_truncated() -> None:
 
 
 def test_an_untested_run_names_its_coverage_gap_and_what_to_change(tmp_path: Path) -> None:
-    claim = RequirementResult(
+    requirement = RequirementResult(
         "recovery", gaps=(CoverageGap("The cluster did not recover.", "Read the servers' logs."),)
     )
-    result = result_of(stale_history(), outcome="untested", reason="The cluster did not recover.", claims=(claim,))
+    result = result_of(
+        stale_history(), outcome="untested", reason="The cluster did not recover.", requirements=(requirement,)
+    )
     text = render_verdict(result, None, tmp_path)
     assert text.startswith("UNTESTED ?  The cluster did not recover\n")
     assert text.count("The cluster did not recover") == 1

@@ -54,7 +54,7 @@ class FakeChecker:
             # After an exec, Linux starts the peak at that of the parent.
             blocks = range(resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024 + 300)
             _kept = [np.ones(1 << 20, dtype=np.int8) for _ in blocks]
-        anomaly = Anomaly(name="lost", guarantee="durability", sentence="one was lost", ops=(0,), culprit=0)
+        anomaly = Anomaly(name="lost", guarantee="durability", sentence="one was lost", ops=(0,), decisive_op=0)
         return Verdict(
             checker=self.info.name, answer="invalid", summary=f"{len(history.events)} events", anomalies=(anomaly,)
         )

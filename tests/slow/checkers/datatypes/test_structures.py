@@ -111,7 +111,7 @@ def test_a_wrong_order_and_a_wrong_witness_are_not_confirmed(model):
         if verdict.answer == "invalid":
             [anomaly] = verdict.anomalies
             for value in range(1, 4):
-                certificate = {"values": [value], "observers": [], "observer": anomaly.culprit}
+                certificate = {"values": [value], "observers": [], "observer": anomaly.decisive_op}
                 forged_anomaly = msgspec.structs.replace(anomaly, certificate=certificate)
                 forged = msgspec.structs.replace(verdict, anomalies=(forged_anomaly,))
                 refused["invalid"] += bool(verify(history, forged))

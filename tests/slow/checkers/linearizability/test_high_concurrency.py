@@ -105,7 +105,7 @@ def test_a_proof_against_a_valid_history_is_rejected(name: str, seeds: Seeds, mo
             guarantee="linearizability",
             sentence="x",
             ops=tuple(ops),
-            culprit=ops[-1],
+            decisive_op=ops[-1],
             rule="no-order",
             certificate=certificate,
         )

@@ -241,7 +241,7 @@ def test_a_witness_names_the_states_that_are_possible_before_it(name: str, seeds
         for anomaly in verdict.anomalies:
             moment = min(anomaly.ops)
             if name == "set":
-                element = events[anomaly.culprit].value
+                element = events[anomaly.decisive_op].value
                 relevant = [op for op in events if argument_of(op, events) == element]
                 possible = oracle.states_before(relevant, case.step, case.state, moment)
                 expected = {format_membership(element, state) for state in possible}

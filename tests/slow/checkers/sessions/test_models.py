@@ -60,7 +60,13 @@ def test_the_verifier_refutes_wrong_verdicts(workload):
         if verdict.answer == "valid":
             certificate = {"asked": asked, "accesses": trace_history(history).name.tolist()}
             anomaly = Anomaly(
-                "x", "+".join(verdict.guarantees), "", ops=(0,), culprit=0, rule="stale-read", certificate=certificate
+                "x",
+                "+".join(verdict.guarantees),
+                "",
+                ops=(0,),
+                decisive_op=0,
+                rule="stale-read",
+                certificate=certificate,
             )
             wrong = Verdict("sessions", "invalid", "", anomalies=(anomaly,))
         else:

@@ -245,7 +245,7 @@ def test_a_run_is_stopped_at_the_first_violation_in_bounded_memory():
         if anomalies:
             break
     assert [anomaly.key for anomaly in anomalies] == ["x"]
-    assert anomalies[0].culprit == len(quiet) + 8
+    assert anomalies[0].decisive_op == len(quiet) + 8
 
 
 def test_an_order_of_commits_does_not_certify_serializability():

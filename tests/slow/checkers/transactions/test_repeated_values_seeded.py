@@ -17,7 +17,7 @@ from splitbrain.history.op import Op
 from splitbrain.reports.counterexample.examples import choose_example
 from splitbrain.reports.counterexample.links import name_transactions
 from splitbrain.verdicts.anomalies import find_kind
-from splitbrain.verdicts.guarantees import BY_NAME, LEVELS
+from splitbrain.verdicts.hierarchy import BY_NAME, LEVELS
 from tests.support.oracle.verification import verify
 
 HEADER = Header(splitbrain=1, model="transactions")
@@ -398,5 +398,5 @@ def test_the_window_finds_a_stale_read_of_a_key_that_outlives_the_window(watch, 
     (late,) = check(events).anomalies
     assert early.name == late.name
     assert early.guarantee == late.guarantee
-    assert early.culprit == 98
+    assert early.decisive_op == 98
     assert "event 98 of process 1" in early.sentence

@@ -11,7 +11,7 @@ from splitbrain.base import plugin_files, registry
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.cli import main
 from splitbrain.harness.faults.process import KILL
-from splitbrain.harness.planning.guarantees import guarantees_of
+from splitbrain.harness.planning.plan_guarantees import guarantees_of
 from splitbrain.harness.shrink.replay import replay
 from splitbrain.history.reader import read_history
 from splitbrain.reports.counterexample.faults import describe_fault_end, describe_fault_start
@@ -23,7 +23,10 @@ EXAMPLE = ROOT / "examples" / "bitrot.py"
 
 
 def excuses_an_exit(result: Result, fault: str) -> bool:
-    return any(f"One server exited after {fault} began, which is allowed" in claim.shown for claim in result.claims)
+    return any(
+        f"One server exited after {fault} began, which is allowed" in requirement.shown
+        for requirement in result.requirements
+    )
 
 
 def test_a_server_may_reject_its_damaged_file_whatever_the_fault_is_called(tmp_path, monkeypatch):

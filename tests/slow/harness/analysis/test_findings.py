@@ -13,7 +13,7 @@ from splitbrain.harness.analysis.analyze import analyze
 from splitbrain.harness.analysis.anomaly_types import list_anomaly_types
 from splitbrain.harness.analysis.run_facts import RunFacts
 from splitbrain.harness.cli import plan_arguments
-from splitbrain.harness.planning.guarantees import guarantees_of
+from splitbrain.harness.planning.plan_guarantees import guarantees_of
 from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
 from splitbrain.verdicts.result import Result
 from tests.support.anomaly_aliases import rename_kind, to_first_names
@@ -42,7 +42,9 @@ class Reporter:
 
     def check(self, history: History, budget: Budget) -> Verdict:
         anomalies = tuple(
-            Anomaly(name=kind.name, guarantee=self.guarantees[0], sentence="It is odd.", key="k", ops=(0, 2), culprit=2)
+            Anomaly(
+                name=kind.name, guarantee=self.guarantees[0], sentence="It is odd.", key="k", ops=(0, 2), decisive_op=2
+            )
             for kind in self.kinds
         )
         return Verdict("reporter", "invalid", anomalies=anomalies, kinds=self.kinds)

@@ -13,7 +13,7 @@ from splitbrain.archive.store import Run
 from splitbrain.harness.analysis.analyze import analyze
 from splitbrain.harness.analysis.run_facts import RunFacts
 from splitbrain.harness.cli import main, plan_arguments
-from splitbrain.harness.planning.guarantees import guarantees_of
+from splitbrain.harness.planning.plan_guarantees import guarantees_of
 from splitbrain.harness.publishing.counterexamples import build_run_counterexample
 from splitbrain.harness.runs.execute import execute
 from splitbrain.verdicts.anomalies import list_anomalies

@@ -19,8 +19,8 @@ from splitbrain.harness.campaigns.hunt.instrumentation import InstrumentationChe
 from splitbrain.harness.campaigns.nightly.campaign import ConfigurationRun
 from splitbrain.harness.campaigns.planned_runs import WorkerContext
 from splitbrain.harness.cli import main
-from splitbrain.harness.health import exemptions as node_exemptions
-from splitbrain.harness.health.exemptions import Exemption
+from splitbrain.harness.health import node_exemptions
+from splitbrain.harness.health.node_exemptions import Exemption
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.history import Header, History

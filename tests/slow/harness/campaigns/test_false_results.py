@@ -12,7 +12,7 @@ from msgspec import structs
 
 from splitbrain import simulate
 from splitbrain.archive import index
-from splitbrain.archive.evidence import NightlyEvidence, find_problems
+from splitbrain.archive.completeness import NightlyEvidence, find_problems
 from splitbrain.archive.jobs import Job
 from splitbrain.archive.manifests import Manifest
 from splitbrain.harness.campaigns.hunt.hunt_run import HuntRun

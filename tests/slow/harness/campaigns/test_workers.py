@@ -72,7 +72,7 @@ def run_probes(planned_runs, address, store, jobs=2):
 
 
 @pytest.mark.extended
-def test_a_worker_that_dies_or_hangs_loses_no_run_and_the_culprit_is_reported(address, tmp_path):
+def test_a_worker_that_dies_or_hangs_loses_no_run_and_that_run_is_reported(address, tmp_path):
     planned_runs = make_probes(tmp_path, unlucky="die once", deadly="die", stuck="hang", buggy="raise", good="")
     result, results = run_probes(planned_runs, address, tmp_path / "store")
     attempts = {name: len(planned_run.attempts()) for name, planned_run in planned_runs.items()}

@@ -16,17 +16,17 @@ def make_random(seed=0):
     return Streams(seed).stream("faults")
 
 
-def heard_by(node, nodes, cuts):
-    return {node} | {other for other in nodes if (other, node) not in cuts}
+def heard_by(node, nodes, links):
+    return {node} | {other for other in nodes if (other, node) not in links}
 
 
 @given(st.integers(3, 9), st.integers(0, 1000), st.sampled_from([s for s in SHAPES if s != "auto"]))
 def test_every_shape_blocks_links_between_different_nodes_of_the_cluster(count, seed, kind):
     nodes = tuple(f"n{i}" for i in range(count))
     shape = sample_shape(kind, nodes, (), make_random(seed))
-    assert shape.cuts
-    assert len(set(shape.cuts)) == len(shape.cuts)
-    for source, destination in shape.cuts:
+    assert shape.links
+    assert len(set(shape.links)) == len(shape.links)
+    for source, destination in shape.links:
         assert source != destination
         assert source in nodes
         assert destination in nodes
@@ -35,8 +35,8 @@ def test_every_shape_blocks_links_between_different_nodes_of_the_cluster(count, 
 @given(st.integers(3, 9), st.integers(0, 1000))
 def test_in_a_ring_of_majorities_every_node_sees_a_different_majority(count, seed):
     nodes = tuple(f"n{i}" for i in range(count))
-    cuts = set(sample_shape("majorities-ring", nodes, (), make_random(seed)).cuts)
-    views = [frozenset(heard_by(node, nodes, cuts)) for node in nodes]
+    links = set(sample_shape("majorities-ring", nodes, (), make_random(seed)).links)
+    views = [frozenset(heard_by(node, nodes, links)) for node in nodes]
     assert all(len(view) > count // 2 for view in views)
     assert len(set(views)) == count
 
@@ -44,14 +44,14 @@ def test_in_a_ring_of_majorities_every_node_sees_a_different_majority(count, see
 def test_isolating_the_target_node_leaves_the_others_together():
     shape = sample_shape("isolate", NODES, ("n3",), make_random())
     assert shape.detail == "n3 | n1 n2 n4 n5"
-    assert heard_by("n3", NODES, shape.cuts) == {"n3"}
-    assert heard_by("n1", NODES, shape.cuts) == {"n1", "n2", "n4", "n5"}
+    assert heard_by("n3", NODES, shape.links) == {"n3"}
+    assert heard_by("n1", NODES, shape.links) == {"n1", "n2", "n4", "n5"}
 
 
 def test_isolating_all_nodes_leaves_each_alone():
     shape = sample_shape("isolate", NODES, NODES, make_random())
     assert (shape.nodes, shape.detail) == (NODES, "n1 | n2 | n3 | n4 | n5")
-    assert all(heard_by(node, NODES, shape.cuts) == {node} for node in NODES)
+    assert all(heard_by(node, NODES, shape.links) == {node} for node in NODES)
 
 
 def test_halves_put_the_target_node_on_the_smaller_side():
@@ -63,9 +63,9 @@ def test_halves_put_the_target_node_on_the_smaller_side():
 
 def test_a_bridge_connects_two_sides_that_cannot_reach_each_other():
     shape = sample_shape("bridge", NODES, ("n2",), make_random(3))
-    assert heard_by("n2", NODES, shape.cuts) == set(NODES)
+    assert heard_by("n2", NODES, shape.links) == set(NODES)
     others = [node for node in NODES if node != "n2"]
-    assert all(len(heard_by(node, NODES, shape.cuts)) == 3 for node in others)
+    assert all(len(heard_by(node, NODES, shape.links)) == 3 for node in others)
 
 
 def test_one_way_blocks_only_one_direction_and_samples_both():
@@ -73,8 +73,8 @@ def test_one_way_blocks_only_one_direction_and_samples_both():
     for seed in range(20):
         shape = sample_shape("one-way", NODES, ("n1",), make_random(seed))
         details.add(shape.detail)
-        reversed_cuts = {(destination, source) for source, destination in shape.cuts}
-        assert reversed_cuts.isdisjoint(shape.cuts)
+        reversed_cuts = {(destination, source) for source, destination in shape.links}
+        assert reversed_cuts.isdisjoint(shape.links)
     assert details == {"n1 cannot hear", "no node hears n1"}
 
 
@@ -89,7 +89,7 @@ def test_of_three_or_more_blocks_none_sees_another(seed):
     links_between_blocks = set()
     for block, other_block in permutations(blocks, 2):
         links_between_blocks.update(product(block, other_block))
-    assert set(shape.cuts) == links_between_blocks
+    assert set(shape.links) == links_between_blocks
 
 
 @pytest.mark.parametrize(

@@ -11,9 +11,9 @@ from splitbrain.archive.store import Run
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.harness.analysis.run_facts import find_log_checkers
 from splitbrain.harness.health.crashes import warn_of_crashes
-from splitbrain.harness.health.evidence import REQUIREMENTS
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.health.recovery import check_recovery
+from splitbrain.harness.health.requirements import REQUIREMENTS
 from splitbrain.harness.health.upgrade import UPGRADED
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.preparation import prepare_test
@@ -232,7 +232,7 @@ DAMAGES = {
     "_need_service_with_mixed_versions": upgrade_all_nodes_at_once,
     "_need_every_kind_of_operation": reject_all_reads,
     "_need_enough_successes": lambda copy: reject(copy.answers()[19:]),
-    "_need_fitting_answers": garble_an_answer,
+    "_need_fitting_responses": garble_an_answer,
     "_need_service": reject_everything_after_3_s,
     "_need_every_kind_of_fault": remove_the_kill,
     "_need_proven_faults": lambda copy: change_all(copy.faults("start-kill"), proven=None),
@@ -265,8 +265,10 @@ def test_the_undamaged_run_meets_every_requirement(valid_run, tmp_path):
     _, result = read_and_check(copy.test, copy.run.path)
     assert result.outcome == "valid"
     assert result.gaps == []
-    assert result.claims == valid_run.result.claims
-    assert {claim.name for claim in result.claims if claim.shown} == REQUIREMENTS.keys() - {"plan"}
+    assert result.requirements == valid_run.result.requirements
+    assert {requirement.name for requirement in result.requirements if requirement.shown} == REQUIREMENTS.keys() - {
+        "plan"
+    }
 
 
 @pytest.mark.parametrize("is_overloaded", [False, True])
@@ -295,9 +297,9 @@ def test_a_requirement_does_not_survive_the_loss_of_evidence_that_it_declares(va
     copy.save()
     [gap, *_] = need(copy.evidence())
     _, result = read_and_check(copy.test, copy.run.path)
-    [claim] = [claim for claim in result.claims if claim.name == name]
-    assert not claim.shown
-    assert structs.replace(gap, rule=gap.rule or need.__name__.split("_", 2)[2]) in claim.gaps
+    [requirement] = [requirement for requirement in result.requirements if requirement.name == name]
+    assert not requirement.shown
+    assert structs.replace(gap, rule=gap.rule or need.__name__.split("_", 2)[2]) in requirement.gaps
     assert gap.is_tolerated == need.__name__.startswith("_note_")
     if not gap.is_tolerated:
         assert result.outcome == "untested"
@@ -314,7 +316,7 @@ def test_a_cluster_that_accepts_no_write_again_is_flagged_only_with_a_limit(vali
     copy.save()
     _, result = read_and_check(copy.test, copy.run.path)
     assert result.outcome == outcome
-    assert not any("healthy" in claim.shown for claim in result.claims)
+    assert not any("healthy" in requirement.shown for requirement in result.requirements)
 
 
 @pytest.mark.parametrize("position", [-1, -2])

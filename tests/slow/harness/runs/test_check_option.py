@@ -9,7 +9,7 @@ import pytest
 from splitbrain.base.errors import UsageError
 from splitbrain.harness.cli import main, plan_arguments
 from splitbrain.harness.health.recorded_run import RecordedRun
-from splitbrain.harness.planning.guarantees import find_checked, guarantees_of
+from splitbrain.harness.planning.plan_guarantees import find_checked, guarantees_of
 from splitbrain.harness.planning.repeat_command import repeat_command
 from splitbrain.harness.runs.preparation import prepare_test
 from tests.support.any_machine import pretend_docker_works

@@ -22,7 +22,7 @@ from splitbrain.reports.counterexample.faults import describe_fault_start
 from tests.support.leftovers import remove_leftovers
 from tests.support.synthetic_evidence import build_evidence
 
-MARK = {"inject": "touch {node}", "heal": "rm -f {node}", "prove": "test -e {node}"}
+MARK = {"inject": "touch {node}", "heal": "rm -f {node}", "verify": "test -e {node}"}
 RUNNING = {"system": "etcd", "on": "running", "options": {"addresses": "127.0.0.1:1,127.0.0.1:2"}}
 
 
@@ -65,8 +65,8 @@ def test_a_fault_is_verified_on_injection_and_healing_and_healed_once(tmp_path):
     [
         ({"inject": "echo no {node} here; exit 3"}, "exited with status 3: no n2 here"),
         pytest.param({"inject": "sleep 100", "timeout_s": 1}, "did not end in time", marks=pytest.mark.real_time),
-        pytest.param({"inject": "true", "timeout_s": 1}, "after 1 s `prove`", marks=pytest.mark.real_time),
-        ({"prove": "no-such-program"}, "exited with status 127"),
+        pytest.param({"inject": "true", "timeout_s": 1}, "after 1 s `verify`", marks=pytest.mark.real_time),
+        ({"verify": "no-such-program"}, "exited with status 127"),
     ],
 )
 def test_a_fault_that_did_not_happen_is_not_verified(changes, reason):
@@ -76,12 +76,12 @@ def test_a_fault_that_did_not_happen_is_not_verified(changes, reason):
 
 
 def test_a_fault_without_a_verification_command_says_so():
-    (start,) = perform(["start"], prove="")
+    (start,) = perform(["start"], verify="")
     assert start.value["without_proof"]
 
 
 def test_a_command_without_placeholders_targets_no_known_node_and_may_leave_a_program_running():
-    start, _ = perform(["start", "stop"], inject="sleep 100 & echo $! > pid", heal="kill $(cat pid)", prove="")
+    start, _ = perform(["start", "stop"], inject="sleep 100 & echo $! > pid", heal="kill $(cat pid)", verify="")
     assert (start.value["nodes"], start.value["proven"]) == ([], True)
     fault = build_evidence(fault="mark-1", kind="mark", nodes=(), start_ns=0, stop_ns=1, proven=True)
     assert describe_fault_start(fault) == "The mark fault begins."
@@ -105,12 +105,12 @@ def test_a_fault_that_cannot_be_healed_is_left_to_cleanup(tmp_path, monkeypatch)
 
 def test_a_fault_stays_in_the_undo_log_if_every_command_fails():
     with pytest.raises(InfrastructureError, match="Cannot undo fault mark"):
-        perform(["start", "stop"], inject="exit 255", heal="exit 255", prove="exit 255")
+        perform(["start", "stop"], inject="exit 255", heal="exit 255", verify="exit 255")
 
 
 @pytest.mark.real_time
 def test_an_injection_that_timed_out_is_healed_twice(tmp_path):
-    perform(["start", "stop"], inject="sleep 100", heal="echo >>heals", prove="", timeout_s=1)
+    perform(["start", "stop"], inject="sleep 100", heal="echo >>heals", verify="", timeout_s=1)
     assert (tmp_path / "heals").read_text() == "\n\n"
 
 
@@ -123,7 +123,7 @@ def test_nothing_is_injected_after_a_heal_has_failed(tmp_path):
 
 @pytest.mark.real_time
 def test_a_fault_stays_in_the_undo_log_while_its_verification_command_succeeds(tmp_path):
-    with pytest.raises(InfrastructureError, match="`heal` succeeded, but after 1 s `prove`"):
+    with pytest.raises(InfrastructureError, match="`heal` succeeded, but after 1 s `verify`"):
         perform(["start", "stop"], heal="true", timeout_s=1)
     (tmp_path / "n2").unlink()
     assert remove_leftovers("marks") == ["fault mark, of the run marks"]
@@ -155,7 +155,7 @@ def test_a_stored_plan_is_trusted_only_with_the_commands_that_the_user_has_run()
     assert not trust.is_trusted(build_plan(with_mark()))
     trust.remember(build_plan(with_mark()))
     assert trust.is_trusted(build_plan(with_mark()))
-    assert not trust.is_trusted(build_plan(with_mark(prove="something else")))
+    assert not trust.is_trusted(build_plan(with_mark(verify="something else")))
 
 
 def test_a_plan_without_custom_faults_keeps_its_digest():
@@ -201,7 +201,7 @@ def test_cleanup_quotes_no_output_because_it_does_not_know_the_secrets_of_the_ru
 
 
 def test_a_killed_injection_that_takes_effect_later_is_healed_again(tmp_path, monkeypatch):
-    perform(["start"], inject="cat state/*/marks-*.jsonl >killed # {node}", prove="")
+    perform(["start"], inject="cat state/*/marks-*.jsonl >killed # {node}", verify="")
     (tmp_path / "killed").rename(tmp_path / "state" / "splitbrain" / "marks-00.jsonl")
     waits = []
 

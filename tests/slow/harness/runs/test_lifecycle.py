@@ -74,14 +74,14 @@ def test_a_slow_server_is_checked_by_its_limit(tmp_path, slow_start, lifecycle, 
 
 
 @pytest.mark.parametrize(
-    ("lifecycle", "outcome", "culprits"),
+    ("lifecycle", "outcome", "decisive_ops"),
     [
         (Lifecycle(), "untested", []),
         (Lifecycle(stop_s=3), "violation", ["anomalies", "servers"]),
         (Lifecycle(are_estimates=True), "violation", ["anomalies"]),
     ],
 )
-def test_a_kill_at_a_default_limit_is_not_a_violation(tmp_path, lifecycle, outcome, culprits):
+def test_a_kill_at_a_default_limit_is_not_a_violation(tmp_path, lifecycle, outcome, decisive_ops):
     buggy = {
         "nodes": 3,
         "time_limit_s": 1.0,
@@ -95,7 +95,7 @@ def test_a_kill_at_a_default_limit_is_not_a_violation(tmp_path, lifecycle, outco
     result = analyze(finished.history, finished.test.checkers, Budget(60), RunFacts(finished.test.plan, servers))
     invalid = [finding.checker for finding in result.findings if not finding.is_unclear]
     assert result.outcome == outcome
-    assert sorted({name if name == "servers" else "anomalies" for name in invalid}) == culprits
+    assert sorted({name if name == "servers" else "anomalies" for name in invalid}) == decisive_ops
     assert ("Raise --stop-limit" in result.reason) == (outcome == "untested")
 
 

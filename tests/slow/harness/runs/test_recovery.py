@@ -11,8 +11,8 @@ from splitbrain.harness.health.recorded_run import CoverageRequirement
 from splitbrain.harness.runs import controller
 from splitbrain.harness.runs.monitors import catalogue
 from splitbrain.harness.runs.monitors.monitor import Monitor
+from splitbrain.harness.runs.probe_loop import Probe
 from splitbrain.harness.runs.probes import SILENCE_S
-from splitbrain.harness.runs.recovery import Probe
 from splitbrain.harness.runs.server_watch import CRASH_LOOP_S
 from splitbrain.harness.runs.unrecorded import FIRST_PROCESS
 from splitbrain.history.op import NEMESIS, Op
@@ -46,16 +46,16 @@ def waited_s(finished, probe=None):
     return max(result.waited_s for result in finished.servers.probes if probe in (None, result.probe))
 
 
-def recovery_claim(finished):
-    [claim] = [claim for claim in finished.result.claims if claim.name == "recovery"]
-    return claim
+def recovery_requirement(finished):
+    [requirement] = [requirement for requirement in finished.result.requirements if requirement.name == "recovery"]
+    return requirement
 
 
 @pytest.mark.parametrize("after_s", [0, 4])
 def test_a_healthy_service_is_valid_immediately(tmp_path, after_s):
     finished = run_service(Service(), tmp_path, after_s=after_s)
     assert finished.result.outcome == "valid"
-    assert recovery_claim(finished).shown.startswith("The cluster was healthy at the end.")
+    assert recovery_requirement(finished).shown.startswith("The cluster was healthy at the end.")
     assert waited_s(finished) < after_s + 4
 
 
@@ -87,7 +87,7 @@ def test_a_healthy_service_is_valid_immediately(tmp_path, after_s):
 def test_a_service_below_its_baseline_is_never_valid(tmp_path, habit, after_s, lifecycle, outcome):
     finished = run_service(Service(failing(**habit), lifecycle), tmp_path, after_s=after_s)
     assert finished.result.outcome == outcome
-    assert "had not recovered" in recovery_claim(finished).gaps[0].detail
+    assert "had not recovered" in recovery_requirement(finished).gaps[0].detail
     assert {anomaly.guarantee for anomaly in finished.anomalies()} <= {"liveness"}
     assert ("Raise --recovery-limit" in finished.result.reason) == (outcome == "untested")
 
@@ -137,7 +137,7 @@ def test_waiting_for_a_lost_request_exceeds_no_limit(tmp_path, concurrency):
     service = Service(failing(until_s=0.5, error=HANGS), Lifecycle(recover_s=5))
     finished = run_service(service, tmp_path, after_s=17, concurrency=concurrency, op_timeout_s=10.0)
     finished.assert_valid()
-    assert "It met the recovery limit" in recovery_claim(finished).shown
+    assert "It met the recovery limit" in recovery_requirement(finished).shown
 
 
 @pytest.mark.parametrize(("from_s", "concurrency", "outcome"), [(0, 2, "untested"), (-NEVER, 3, "valid")])
@@ -247,7 +247,7 @@ def test_the_result_gives_both_times_to_recover(tmp_path):
     finished = run_service(Service(failing(WRITES, share=0.8, until_s=5)), tmp_path, after_s=10)
     finished.assert_valid()
     assert finished.result.faults[0].recovery_s == pytest.approx(4.75, abs=0.3)
-    assert "Time to recover: reads 0.00 s, writes 4." in recovery_claim(finished).shown
+    assert "Time to recover: reads 0.00 s, writes 4." in recovery_requirement(finished).shown
 
 
 def test_a_recovery_after_the_workload_is_valid_and_in_the_headline(tmp_path):
@@ -262,7 +262,7 @@ def test_without_further_writes_only_a_long_outage_counts(tmp_path, monkeypatch,
     monkeypatch.setattr(type(WORKLOAD), "allows_further_writes", False)
     finished = run_service(Service(failing(WRITES, nodes)), tmp_path, after_s=after_s)
     assert finished.result.outcome == outcome
-    assert "healthy" not in recovery_claim(finished).shown
+    assert "healthy" not in recovery_requirement(finished).shown
 
 
 def test_probes_write_values_like_those_of_the_workload(tmp_path):
@@ -528,4 +528,4 @@ def test_probes_release_their_locks(tmp_path):
 
 def test_a_service_that_reports_every_lock_as_held_has_not_recovered(tmp_path):
     finished = run_service(Service(failing(["acquire"], error="held")), tmp_path, workload=LOCKS)
-    assert "although its key was unused" in recovery_claim(finished).gaps[0].detail
+    assert "although its key was unused" in recovery_requirement(finished).gaps[0].detail

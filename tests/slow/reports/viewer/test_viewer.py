@@ -73,11 +73,11 @@ def test_keys_step_through_anomalies_and_filter_operations(store: Path) -> None:
     at_anomaly, marked_only, bad_filter, same_key, at_failure = press(
         make_viewer(store / "latest", store), "n", "m", "m / q :", "escape k", "k home e"
     )
-    assert f"{run.start_ns[example.culprit] / 1e9:.3f}" in selected(at_anomaly)
+    assert f"{run.start_ns[example.decisive_op] / 1e9:.3f}" in selected(at_anomaly)
     assert f"of {len(example.rows)} " in marked_only
     assert selected(marked_only) == selected(at_anomaly)
     assert "There is no q:" in bad_filter
-    assert f"of {sum(run.operations.key == run.operations.key[example.culprit]):,} " in same_key
+    assert f"of {sum(run.operations.key == run.operations.key[example.decisive_op]):,} " in same_key
     assert "succeeded" not in selected(at_failure)
 
 

@@ -4,7 +4,7 @@ from itertools import product
 
 import pytest
 
-from splitbrain.system_under_test.leader_follower.guarantees import DIMENSIONS, GUARANTEE_NAMES, GUARANTEES
+from splitbrain.system_under_test.leader_follower.guarantee_table import DIMENSIONS, GUARANTEE_NAMES, GUARANTEES
 from splitbrain.system_under_test.leader_follower.system import OPTIONS, SYSTEM
 
 SAFE = {

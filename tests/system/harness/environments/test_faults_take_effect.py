@@ -29,7 +29,7 @@ from splitbrain.harness.environments.ssh.environment import SshEnvironment
 from splitbrain.harness.faults.catalogue import general_faults
 from splitbrain.harness.planning.default_faults import CLIENT_KINDS
 from splitbrain.harness.products import Members, Node, Recipe, Start, Status, System
-from splitbrain.interfaces.protocols import BreaksDisks, CutsPorts
+from splitbrain.interfaces.protocols import BlocksPorts, BreaksDisks
 from splitbrain.plan import Plan
 from tests.support import ROOT
 from tests.support.containers import NODES, Up, engine, eventually
@@ -197,7 +197,7 @@ def silent_links(up: Up, node: str) -> set[str]:
 @on(DOCKER, SSH)
 def test_blocking_one_port_reaches_connections_that_are_open_and_nothing_else(beating: Up) -> None:
     net = beating.net
-    assert isinstance(net, CutsPorts)
+    assert isinstance(net, BlocksPorts)
     assert eventually(lambda: silent_links(beating, "n1") == set())
     both_ways = [("n1", "n2"), ("n2", "n1")]
     beating.do(net.cut_port(both_ways, PORTS["peer"]))

@@ -46,7 +46,7 @@ def test_a_click_on_an_operation_shows_its_details(opened, run_of_6000) -> None:
     assert passed.total_seconds() == pytest.approx(write.time / 1e9, abs=0.002)
 
 
-def test_the_culprit_is_one_click_away(opened) -> None:
+def test_the_decisive_op_is_one_click_away(opened) -> None:
     opened.page.locator("#show-example").click()
     opened.until("document.getElementById('details').textContent.includes('reveals an anomaly')")
     start, stop = opened.window()
@@ -269,7 +269,7 @@ def test_letters_typed_into_the_filter_are_not_commands(opened) -> None:
 def test_the_url_restores_the_view(watched, run_of_6000) -> None:
     path, _, anomalies = run_of_6000
     opened = watched()
-    page = opened.open(path, f"#op={anomalies[0].culprit}")
+    page = opened.open(path, f"#op={anomalies[0].decisive_op}")
     assert "This reveals an anomaly" in opened.details()
     page = opened.open(path, "#z=3-10&q=k:k17&lane=node")
     page.reload()
@@ -282,9 +282,9 @@ def test_the_url_restores_the_view(watched, run_of_6000) -> None:
 def test_an_address_typed_over_and_the_back_button_are_followed(opened, run_of_6000) -> None:
     page = opened.page
     anomalies = run_of_6000[2]
-    page.evaluate(f"location.hash = '#op={anomalies[0].culprit}'")
+    page.evaluate(f"location.hash = '#op={anomalies[0].decisive_op}'")
     opened.until("document.querySelector('#details h3')?.textContent === 'read: 3'")
-    page.evaluate(f"location.hash = '#op={anomalies[1].culprit}'")
+    page.evaluate(f"location.hash = '#op={anomalies[1].decisive_op}'")
     opened.until("document.querySelector('#details').textContent.includes('It took 3 s')")
     opened.until("location.hash.includes('z=')")  # the page has completed the address
     page.go_back()
@@ -418,7 +418,7 @@ def test_many_rows_are_scrolled(watched, tmp_path) -> None:
     assert page.evaluate(f"{scroller}.scrollHeight > {scroller}.clientHeight"), "50 keys do not fit"
     page.keyboard.press("n")
     opened.drawn()
-    assert page.evaluate(f"{scroller}.scrollTop") > 0, "the culprit's row is brought into view"
+    assert page.evaluate(f"{scroller}.scrollTop") > 0, "the decisive operation's row is brought into view"
     assert opened.colours(LANES_Y).get("b3261e", 0) > 50
 
 

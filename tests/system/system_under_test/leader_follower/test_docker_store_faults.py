@@ -146,11 +146,11 @@ async def read_of_a_deposed_leader(jump: bool) -> tuple[Op, Recording, dict[str,
         assert old is not None
         helper, away = (node for node in NODES if node != old)
         await record.do(old, 0, "write", 1)
-        cuts = [(old, away), (away, old)]
-        await net.cut(cuts)
+        links = [(old, away), (away, old)]
+        await net.cut(links)
         await asyncio.sleep(LEASE_MS / 1000 + 0.3)
         began = time.time() - time.monotonic()
-        await net.cut([*cuts, (old, helper), (helper, old)])
+        await net.cut([*links, (old, helper), (helper, old)])
         if jump:
             await clocks.set_offset_ns(helper, 10 * 10**9)
         new = await wait_for_new_leader(cluster, old, within_s=LEASE_MS / 1000 + 5)

@@ -95,9 +95,9 @@ def test_the_name_of_a_service_stands_for_its_nodes(monkeypatch: pytest.MonkeyPa
     custom_faults = {"wipe": {"inject": "true", "heal": "true", "target": "web"}}
     assert resolve_with_services(monkeypatch, custom_faults=custom_faults).plan.custom_faults["wipe"].target == "n1"
 
-    faults = [{"kind": "kill", "target": "web"}, {"kind": "partition", "cuts": [["web", "db"]]}]
+    faults = [{"kind": "kill", "target": "web"}, {"kind": "partition", "links": [["web", "db"]]}]
     kill, cut = resolve_with_services(monkeypatch, faults=faults).plan.faults
-    assert (kill.target, cut.cuts) == ("n1", (("n1", "n2"), ("n1", "n3")))
+    assert (kill.target, cut.links) == ("n1", (("n1", "n2"), ("n1", "n3")))
 
 
 def test_a_trigger_may_name_a_service_that_has_one_node(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -8,7 +8,7 @@ import pytest
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.link import make_delay_sampler
 from splitbrain.harness.environments.simulation.world import DelayDistribution, World
-from splitbrain.interfaces.protocols import ClogsLinks, CutsPorts, LinkShape, ShapesLinks
+from splitbrain.interfaces.protocols import BlocksPorts, ClogsLinks, LinkShape, ShapesLinks
 from splitbrain.randomness.streams import Streams
 from tests.support.simulation import ProgramSystem, ask, echo, simulate
 
@@ -71,7 +71,7 @@ def latencies(received):
 
 def test_the_fault_interface_has_these_capabilities():
     async def test(cluster, loop):
-        for capability in (ShapesLinks, ClogsLinks, CutsPorts):
+        for capability in (ShapesLinks, ClogsLinks, BlocksPorts):
             assert isinstance(cluster.net, capability)
         return cluster.net.shapes()
 

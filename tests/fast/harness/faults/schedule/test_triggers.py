@@ -23,8 +23,8 @@ class FakeCluster:
     def crash_now(self, node, *, power):
         self.struck.append((node, power))
 
-    def block_links_now(self, cuts):
-        self.severed.append(tuple(cuts))
+    def block_links_now(self, links):
+        self.severed.append(tuple(links))
 
     def observe(self, node):
         return {}
@@ -91,7 +91,7 @@ def test_a_trigger_on_an_unreported_event_is_rejected():
 
 def test_kills_and_exact_partitions_take_effect_directly_at_a_message():
     kill = PlannedFault(kind="kill", after=Trigger("send", "n1", count=2), target="there")
-    cut = PlannedFault(kind="partition", after=Trigger("sent", "n1"), cuts=(("n1", "n2"), ("n2", "n1")))
+    cut = PlannedFault(kind="partition", after=Trigger("sent", "n1"), links=(("n1", "n2"), ("n2", "n1")))
     watch, cluster, announced = start_watch(kill, cut)
     for event in ("send", "sent", "send"):
         cluster.listener("n1", event, "n2")
@@ -102,7 +102,7 @@ def test_kills_and_exact_partitions_take_effect_directly_at_a_message():
 
 
 def test_partitions_of_roles_and_shapes_are_left_to_the_nemesis():
-    roles = PlannedFault(kind="partition", after=Trigger("send"), cuts=(("leader", "n2"),))
+    roles = PlannedFault(kind="partition", after=Trigger("send"), links=(("leader", "n2"),))
     shape = PlannedFault(kind="partition", after=Trigger("send"), partition="isolate", target="there")
     watch, cluster, announced = start_watch(roles, shape)
     cluster.listener("n1", "send", "n2")

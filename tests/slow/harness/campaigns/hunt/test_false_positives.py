@@ -6,7 +6,7 @@ from splitbrain.harness.campaigns.hunt.campaign import Hunt, HuntOptions
 from splitbrain.harness.campaigns.hunt.hunt_run import PROBLEMS_MAX, HuntRun
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.campaigns.runner import run_campaign
-from splitbrain.harness.health import evidence
+from splitbrain.harness.health import requirements
 from splitbrain.verdicts.hunt import NOT_RECOVERED
 from splitbrain.verdicts.result import CoverageGap
 from tests.support.campaigns import make_here, workers_here
@@ -53,7 +53,7 @@ def test_the_same_runs_see_a_seeded_bug(tmp_path):
 @pytest.mark.parametrize("is_tolerated", [False, True])
 def test_a_run_tells_the_hunt_whether_its_cluster_recovered(is_tolerated, monkeypatch):
     gap = CoverageGap("n2 answers nothing.", is_tolerated=is_tolerated)
-    monkeypatch.setitem(evidence.REQUIREMENTS, "recovery", evidence.CoverageRequirement([lambda _run: [gap]]))
+    monkeypatch.setitem(requirements.REQUIREMENTS, "recovery", requirements.CoverageRequirement([lambda _run: [gap]]))
     plan, _ = Swarm(FIELDS).sample(1, length_s=3.2)
     no_room = frozenset(map(str, range(PROBLEMS_MAX)))
     result = make_here(HuntRun(name="store", plan=plan, problems=no_room))

@@ -12,7 +12,7 @@ from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.campaigns.planned_runs import InvalidPlanError
 from splitbrain.harness.clients.programs import WrongClientError
 from splitbrain.harness.environments.docker import availability
-from splitbrain.harness.planning.guarantees import find_guaranteed
+from splitbrain.harness.planning.plan_guarantees import find_guaranteed
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.plan.script import FileOperation

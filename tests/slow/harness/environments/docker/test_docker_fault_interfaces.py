@@ -110,8 +110,8 @@ def test_the_first_reply_to_a_duplicated_ping_gives_its_time_and_both_are_listed
 def test_exactly_the_last_partitions_are_active_whatever_was_before(rounds: list[set[tuple[str, str]]]) -> None:
     nodes = MemoryNodes(NODES)
     net = IptablesNet(nodes.control())
-    for cuts in rounds:
-        run(net.cut(cuts))
+    for links in rounds:
+        run(net.cut(links))
     in_force = {(source, target) for source, target in LINKS if nodes.addresses[source] in nodes.dropped[target]}
     assert in_force == rounds[-1]
     run(net.heal())

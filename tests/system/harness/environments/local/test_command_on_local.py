@@ -32,7 +32,7 @@ def test_a_plan_file_runs_on_processes_with_faults_and_leaves_nothing(
     result = json.loads(capsys.readouterr().out)
     assert code == 0, result
     assert {fault["kind"] for fault in result["faults"]} <= {"kill", "pause"}
-    assert "A missing fsync cannot be found here: no disks; run as root." in result["blind_spots"]
+    assert "A missing fsync cannot be found here: no disks; run as root." in result["limitations"]
     assert_faults_are_proven(result)
     assert read_plan(Path(result["run"]) / "plan.json").on == "local"
     assert not list((tmp_path / "splitbrain").glob("*"))

@@ -107,7 +107,7 @@ def test_a_power_loss_says_which_directory_entries_it_rolled_back(volume: Volume
             time.sleep(0.02)
         before = read_tree(data)
         loss = volume.lose_power_tearing(seed)
-        assert loss.blind_spot == ""
+        assert loss.limitation == ""
         if gone := before.keys() - read_tree(data).keys():
             assert loss.damage[0].startswith(f"the data directory was not synced: {min(gone)}")
             assert loss.is_posix_only

@@ -1,6 +1,6 @@
 """Checks a run's coverage requirements: whether it tested enough for a pass to be meaningful.
 
-    claims = check_requirements(RecordedRun(history, plan, servers))
+    requirements = check_requirements(RecordedRun(history, plan, servers))
 
 "The guarantees held" means something only if clients were served, the faults took effect, and the cluster recovered.
 `REQUIREMENTS`, at the end, lists the rules of each requirement. A rule yields a `CoverageGap` for each piece of missing
@@ -27,10 +27,10 @@ from msgspec.structs import replace
 from splitbrain.base.words import format_count
 from splitbrain.checkers.core.wording import format_times
 from splitbrain.harness.health import replicas
-from splitbrain.harness.health.coverage import FIX_ERRORS, Activity
+from splitbrain.harness.health.activity import FIX_ERRORS, Activity
 from splitbrain.harness.health.crashes import warn_of_crashes
-from splitbrain.harness.health.exemptions import find_exit_exemption
 from splitbrain.harness.health.exits import describe_exit_status
+from splitbrain.harness.health.node_exemptions import find_exit_exemption
 from splitbrain.harness.health.recorded_run import (
     ADVICE_RERUN,
     FINAL_READ_FUNCTIONS,
@@ -128,9 +128,9 @@ def _find_rare_successes(run: RecordedRun) -> Iterator[CoverageGap]:
             yield CoverageGap(f"Only {successes} of {np.count_nonzero(tried):,} {f} operations succeeded.", FIX_ERRORS)
 
 
-def _need_fitting_answers(run: RecordedRun) -> Iterator[CoverageGap]:
+def _need_fitting_responses(run: RecordedRun) -> Iterator[CoverageGap]:
     """A client that garbles responses may hide any anomaly."""
-    malformed = run.malformed_answers
+    malformed = run.malformed_responses
     count = len(malformed)
     if not count:
         return
@@ -430,7 +430,7 @@ def _need_unrefuted_faults(run: RecordedRun) -> Iterator[CoverageGap]:
     if first.kind in run.plan.list_custom_faults():
         advice = (
             f"Check custom_faults.{first.kind}: `inject` must do what its `effect` says,"
-            " and `prove` must succeed only while that lasts."
+            " and `verify` must succeed only while that lasts."
         )
     elif first.facts.hits_network:
         advice = "Look for another route between the nodes."
@@ -499,7 +499,7 @@ def _list_unverified_kinds(run: RecordedRun) -> list[str]:
 
 def _note_faults_without_proof(run: RecordedRun) -> Iterator[CoverageGap]:
     for kind in _list_unverified_kinds(run):
-        detail = f"The fault {kind} was not verified; only its command succeeded. Add a `prove` command."
+        detail = f"The fault {kind} was not verified; only its command succeeded. Add a `verify` command."
         yield CoverageGap(detail, is_tolerated=True, caveat=f"the fault {kind} was not verified")
 
 
@@ -606,10 +606,10 @@ def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[CoverageGap]:
     elif run.changes_of_leader is None and run.faults and "leader_command" in run.plan.options:
         yield CoverageGap("No leader change was observed: the leader is unknown (--leader-command).", is_tolerated=True)
     else:
-        could_failover = any(fault.facts.effect == "cuts" or fault.facts.interrupts for fault in run.faults)
+        could_failover = any(fault.facts.effect == "partitions" or fault.facts.interrupts for fault in run.faults)
         caveat = NO_FAILOVER if could_failover and run.changes_of_leader == 0 else ""
         is_random = run.plan.target in (AUTO_TARGET, "random") and not run.plan.faults
-        was_isolated = any(fault.roles == (LEADER,) and fault.facts.effect == "cuts" for fault in run.faults)
+        was_isolated = any(fault.roles == (LEADER,) and fault.facts.effect == "partitions" for fault in run.faults)
         hint = " Try --target leader." if caveat and is_random and not was_isolated else ""
         yield CoverageGap(
             f"No leader change was observed.{hint}",
@@ -702,7 +702,7 @@ REQUIREMENTS: Final[Mapping[str, CoverageRequirement]] = {
         (
             _need_every_kind_of_operation,
             _need_enough_successes,
-            _need_fitting_answers,
+            _need_fitting_responses,
             _need_service,
             _note_overload,
             _need_fitting_conditions,

@@ -21,7 +21,7 @@ from splitbrain.interfaces.options import unprefix_options
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import START_OPTIONS
 from splitbrain.verdicts.fault_facts import find_facts
-from splitbrain.verdicts.guarantees import (
+from splitbrain.verdicts.hierarchy import (
     AT_LEAST_ONCE,
     EVENTUAL,
     EXACTLY_ONCE,
