@@ -78,8 +78,8 @@ class SimNet:
 
     def _record_links(self, what: str, links: Iterable[Link]) -> list[Link]:
         links_in_order = sorted(links)
-        links = ", ".join(f"{source}>{destination}" for source, destination in links_in_order) or "none"
-        self._loop.note("net", "control", f"{what}: {links}")
+        text = ", ".join(f"{source}>{destination}" for source, destination in links_in_order) or "none"
+        self._loop.note("net", "control", f"{what}: {text}")
         return links_in_order
 
 
