@@ -1,7 +1,7 @@
 """Decides whether a history tested anything: if it tried to read, a read must succeed, and likewise for writes.
 
 Without this, a store that fails every read or every write would pass every checker. A history from elsewhere needs no
-more than this. Our own runs do; see `evidence`.
+more than this. Our own runs do; see `requirements`.
 
 Limitations: only the functions of the built-in models are known to read or to write.
 """

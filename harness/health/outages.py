@@ -1,4 +1,4 @@
-"""Defines an outage. Every statement about recovery, by probes or by the workload, uses this definition.
+"""Defines an outage. The same definition applies to the probes and to the workload.
 
 A series of requests has an *expected* success rate: a lower bound of its rate before the first fault. The *score* of
 some consecutive requests is the log-likelihood ratio of "half the expected rate" to "the expected rate". Failures raise
@@ -94,7 +94,7 @@ def describe_failures(series: Series, samples: Sequence[Sample], noun: str) -> s
     """Return a clause such as '9 of 10 write probes failed ("timeout")'. At least one sample must be a failure."""
     errors = Counter(sample.error or "no error message" for sample in samples if not sample.is_served)
     [(error, _)] = errors.most_common(1)
-    scope = f" on the key {series.key}" if series.key else ""
+    scope = f" on the key {series.key}" if series.key else series.node and f" at {series.node}"
     return f'{errors.total():,} of {len(samples):,} {series.f} {noun}{scope} failed ("{error}")'
 
 

@@ -17,7 +17,7 @@ A declared limit applies after every heal. From then until the next fault, the r
     one that follows a recovery, and is shorter than the limit         a gap: it may have a cause of its own
     a suspected outage, also among the workload's operations           a gap
 
-`RECOVERED` also requires complete final reads.
+`RECOVERY` also requires complete final reads.
 """
 
 from __future__ import annotations
@@ -161,7 +161,12 @@ def check_recovery(run: RecordedRun) -> Verdict | None:
     anomalies = [_report_absence(result, run) for result in failed if _is_absence(result, run)]
     # A cluster that misses a server need not recover, and that server is reported already.
     if not anomalies and not _find_crashed(run):
-        anomalies = [_report_overrun(NO_RECOVERY, _describe_failure(result), limit, result.node) for result in failed]
+        anomalies = [
+            _with_example(
+                _report_overrun(NO_RECOVERY, _describe_failure(result), limit, result.node), result.probe, None, run
+            )
+            for result in failed
+        ]
         if not anomalies and limit.kind == "set" and not run.was_overloaded:
             anomalies = list(_find_late_recoveries(run, limit))
     if not anomalies:
@@ -177,7 +182,8 @@ def _find_late_recoveries(run: RecordedRun, limit: Limit) -> Iterator[Anomaly]:
     for outage in _find_late_outages(run, run.probe_series, limit):
         if outage.is_violation(limit):
             anomaly = _report_overrun(NO_RECOVERY, outage.describe("probes"), limit, outage.series.node)
-            yield replace(anomaly, certificate={"fault": outage.period.fault})
+            anomaly = replace(anomaly, certificate={"fault": outage.period.fault})
+            yield _with_example(anomaly, outage.series.access, outage.period, run)
     for result in run.probes:
         if result.probe in ACCESSES or _find_exemption(result.probe, result.node, run):
             continue
@@ -210,8 +216,7 @@ class _Outage(NamedTuple):
     def describe(self, noun: str) -> str:
         first_s, last_s = (self.samples[end].sent_s - self.period.start_s for end in (0, -1))
         failures = outages.describe_failures(self.series, self.samples, noun)
-        where = f" at {self.series.node}" if self.series.node else ""
-        return f"From {first_s:.1f} s to {last_s:.1f} s after {self.period.fault} ended, {failures}{where}."
+        return f"From {first_s:.1f} s to {last_s:.1f} s after {self.period.fault} ended, {failures}."
 
 
 def _find_late_outages(run: RecordedRun, all_series: Iterable[Series], limit: Limit) -> Iterator[_Outage]:
@@ -238,6 +243,20 @@ def _is_exempt(series: Series, period: HealedPeriod, run: RecordedRun) -> bool:
 def _report_overrun(kind: AnomalyKind, sentence: str, limit: Limit, node: str = CLUSTER) -> Anomaly:
     sentence += f" The limit for a recovery is {limit.seconds:g} s."
     return Anomaly(name=kind.name, guarantee=LIVENESS, sentence=sentence, key=node or None)
+
+
+def _with_example(anomaly: Anomaly, access: str, period: HealedPeriod | None, run: RecordedRun) -> Anomaly:
+    """Add the workload's first failure in the same outage: within a period, or else in the one that ends the run."""
+    firsts = []
+    for traffic in run.traffic:
+        attempts = [each for each in traffic.attempts if not anomaly.key or each.node in (anomaly.key, None)]
+        samples = [each.sample for each in attempts if traffic.access == access]
+        if period is None:
+            outage = outages.find_worst_suffix(samples, traffic.series.expected)
+        else:
+            outage = outages.find_worst(outages.select(samples, period.start_s, period.end_s), traffic.series.expected)
+        firsts += [each.invocation.index for each in attempts if each.sample in outage[:1]]
+    return replace(anomaly, ops=(min(firsts),), decisive_op=min(firsts)) if firsts else anomaly
 
 
 def _report_absence(result: ProbeResult, run: RecordedRun) -> Anomaly:
@@ -385,8 +404,7 @@ def _check_end(series: Series, run: RecordedRun) -> CoverageGap | None:
     parts = [outages.select(samples, outage[0].sent_s) for samples in by_period]
     length_s = sum(part[-1].sent_s - part[0].sent_s for part in parts if part)
     is_suspected = outages.score(outage, series.expected) >= outages.SUSPECTED
-    where = f" at {series.node}" if series.node else ""
-    detail = f"At the end of the workload, {outages.describe_failures(series, outage, 'operations')}{where}."
+    detail = f"At the end of the workload, {outages.describe_failures(series, outage, 'operations')}."
 
     if not _find_exemption(series.access, series.node, run):
         if not probes and _has_failed_since(series, (run.history.events[marker].time or 0) / 1e9):
@@ -424,7 +442,7 @@ def _need_tested_limit(run: RecordedRun) -> Iterator[CoverageGap]:
         if any(
             outages.cap_rate(1, outages.select(each.samples, healed_s + limit_s)) < each.expected for each in coarse
         ):
-            yield CoverageGap(detail, "Many failed, but the baseline is too short for a comparison: raise --interval.")
+            yield CoverageGap(detail, "Many probes failed, but the baseline is too short to compare: raise --interval.")
         elif coarse or not any(healed_s <= time_s <= healed_s + limit_s + run.plan.op_timeout_s for time_s in sent_s):
             yield CoverageGap(detail, is_tolerated=True, caveat=f"the recovery limit was not tested for {access}")
 
@@ -506,7 +524,7 @@ def _describe_recovery(run: RecordedRun) -> str:
     return " ".join(filter(None, [sentence, describe_longest(run.recovery_times)]))
 
 
-RECOVERED: Final = CoverageRequirement(
+RECOVERY: Final = CoverageRequirement(
     needs=(
         _need_passed_probes,
         _need_the_whole_history,

@@ -40,7 +40,7 @@ from splitbrain.harness.health.recorded_run import (
     RecordedRun,
     get_stop_index,
 )
-from splitbrain.harness.health.recovery import RECOVERED, advise_on_limit
+from splitbrain.harness.health.recovery import RECOVERY, advise_on_limit
 from splitbrain.harness.health.statistics import OUTAGE_S
 from splitbrain.history.access import find_empty_polls
 from splitbrain.history.circumstances import LEADER
@@ -722,7 +722,7 @@ REQUIREMENTS: Final[Mapping[str, CoverageRequirement]] = {
     "plan": CoverageRequirement((_note_skipped_faults, _note_faults_without_proof, _note_checker_caveats)),
     "leader": CoverageRequirement((_note_an_unchanged_leader,), _describe_leaders),
     "nodes": CoverageRequirement((_need_several_nodes,), _describe_nodes),
-    "recovery": RECOVERED,
+    "recovery": RECOVERY,
     "replicas": CoverageRequirement((_need_equal_replicas,), _describe_audits),
     "servers": CoverageRequirement(
         (_need_enough_time_to_stop, _need_watched_servers, _need_every_log, warn_of_crashes), _describe_exits

@@ -1,6 +1,6 @@
 """The workload's reads and writes, as series of requests.
 
-They give the probes a baseline, and reports a time to recover. They prove no violation, because clients also fail for
+They provide the probes' baseline, and the time to recover. They prove no violation, because clients also fail for
 reasons of their own: they are idle, keep broken connections, and conflict with each other.
 """
 
@@ -99,7 +99,7 @@ class Traffic:
         return kept
 
     def split(self) -> Iterator[Series]:
-        """Yield a series for each serving node, and one for each key. One of many hardly changes the overall rate."""
+        """Yield a series for each serving node, and one for each key. The overall rate can hide one that fails."""
         for node in self.serving_nodes:
             expected = outages.cap_rate(self.series.expected, self.select_baseline(node))
             samples = [attempt.sample for attempt in self.attempts if attempt.node == node]

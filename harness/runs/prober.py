@@ -67,21 +67,21 @@ class Prober:
             return access in self._run.probe_callbacks
         return access == "reads" or self._run.test.workload.allows_further_writes
 
-    async def has_own_keys(self) -> bool:
-        """Whether the probes' writes would stay invisible to the workload. A client may ignore keys."""
-        run = self._run
-        if run.is_driven:
-            return True
-        if run.test.workload.compares_replicas and "read" in run.test.workload.operations:
-            read = Op(f="read", key=self._free_keys[0])
-            completions = await asyncio.gather(*(run.clients.unrecorded.send(node, read) for node in self._nodes))
-            return not any(completion.type == "ok" and completion.value for completion in completions)
-        return not run.test.workload.reads_ranges
+    async def sees_empty_key(self, read: Op | None) -> bool:
+        """Whether a read like this one finds nothing under an unused key. A client may ignore keys."""
+        if read is None or read.f != "read" or read.value is not None:
+            return False
+        read = Op(f=read.f, key=self._free_keys[0])
+        completions = await asyncio.gather(*(self._run.clients.unrecorded.send(node, read) for node in self._nodes))
+        values = [completion.value for completion in completions if completion.type == "ok"]
+        return bool(values) and not any(values)
 
-    async def extend_baseline(self, access: Access, example: Op, node: str, is_intact: Callable[[], bool]) -> None:
-        """Send one probe. It belongs to the baseline if the cluster `is_intact` afterwards."""
+    async def extend_baseline(
+        self, access: Access, example: Op, node: str, is_before_faults: Callable[[], bool]
+    ) -> None:
+        """Send one probe. It belongs to the baseline if it also ends before the first fault."""
         attempt = await self._probe(access, example, node)
-        if attempt and is_intact():
+        if attempt and is_before_faults():
             self._baselines[access, example.f].append(attempt)
 
     def list_targets(self, traffic: Traffic) -> list[str]:
@@ -103,7 +103,7 @@ class Prober:
     async def extend(
         self, series: Series, traffic: Traffic, example: Op, interval_s: float, is_due: Callable[[], bool]
     ) -> None:
-        """Send a probe every `interval_s` while that `is_due`. Probes overlap only if a response is overdue."""
+        """Send a probe every `interval_s` while `is_due()`. Probes overlap only if a response is overdue."""
 
         async def probe() -> None:
             if attempt := await self._probe(series.access, example, series.node, keeps_key=bool(series.key)):
@@ -145,7 +145,7 @@ class Prober:
             if access == "writes":
                 op = self._renew(op, op.key if keeps_key else key)
             completion = await (self._call_back(access, op, node) if run.is_driven else self._send(op, node))
-            completions.append(replace(completion, node=completion.node or node))
+            completions.append(replace(completion, node=node))
             if completion.type == "ok":
                 self.succeeded.add(op.f)
             if is_served(completion):

@@ -35,7 +35,7 @@ class UnrecordedClients:
         self._processes = count(FIRST_PROCESS + 1)
 
     async def send(self, node: str, op: Op) -> Op:
-        """Return the completion. It uses the client that was served last. Whatever that raises becomes its error."""
+        """Return the completion. It reuses the latest idle client, and turns exceptions into errors."""
         if self._idle[node]:
             client, process = self._idle[node].pop()
         else:

@@ -210,7 +210,8 @@ class DrivenCluster:
                 request(node)
             except Exception as error:
                 message = f"{type(error).__name__}: {error}"
-                return Reason.CLIENT.with_message(message) if isinstance(error, PROGRAMMING_ERRORS) else message
+                is_bug = isinstance(error, PROGRAMMING_ERRORS) and not isinstance(error, AssertionError)
+                return Reason.CLIENT.with_message(message) if is_bug else message
             return ""
 
         self._run.controls.probe_callbacks[access] = find_error

@@ -14,6 +14,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections import Counter
 from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -46,7 +47,6 @@ from splitbrain.reports.counterexample.links import build_links, describe_cycle,
 from splitbrain.reports.counterexample.logs import LogEvent
 from splitbrain.reports.counterexample.losses import mark_loss, narrow_loss
 from splitbrain.reports.counterexample.nodes import build_node_rows, with_fault_starts
-from splitbrain.reports.counterexample.recoveries import find_outage, find_slow_recoveries
 from splitbrain.reports.counterexample.relations import Relations, find_deletion
 from splitbrain.reports.counterexample.services import advise, with_service_names
 from splitbrain.reports.counterexample.shards import select_shards
@@ -310,15 +310,14 @@ def _choose_example(
         candidates += find_missed_writes(history, kind, keys, missing_since)
     elif kind.witness == "missed change" and violates_linearizability and has_total_order:
         candidates += find_missed_writes(history, kind, keys, missing_since=lambda _: 0)
-    own_anomalies = [anomaly for anomaly in anomalies if anomaly.name == group.name]
-    candidates += find_slow_recoveries(history, own_anomalies, result.faults)
-    if group.name == "no-recovery" and own_anomalies and result.plan.get("services"):
-        candidates += find_outage(history, own_anomalies[0])
 
     # The cases of a symptom take the place of the anomalies with its name.
     example = choose_example(history, kind, () if group.name in symptom_examples else anomalies, candidates)
     if example is None:
         return None
+    if example.anomaly is not None and example.anomaly.guarantee == "liveness":
+        fault = str(example.anomaly.certificate.get("fault", ""))
+        return dataclasses.replace(example, fault=fault, summary=sanitize(example.anomaly.sentence, PARAGRAPH_LIMIT))
     example = add_supporting_operations(history.operations, example)
     if has_total_order:
         example = narrow_loss(history.operations, example)

@@ -153,8 +153,6 @@ class StepBuilder:
         """Return when an operation was sent or, if it waited for its node or its leader, when it completed."""
         if call.start_ns is None or call.stop_ns is None or call.status != "ok":
             return call.start_ns
-        if self.example.fault:
-            return call.stop_ns  # the response ends a slow recovery
         if self.example.repeated is not None and call.index < self.example.repeated.index:
             return call.stop_ns  # it shows a change that was sent later
         awaited_ns = []

@@ -36,8 +36,6 @@ from splitbrain.reports.rows import find_forcing_readers, find_rows, list_depend
 
 def add_supporting_operations(operations: Operations, example: AnomalyExample) -> AnomalyExample:
     """Return the example with as many supporting operations as fit."""
-    if example.fault:
-        return example
     calls = {call.index: call for call in example.calls}
     if (append := _find_repeated_append(operations, example)) is not None:
         return replace(example, calls=sort_calls({**calls, append.index: append}.values()), repeated=append)

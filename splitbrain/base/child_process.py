@@ -97,6 +97,8 @@ class ChildProcess:
             status = self.process.wait(EXIT_S)
         except subprocess.TimeoutExpired:
             return "closed its connection"
+        with suppress(ProcessLookupError, PermissionError):
+            os.killpg(self.process.pid, signal.SIGKILL)  # its children; while one exists, the id is not reused
         return f"was killed by signal {-status}" if status < 0 else f"exited with status {status}"
 
     def is_reusable(self) -> bool:
@@ -127,7 +129,7 @@ def take_idle(idle: list[Child]) -> Child | None:
 def end_with_parent(parent: int) -> None:
     """Ask Linux to kill this process when the thread that started it exits.
 
-    So start such processes only from a thread that lives as long as the harness.
+    So start such processes only from a thread that outlives their work.
 
     Args:
         parent: The parent's process id. If the parent is gone already, this process exits immediately.

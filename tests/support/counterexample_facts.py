@@ -58,7 +58,7 @@ def find_false_claims(run: Path) -> list[str]:
         problems.append("the moments are not in order")
 
     groups = oracle.counterexample.get("groups", ())
-    has_example = any(group.get("ops") or group["name"] == "no-recovery" for group in groups)
+    has_example = any(group.get("ops") for group in groups)
     decisive_count = sum(moment.get("decisive", False) for moment in moments)
     if len(moments) > MOMENTS_MAX or decisive_count != int(has_example):
         problems.append(f"{len(moments)} moments, of which {decisive_count} are decisive")

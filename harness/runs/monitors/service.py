@@ -13,7 +13,6 @@ import math
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager
-from functools import cached_property
 from itertools import takewhile
 from typing import Final, NamedTuple
 
@@ -35,6 +34,7 @@ INTERVAL_S_MAX: Final = 0.25
 TRIAL_S: Final = 30.0
 """If the probes of a confirmation are still undecided after this time, the sign of their score counts."""
 KEYS_MAX: Final = 20
+CONDITIONAL: Final = ("cas", "delete", "remove")
 
 
 class ServiceMonitor(Monitor):
@@ -49,6 +49,7 @@ class ServiceMonitor(Monitor):
         self._healed_s: float | None = None  # None before the first fault, and infinite during one
         self._invocations: dict[int | str, Op] = {}
         self._examples: dict[Access, Op] = {}
+        self._keys: set[str] = set()
         self._is_confirming = False
 
     @asynccontextmanager
@@ -68,14 +69,14 @@ class ServiceMonitor(Monitor):
     def list_probes(self) -> Sequence[Probe]:
         return [_Confirmation(self, access) for access in ACCESSES]
 
-    @cached_property
-    def final_traffic(self) -> list[Traffic]:
-        """The whole workload. The first use hands over from the monitoring to the confirmation."""
-        self._is_confirming = True
-        traffic = collect_traffic(self.run.recorder.events)
-        written = [attempt.invocation.value for each in traffic for attempt in each.attempts]
-        self.prober.reset(_find_largest_number(written) + 1)  # a server may reject much larger numbers
-        return traffic
+    def begin_confirmation(self) -> list[Traffic]:
+        """End the monitoring, and return the whole workload."""
+        if not self._is_confirming:
+            self._is_confirming = True
+            self._traffic = collect_traffic(self.run.recorder.events)
+            written = [attempt.invocation.value for each in self._traffic for attempt in each.attempts]
+            self.prober.reset(_find_largest_number(written) + 1)  # a server may reject much larger numbers
+        return self._traffic
 
     def _on_event(self, event: Op) -> None:
         if event.process == NEMESIS:
@@ -85,14 +86,21 @@ class ServiceMonitor(Monitor):
         elif event.type == "invoke":
             self._invocations[event.process] = event
         elif event.type == "ok" and (access := find_access(event)):
+            self._keys.add(str(event.key))
             invocation = self._invocations[event.process]
             self._examples[access] = min(self._examples.get(access, invocation), invocation, key=_rank_example)
 
-    def _is_intact(self) -> bool:
+    def _is_before_faults(self) -> bool:
         return self._healed_s is None and not self._is_confirming
 
     def _is_due(self) -> bool:
         return self.run.now_s() >= (self._healed_s or math.inf) + self._limit.seconds and not self._is_confirming
+
+    async def _has_own_keys(self) -> bool:
+        """Whether the probes' writes are known to stay invisible to the workload."""
+        if self.run.is_driven or self._examples["writes"].f == "txn":
+            return not self.run.test.workload.reads_ranges
+        return len(self._keys) > 1 or await self.prober.sees_empty_key(self._examples.get("reads"))
 
     async def _monitor(self, access: Access) -> None:
         prober = self.prober
@@ -105,12 +113,12 @@ class ServiceMonitor(Monitor):
 
         while not can_begin():  # noqa: ASYNC110 - one condition is a time
             await asyncio.sleep(INTERVAL_S_MIN)
-        if access == "writes" and not await prober.has_own_keys():
-            return
+        while access == "writes" and not await self._has_own_keys():  # noqa: ASYNC110 - it sends requests
+            await asyncio.sleep(INTERVAL_S_MAX)
 
         async def measure_baseline(node: str) -> None:
-            while self._is_intact():
-                probe = prober.extend_baseline(access, self._examples[access], node, self._is_intact)
+            while self._is_before_faults():
+                probe = prober.extend_baseline(access, self._examples[access], node, self._is_before_faults)
                 await asyncio.gather(probe, asyncio.sleep(interval_s))
 
         await asyncio.gather(*map(measure_baseline, self.run.cluster.client_facing_nodes))
@@ -146,7 +154,7 @@ class _Confirmation(Probe):
         self._pending: dict[str, list[_Trial]] = {}  # by node
 
     def begin(self) -> None:
-        traffic = [each for each in self._monitor.final_traffic if each.access == self.name]
+        traffic = [each for each in self._monitor.begin_confirmation() if each.access == self.name]
         if not self._prober.can_send(self.name):
             return
         trials = sorted(self._plan_trials(traffic), key=lambda trial: _rank_example(trial.example))
@@ -214,7 +222,8 @@ class _Confirmation(Probe):
 
         await self._prober.extend(series, trial.traffic, trial.example, self._monitor.interval_s, is_undecided)
         if score() < 0:
-            if not series.key and not any(_rank_example(trial.example)) and series.f not in self._prober.succeeded:
+            must_succeed = not series.key and series.f not in CONDITIONAL and trial.example.value is not None
+            if must_succeed and series.f not in self._prober.succeeded:
                 raise InconclusiveProbeError(f"every {series.f} probe was rejected, although its key was unused")
             return ""
         if len(series.samples) == first:
@@ -228,7 +237,7 @@ class _Confirmation(Probe):
 
 def _rank_example(invocation: Op) -> tuple[bool, bool]:
     """Prefer a request whose effect does not depend on the stored data."""
-    return invocation.f in ("cas", "delete", "remove"), invocation.value is None
+    return invocation.f in CONDITIONAL, invocation.value is None
 
 
 def _find_largest_number(value: object) -> int:
