@@ -75,7 +75,8 @@ class SetUp:
             recorder.close()
             return None
 
-        record_key_prefix(cluster, clients.key_prefix, has_own_client="client" in self.test.plan.options)
+        if self.test.workload.operations:  # a test with the fixture chooses its own keys
+            record_key_prefix(cluster, clients.key_prefix, has_own_client="client" in self.test.plan.options)
         await self.test.clients.check_clients(cluster, self.test.settings)
         await measure_large_values(self.test, cluster, clients.key_prefix)
         why_no_clocks = await self._skip_unreachable_clocks()

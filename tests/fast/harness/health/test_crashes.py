@@ -1,9 +1,9 @@
 """A service's crash is a violation only if no fault or earlier crash explains it. Otherwise it is a warning."""
 
+from dataclasses import replace
 from unittest.mock import MagicMock
 
 import pytest
-from msgspec.structs import replace
 
 from splitbrain.harness.health.crashes import mark_unprovoked_crashes, warn_of_crashes
 from splitbrain.harness.health.exits import check_servers
@@ -49,7 +49,7 @@ def test_a_sigkill_is_a_crash_only_if_the_service_ran_out_of_memory(out_of_memor
 
 
 def test_a_silent_connection_may_explain_a_much_later_exit():
-    lost = replace(KILL, facts=FaultFacts(effect="disturbs clients"))
+    lost = replace(KILL, stored_facts=FaultFacts(effect="disturbs clients"))
     late = ServerExit(node="n1", code=1, last_lines="", started_s=0, noticed_s=70)
     servers = Servers(exits=(late,), recovery=Limit(name="recovery", seconds=9, kind="set"), events=None)
     assert mark_unprovoked_crashes(servers, PLAN, [lost]).exits[0].is_normal

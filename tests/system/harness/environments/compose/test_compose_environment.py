@@ -144,7 +144,7 @@ def test_a_heal_closes_no_connection_and_a_keepalive_ends_a_silent_one(project: 
                 pass  # it does not listen yet
             command = ["python3", "-c", WAITING_CLIENT, network["IPAddress"]]
             waiting = asyncio.create_task(asyncio.to_thread(application.exec_run, command))
-            while not waiting.done() and application.exec_run("test -e /ready").exit_code:  # noqa: ASYNC110 - polls
+            while not waiting.done() and application.exec_run("test -e /ready").exit_code:  # noqa: ASYNC110 - it polls a container
                 await asyncio.sleep(0.1)
             await cluster.net.release("n1")
             assert await cluster.net.intercept("n1", ["n2"], ("delay", 1.0, 0.0, 0)) == 0
