@@ -78,7 +78,7 @@ def test_a_counterexample_says_only_what_the_files_show(name: str, tmp_path: Pat
 @pytest.mark.parametrize(
     ("bug", "seed", "steps"),
     [
-        ("stale-hints", 3, ("the leader, from", "partition heals", "probes")),
+        ("stale-hints", 10, ("the leader, from", "partition heals", "probes")),
         ("longest-log-wins", 1, ("n1 is elected; its log lacks 202",)),
     ],
 )
