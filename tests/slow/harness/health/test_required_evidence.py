@@ -176,10 +176,9 @@ def keep_the_cluster_unhealthy(copy):
     copy.remove(lambda event: event["f"] == "probe" and event["value"]["probe"] == "reads")
 
 
-def accept_writes_only_after_the_workload(copy):
-    writes = [answer for answer in copy.answers() if answer["f"] == "write" and answer["time"] > 3e9]
-    change_all(writes, type="info", error="timeout")
-    copy.observation("writes").update(failed_s=60)
+def fail_writes_after_the_faults(copy, limit_kind="estimate"):
+    copy.servers["recovery"].update(kind=limit_kind, seconds=1.0)
+    reject([each for each in copy.answers() if each["time"] > 7e9 and each["f"] != "read"])
 
 
 class Doubting:
@@ -249,8 +248,9 @@ DAMAGES = {
     "_need_the_whole_history": lambda copy: copy.servers.update(events=len(copy.events) + 1),
     "_need_final_reads": lambda copy: reject(copy.answers(final=True)),
     "_need_responsive_nodes": keep_the_cluster_unhealthy,
-    "_note_recovery_after_workload": accept_writes_only_after_the_workload,
-    "_note_untested_limit": let_the_limit_expire_without_a_write,
+    "_need_recovered_workload": fail_writes_after_the_faults,
+    "_need_no_late_outage": lambda copy: fail_writes_after_the_faults(copy, "set"),
+    "_need_tested_limit": let_the_limit_expire_without_a_write,
     "_need_equal_replicas": leave_a_replica_behind,
     "_need_watched_servers": lose_track_of_a_server,
     "_need_passed_probes": never_accept_writes_again,
@@ -300,7 +300,8 @@ def test_a_requirement_does_not_survive_the_loss_of_evidence_that_it_declares(va
     [requirement] = [requirement for requirement in result.requirements if requirement.name == name]
     assert not requirement.shown
     assert structs.replace(gap, rule=gap.rule or need.__name__.split("_", 2)[2]) in requirement.gaps
-    assert gap.is_tolerated == need.__name__.startswith("_note_")
+    is_mild = need.__name__ in ("_need_recovered_workload", "_need_tested_limit")  # see also test_recovery.py
+    assert gap.is_tolerated == (is_mild or need.__name__.startswith("_note_"))
     if not gap.is_tolerated:
         assert result.outcome == "untested"
         assert gap.detail in result.reason

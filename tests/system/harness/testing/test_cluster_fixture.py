@@ -62,3 +62,43 @@ def test_a_test_without_evidence_fails_and_leaves_an_html_report(tmp_path):
     pages = set(re.findall(r"report: (\S+)", output))
     assert len(pages) == 3
     assert all(Path(page).is_file() for page in pages)
+
+
+PROBED = """
+import sys
+import time
+import pytest
+
+SERVER = sys.executable + " -m http.server {port} --bind {host}"
+
+@pytest.mark.parametrize("outage_s", [0, 6])
+@pytest.mark.cluster(nodes=1, quiet_s=0, options={"server": SERVER, "recovery_limit": 2})
+def test_it(cluster, outage_s):
+    back_s = 0
+
+    def probe(node):
+        assert time.monotonic() > back_s
+
+    def use(value):
+        with cluster.record("write", "k", value):
+            time.sleep(0.02)
+        with cluster.record("read", "k") as call:
+            call.value = value
+
+    cluster.probe("writes", probe)
+    for value in range(50):
+        use(value)
+    with cluster.pause("n1"), cluster.record("read", "k"):
+        time.sleep(0.3)
+        raise TimeoutError
+    back_s = time.monotonic() + outage_s
+    cluster.recover()
+    use(50)
+"""
+
+
+def test_a_probe_callback_checks_the_recovery_limit(tmp_path):
+    (tmp_path / "test_it.py").write_text(PROBED)
+    output = run_pytest(tmp_path, tmp_path / "store").stdout
+    assert "1 failed, 1 passed" in output, output
+    assert "no-recovery" in output
